@@ -10,8 +10,9 @@ from sequencer_spec.encoding import decode, encode, to_array
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, list_certificate_rows
+from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.samples import ALPHA, BETA, DATA, fill, make_bundle, make_leg, to_wire
-from sequencer_spec.generators.variants import Rows, list_tamperings, name_positions, put
+from sequencer_spec.generators.variants import list_tamperings, name_positions, put
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.light_client import LightClient
 from sequencer_spec.merkle import MerklePath, compute_root
@@ -32,8 +33,6 @@ POST = make_leg(DATA, operations=(), entries=(b"entry",))
 COMMITTED, ABORTED, LATE = (
     make_bundle(make_leg(), POST, network_id=GENESIS.network_id, sequence=number) for number in range(3)
 )
-STREAM = "rpc#block-stream"
-FINALITY = "rpc#verifying-finality"
 
 
 @samples.report_validity
@@ -73,23 +72,31 @@ def _make_block(
         bundles.append(AbortedBundle(bundle.id, (1,)) if bundle is ABORTED else committed)
     outcomes.sort()
     entry = ExecutionEntry(DATA, 0, fill(0), compute_root(receipts))
-    names = (genesis.hash, 0, FIRST_HEIGHT, fill(1), genesis.time_ms, fill(2), genesis.committee.digest)
-    roots = (compute_root(leaves) for leaves in (entries, (), [*map(encode, outcomes)], [encode(entry)]))
+    commitment = Commitment(
+        genesis_hash=genesis.hash,
+        epoch=0,
+        height=FIRST_HEIGHT,
+        block_digest=fill(1),
+        time_ms=genesis.time_ms,
+        parent=fill(2),
+        validators_hash=genesis.committee.digest,
+        batch_root=compute_root(entries),
+        pending_root=EMPTY_ROOT,
+        outcome_root=compute_root([encode(outcome) for outcome in outcomes]),
+        exec_root=compute_root([encode(entry)]),
+    )
     data = DataProof(entry, MerklePath(0, 1, ()), tuple(bundles)) if namespace == DATA else None
     own = tuple(leaves.get(namespace, ()))
-    return BlockMessage(Commitment(*names, *roots), None, entries, own, tuple(outcomes), (), data)
+    return BlockMessage(commitment, None, entries, own, tuple(outcomes), (), data)
 
 
 def _sign(block: BlockMessage, draft: Draft | None = None, genesis: Genesis = GENESIS, **changes: Any) -> BlockMessage:
     """Return the block with a certificate. The changes are to what the certificate names and its signatures cover."""
     commitment = block.commitment
     draft = draft or Draft()
-    subject: dict[str, Any] = {
-        "epoch": commitment.epoch,
-        "height": commitment.height,
-        "digest": commitment.digest,
-    } | changes
-    epoch, height, digest = subject.values()
+    epoch = changes.get("epoch", commitment.epoch)
+    height = changes.get("height", commitment.height)
+    digest = changes.get("digest", commitment.digest)
     signatures = draft.sign(genesis.hash, epoch, SignatureKind.COMMITMENT, height, digest)
     return replace(block, certificate=CommitmentCertificate(epoch, height, digest, draft.bitmap, signatures))
 
@@ -111,35 +118,47 @@ def _give(messages: Sequence[object], namespace: int = ALPHA, genesis: Genesis =
     return start | {"messages": [*map(to_wire, messages)]}
 
 
-def _list_position_rows() -> Rows:
+def _add_position_examples(examples: Examples) -> None:
     """Put each fault in the first, a middle and the last message."""
     blocks = [_make_block(ALPHA, [ABORTED])] * 4
-    rows = []
     good = _link(blocks)
-    data = _link([_make_block(DATA)] * 4)
-    posts = _link([_make_block(DATA, decided=[COMMITTED])] * 4)
-    for i, position in name_positions(4).items():
-        block = good[i]
+    without_posts = _link([_make_block(DATA)] * 4)
+    with_posts = _link([_make_block(DATA, decided=[COMMITTED])] * 4)
+    false_commit = OutcomeLeaf(ABORTED.id, Status.COMMIT, reason="", fee=1_000)
+
+    def tamper(stream: tuple[BlockMessage, ...], index: int, namespace: int = ALPHA, **changes: Any) -> Json:
+        changed = replace(stream[index], **changes)
+        return _give(put(stream, [index], changed), namespace)
+
+    for index, position in name_positions(4).items():
         subject = f"A stream whose {position} block"
-        changes: dict[str, Any] = {"genesis_hash": fill(9), "validators_hash": fill(9), "height": FIRST_HEIGHT + i + 1}
-        for field, value in changes.items():
-            rows.append((f"{subject} has another {field}", f"{FINALITY}.2", _give(_link(blocks, i, **{field: value}))))
-        hidden = replace(block, entries=block.entries[::2], leaves=())
-        forged = replace(block, outcomes=(OutcomeLeaf(ABORTED.id, Status.COMMIT, "", 1_000),))
-        for text, rules, false in (
-            ("omits the rollup's entry and leaves", f"{FINALITY}.4 {STREAM}.1", hidden),
-            ("omits the rollup's leaves", f"{STREAM}.2", replace(block, leaves=())),
-            ("turns an abort into a commit", f"{FINALITY}.5 {STREAM}.1", forged),
-        ):
-            rows.append((f"{subject} {text}", rules, _give(put(good, [i], false))))
-        lacking = put(data, [i], replace(data[i], data=None))
-        rows.append((f"{subject} has no entries and lacks its data proof", "A23.2", _give(lacking, DATA)))
-        censored = put(posts, [i], replace(posts[i], data=data[i].data))
-        rows.append((f"{subject} has the data proof of an empty block", "A23.2", _give(censored, DATA)))
-    for i, position in name_positions(3).items():
-        broken = _give(_link(blocks, i + 1, parent=fill(9)))
-        rows.append((f"A stream whose {position} link names another parent", f"{FINALITY}.3", broken))
-    return rows
+        false_fields = {"genesis_hash": fill(9), "validators_hash": fill(9), "height": FIRST_HEIGHT + index + 1}
+        for field, value in false_fields.items():
+            stream = _link(blocks, faulty=index, **{field: value})
+            examples.reject(f"{subject} has another {field}", _give(stream), rules="rpc#verifying-finality.2")
+        envelope_entry, _, data_entry = good[index].entries
+        examples.reject(
+            f"{subject} omits the rollup's entry and leaves",
+            tamper(good, index, entries=(envelope_entry, data_entry), leaves=()),
+            rules="rpc#verifying-finality.4 rpc#block-stream.1",
+        )
+        examples.reject(
+            f"{subject} omits the rollup's leaves", tamper(good, index, leaves=()), rules="rpc#block-stream.2"
+        )
+        examples.reject(
+            f"{subject} turns an abort into a commit",
+            tamper(good, index, outcomes=(false_commit,)),
+            rules="rpc#verifying-finality.5 rpc#block-stream.1",
+        )
+        unproven = tamper(without_posts, index, DATA, data=None)
+        examples.reject(f"{subject} has no entries and lacks its data proof", unproven, rules="A23.2")
+        censored = tamper(with_posts, index, DATA, data=without_posts[index].data)
+        examples.reject(f"{subject} has the data proof of an empty block", censored, rules="A23.2")
+    for index, position in name_positions(3).items():
+        stream = _link(blocks, faulty=index + 1, parent=fill(9))
+        examples.reject(
+            f"A stream whose {position} link names another parent", _give(stream), rules="rpc#verifying-finality.3"
+        )
 
 
 def _give_registered(first_proof: int) -> Json:
@@ -147,55 +166,115 @@ def _give_registered(first_proof: int) -> Json:
     genesis = replace(GENESIS, rollups=GENESIS.rollups[:-1])
     directory = (*map(DirectoryEntry, genesis.rollups), DirectoryEntry(GENESIS.rollups[-1], b"", FIRST_HEIGHT + 1))
     block = _make_block(DATA, genesis=genesis)
-    *earlier, last = _link([replace(block, data=None) if i < first_proof else block for i in range(3)])
+    *earlier, last = _link([replace(block, data=None) if index < first_proof else block for index in range(3)])
     return _give([*earlier, _sign(last, genesis=genesis)], DATA, genesis) | {"directory": to_wire(directory)}
+
+
+def _add_valid_streams(examples: Examples) -> None:
+    """Add single blocks as the subscribers of different namespaces see them, and streams of several blocks."""
+
+    def give_full_block(namespace: int) -> Json:
+        block = _make_block(namespace, [COMMITTED, ABORTED, LATE])
+        return _give([_sign(block)], namespace)
+
+    examples.accept("A block with three legs on the rollup", give_full_block(ALPHA), rules="rpc#block-stream")
+    examples.accept("A block with all its envelopes", give_full_block(namespace=0), rules="rpc#block-stream")
+    examples.accept("A block without legs on the rollup", give_full_block(BETA), rules="rpc#block-stream")
+
+    empty = _make_block(ALPHA)
+    first, second, third = _link([_make_block(ALPHA, [COMMITTED]), empty, empty])
+    examples.accept(
+        "A stream in which one certificate covers three blocks",
+        _give([first, second, third]),
+        rules="rpc#verifying-finality",
+    )
+    examples.accept(
+        "A stream whose last block is not final yet",
+        _give([first, _sign(second), replace(third, certificate=None)]),
+        rules="rpc#verifying-finality",
+    )
+    next_committee = make_committee(GENESIS.hash, 1, GENESIS.committee.validators)
+    stream = _link([empty, empty], 1, epoch=1, validators_hash=next_committee.digest)
+    examples.accept("A stream that enters epoch 1", _give(stream), rules="rpc#verifying-finality.2")
+
+
+def _add_data_streams(examples: Examples) -> None:
+    """Add streams of a data rollup, whose blocks need data proofs."""
+    ordering = _make_block(DATA, ordered=[COMMITTED, COMMITTED, ABORTED, LATE], decided=[COMMITTED, ABORTED])
+    stream = _link([ordering, _make_block(DATA), _make_block(DATA, decided=[LATE])])
+    examples.accept("A data stream with a duplicate, an abort and a late commit", _give(stream, DATA), rules="A23.3")
+    examples.accept(
+        "A data stream without a data proof before the rollup's first height",
+        _give_registered(first_proof=1),
+        rules="A23.2",
+    )
+    examples.reject(
+        "A data stream without a data proof at the rollup's first height",
+        _give_registered(first_proof=2),
+        rules="A23.2",
+    )
+
+
+def _add_false_commitments(examples: Examples) -> None:
+    """Add blocks whose commitment is malformed, or is not what their certificate names."""
+    empty = _make_block(ALPHA)
+    fields = to_array(empty.commitment)
+
+    def with_commitment(array: Any) -> Json:
+        signed = _sign(empty, digest=hash_tagged(Tag.COMMITMENT, encode(array)))
+        return _give([replace(signed, commitment=array)])
+
+    examples.reject("A commitment with twelve fields", with_commitment(fields[:-1]), rules="rpc#verifying-finality.1")
+    examples.reject(
+        "A commitment with fourteen fields", with_commitment([*fields, fill(0)]), rules="rpc#verifying-finality.1"
+    )
+    examples.reject(
+        "A certificate of another commitment", _give([_sign(empty, digest=fill(9))]), rules="rpc#verifying-finality.6"
+    )
+    examples.reject(
+        "A certificate of another height",
+        _give([_sign(empty, height=FIRST_HEIGHT + 1)]),
+        rules="rpc#verifying-finality.9",
+    )
+    examples.reject(
+        "A certificate of another epoch than its block's",
+        _give([_sign(empty, epoch=1)]),
+        rules="rpc#verifying-finality.9",
+    )
 
 
 def _list_cases() -> list[Case]:
     def certify(draft: Draft) -> Json:
         genesis = draft.set_committee(samples.SMALL_GENESIS)
-        return _give([_sign(_make_block(ALPHA, genesis=genesis), draft, genesis)], ALPHA, genesis)
+        block = _make_block(ALPHA, genesis=genesis)
+        return _give([_sign(block, draft, genesis)], ALPHA, genesis)
 
-    def with_fields(*fields: object) -> Json:
-        signed = _sign(empty, digest=hash_tagged(Tag.COMMITMENT, encode(fields)))
-        return _give([put(signed, [0], fields)])
+    signed, unsigned = list_certificate_rows(
+        "A block with a certificate",
+        quorum_rules="rpc#verifying-finality.8",
+        signature_rules="rpc#verifying-finality.9",
+        build=certify,
+    )
+    examples = Examples()
+    examples.extend(signed, unsigned)
+    _add_valid_streams(examples)
+    _add_data_streams(examples)
+    _add_false_commitments(examples)
 
-    everything = [COMMITTED, ABORTED, LATE]
-    empty = _make_block(ALPHA)
-    full = _sign(_make_block(ALPHA, everything))
-    first, second, third = _link([_make_block(ALPHA, [COMMITTED]), empty, empty])
-    ordering = _make_block(DATA, [COMMITTED, COMMITTED, ABORTED, LATE], [COMMITTED, ABORTED])
-    publishing = _link([ordering, _make_block(DATA), _make_block(DATA, decided=[LATE])])
-    later = {"epoch": 1, "validators_hash": make_committee(GENESIS.hash, 1, GENESIS.committee.validators).digest}
-    valid, invalid = list_certificate_rows("A block with a certificate", f"{FINALITY}.8", f"{FINALITY}.9", certify)
-    valid += [
-        ("A block with three legs on the rollup", STREAM, _give([full])),
-        ("A block with all its envelopes", STREAM, _give([_sign(_make_block(0, everything))], 0)),
-        ("A block without legs on the rollup", STREAM, _give([_sign(_make_block(BETA, everything))], BETA)),
-        ("A stream in which one certificate covers three blocks", FINALITY, _give([first, second, third])),
-        ("A stream whose last block is not final yet", FINALITY, _give([first, _sign(second), put(third, [1], None)])),
-        ("A stream that enters epoch 1", f"{FINALITY}.2", _give(_link([empty, empty], 1, **later))),
-        ("A data stream with a duplicate, an abort and a late commit", "A23.3", _give(publishing, DATA)),
-        ("A data stream without a data proof before the rollup's first height", "A23.2", _give_registered(1)),
-    ]
-    invalid += [
-        ("A data stream without a data proof at the rollup's first height", "A23.2", _give_registered(2)),
-        ("A commitment with twelve fields", f"{FINALITY}.1", with_fields(*to_array(empty.commitment)[:-1])),
-        ("A commitment with fourteen fields", f"{FINALITY}.1", with_fields(*to_array(empty.commitment), fill(0))),
-        ("A certificate of another commitment", f"{FINALITY}.6", _give([_sign(empty, digest=fill(9))])),
-        ("A certificate of another height", f"{FINALITY}.9", _give([_sign(empty, height=FIRST_HEIGHT + 1)])),
-        ("A certificate of another epoch than its block's", f"{FINALITY}.9", _give([_sign(empty, epoch=1)])),
-        ("A block with leaves but no entry for the rollup", f"{STREAM}.2", _give([full], BETA)),
-        (
-            "A block that follows a certified one but names another parent",
-            f"{FINALITY}.3",
-            _give([_sign(first), _link([first, second], 1, parent=fill(9))[1]]),
-        ),
-        *_list_position_rows(),
-    ]
-    tampered = list_tamperings("A block", STREAM, full, "BlockMessage.commitment", "BlockMessage.certificate")
-    invalid += [(subject, rules, _give([block])) for subject, rules, block in tampered]
-    return samples.list_validity_cases(_follow, lambda given: given, valid, invalid)
+    full = _sign(_make_block(ALPHA, [COMMITTED, ABORTED, LATE]))
+    examples.reject("A block with leaves but no entry for the rollup", _give([full], BETA), rules="rpc#block-stream.2")
+    first, unlinked = _link([_make_block(ALPHA, [COMMITTED]), _make_block(ALPHA)], faulty=1, parent=fill(9))
+    examples.reject(
+        "A block that follows a certified one but names another parent",
+        _give([_sign(first), unlinked]),
+        rules="rpc#verifying-finality.3",
+    )
+    _add_position_examples(examples)
+    tampered = list_tamperings(
+        "A block", "rpc#block-stream", full, "BlockMessage.commitment", "BlockMessage.certificate"
+    )
+    examples.extend(invalid=tampered, convert=lambda block: _give([block]))
+    return examples.to_cases(_follow)
 
 
 HANDLERS = [

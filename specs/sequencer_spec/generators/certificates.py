@@ -6,8 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
+from sequencer_spec.generators.examples import Example, Examples
 from sequencer_spec.generators.samples import EXTERNAL, GENESIS, fill, get_seed, list_executors, list_validators
-from sequencer_spec.generators.variants import Rows, name_positions, put
+from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, encode_signers, sign
 from sequencer_spec.types.attestation import ExecutorCertificate, HeartbeatAttestation
 from sequencer_spec.types.genesis import Genesis
@@ -81,59 +82,72 @@ def list_certificate_rows(
     *,
     of_executors: bool = False,
     has_bitmap: bool = True,
-) -> tuple[Rows, Rows]:
-    """Return the valid and the invalid rows of one kind. Executors have a threshold (A9) in place of a quorum (G1)."""
-    everyone = (0, 1, 2, 3)
-    bitmaps = "objects#signer-bitmaps"
-    valid = {
-        "by three of four members": Draft(),
-        "by all members": Draft(everyone),
-        "by the only member": Draft((0,), (1,)),
-        "by seven of ten members, beyond the first eight": Draft(tuple(range(3, 10)), (1,) * 10),
-    }
-    too_few = {
-        "without signers": Draft(()),
-        "with a signer beyond the last member": Draft((0, 1, 2, 4)),
-        "with a signer beyond the last member who has no signature": Draft((0, 1, 2, 4), keys=(0, 1, 2)),
-    }
-    if of_executors:
-        valid |= {"by two of four members": Draft((1, 2)), "by three of five members": Draft(powers=(1,) * 5)}
-        too_few |= {"by one of four members": Draft((1,)), "by two of five members": Draft((0, 4), (1,) * 5)}
-    else:
-        valid |= {
-            "by four of five members": Draft((0, 1, 2, 4), (1,) * 5),
-            "by one member with 7 of 10 power": Draft((1,), (1, 7, 1, 1)),
-        }
-        too_few |= {
-            "by two of four members": Draft((0, 1)),
-            "by 2F + 1 of five members": Draft((0, 1, 2), (1,) * 5),
-            "by exactly two thirds of the power": Draft((0, 1, 2), (2, 1, 1, 2)),
-            "by three members with 3 of 10 power": Draft((0, 2, 3), (1, 7, 1, 1)),
-        }
-    false = {
-        "with more signatures than signers": Draft((0, 1, 2), keys=everyone),
-        "with fewer signatures than signers": Draft(everyone, keys=(0, 1, 2)),
-        "with one member's signature for every signer": Draft(keys=(0, 0, 0)),
-        # The other three signatures would suffice.
-        **{
-            f"whose {position} of four signatures is false": Draft(everyone, keys=put(everyone, [i], OUTSIDER))
-            for i, position in name_positions(4).items()
-        },
-        **{
-            f"whose signatures cover another {part}": Draft(other=part)
-            for part in ("network", "epoch", "kind", "number", "digest")
-        },
-    }
-    invalid = [(text, quorum_rules, draft) for text, draft in too_few.items()]
-    invalid += [(text, signature_rules, draft) for text, draft in false.items()]
+) -> tuple[list[Example], list[Example]]:
+    """Return the valid and the invalid examples of one kind of certificate, which `build` makes from a draft.
+
+    Executors have a threshold (A9) in place of a quorum (G1).
+    """
+    examples = Examples(rules=quorum_rules)
+    _add_signer_sets(examples, subject, of_executors=of_executors)
+    _add_false_signatures(examples, subject, signature_rules)
     if has_bitmap:
-        invalid.append(("whose bitmap ends with a zero byte", f"{bitmaps}.1", Draft(padding=b"\0")))
-        invalid.append(("with signatures in descending order", f"{bitmaps}.2", Draft(keys=(3, 1, 0))))
+        examples.reject(
+            f"{subject} whose bitmap ends with a zero byte", Draft(padding=b"\0"), rules="objects#signer-bitmaps.1"
+        )
+        examples.reject(
+            f"{subject} with signatures in descending order", Draft(keys=(3, 1, 0)), rules="objects#signer-bitmaps.2"
+        )
     else:
-        invalid.append(("with signers in descending order", quorum_rules, Draft((3, 1, 0))))
-        invalid.append(("that lists a signer twice", quorum_rules, Draft((0, 1, 1))))
-        invalid.append(("that lists a signer twice beside a quorum", quorum_rules, Draft((0, 1, 3, 3))))
-    return (
-        [(f"{subject} {text}", quorum_rules, build(draft)) for text, draft in valid.items()],
-        [(f"{subject} {text}", rules, build(draft)) for text, rules, draft in invalid],
+        examples.reject(f"{subject} with signers in descending order", Draft(signers=(3, 1, 0)))
+        examples.reject(f"{subject} that lists a signer twice", Draft(signers=(0, 1, 1)))
+        examples.reject(f"{subject} that lists a signer twice beside a quorum", Draft(signers=(0, 1, 3, 3)))
+    built = Examples()
+    built.extend(examples.valid, examples.invalid, convert=build)
+    return built.valid, built.invalid
+
+
+def _add_signer_sets(examples: Examples, subject: str, *, of_executors: bool) -> None:
+    """Add drafts with enough signers, with too few, and with one who is no member."""
+    examples.accept(f"{subject} by three of four members", Draft())
+    examples.accept(f"{subject} by all members", Draft(signers=(0, 1, 2, 3)))
+    examples.accept(f"{subject} by the only member", Draft(signers=(0,), powers=(1,)))
+    examples.accept(
+        f"{subject} by seven of ten members, beyond the first eight",
+        Draft(signers=tuple(range(3, 10)), powers=(1,) * 10),
     )
+    examples.reject(f"{subject} without signers", Draft(signers=()))
+    examples.reject(f"{subject} with a signer beyond the last member", Draft(signers=(0, 1, 2, 4)))
+    examples.reject(
+        f"{subject} with a signer beyond the last member who has no signature",
+        Draft(signers=(0, 1, 2, 4), keys=(0, 1, 2)),
+    )
+    if of_executors:
+        examples.accept(f"{subject} by two of four members", Draft(signers=(1, 2)))
+        examples.accept(f"{subject} by three of five members", Draft(powers=(1,) * 5))
+        examples.reject(f"{subject} by one of four members", Draft(signers=(1,)))
+        examples.reject(f"{subject} by two of five members", Draft(signers=(0, 4), powers=(1,) * 5))
+    else:
+        examples.accept(f"{subject} by four of five members", Draft(signers=(0, 1, 2, 4), powers=(1,) * 5))
+        examples.accept(f"{subject} by one member with 7 of 10 power", Draft(signers=(1,), powers=(1, 7, 1, 1)))
+        examples.reject(f"{subject} by two of four members", Draft(signers=(0, 1)))
+        examples.reject(f"{subject} by 2F + 1 of five members", Draft(signers=(0, 1, 2), powers=(1,) * 5))
+        examples.reject(f"{subject} by exactly two thirds of the power", Draft(signers=(0, 1, 2), powers=(2, 1, 1, 2)))
+        examples.reject(f"{subject} by three members with 3 of 10 power", Draft(signers=(0, 2, 3), powers=(1, 7, 1, 1)))
+
+
+def _add_false_signatures(examples: Examples, subject: str, rules: str) -> None:
+    """Add drafts that list enough signers, but do not have exactly their signatures."""
+    everyone = (0, 1, 2, 3)
+    examples.reject(
+        f"{subject} with more signatures than signers", Draft(signers=(0, 1, 2), keys=everyone), rules=rules
+    )
+    examples.reject(
+        f"{subject} with fewer signatures than signers", Draft(signers=everyone, keys=(0, 1, 2)), rules=rules
+    )
+    examples.reject(f"{subject} with one member's signature for every signer", Draft(keys=(0, 0, 0)), rules=rules)
+    for index, position in name_positions(4).items():
+        # The other three signatures would suffice.
+        draft = Draft(signers=everyone, keys=put(everyone, [index], OUTSIDER))
+        examples.reject(f"{subject} whose {position} of four signatures is false", draft, rules=rules)
+    for part in ("network", "epoch", "kind", "number", "digest"):
+        examples.reject(f"{subject} whose signatures cover another {part}", Draft(other=part), rules=rules)

@@ -1,6 +1,6 @@
 """Vectors for the claims of an epoch, their sum trees and solvency proofs (solvency.md)."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -11,6 +11,7 @@ from sequencer_spec.claims import (
     ClaimKind,
     ClaimProof,
     Sibling,
+    SumNode,
     compute_claim_id,
     compute_sum_root,
     encode_asset_entry,
@@ -22,7 +23,8 @@ from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS, assign_cl
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
-from sequencer_spec.generators.proofs import list_chain_rows
+from sequencer_spec.generators.examples import Examples
+from sequencer_spec.generators.proofs import SINGLE_PATH, add_longer_chains
 from sequencer_spec.generators.samples import ALICE, ALPHA, BETA, BOB, EVM, EXTERNAL, TRANSFER, fill, to_wire
 from sequencer_spec.generators.variants import list_tamperings, name_positions, put
 from sequencer_spec.l1_messages import make_message_key
@@ -39,6 +41,10 @@ PLUGIN = 8
 PAYEE, RECOVERY, WALLET = (bytes([byte]) * 20 for byte in (0xA1, 0xEC, 0xE0))
 ALICE_USD = f"balance/usd/{ALICE.hex()}"
 BOB_USD = f"balance/usd/{BOB.hex()}"
+BOB_ETHER = f"balance/eth/{BOB.hex()}"
+BOB_EXIT: State = {f"exit/{BOB.hex()}": PAYEE}
+SYSTEM = 0
+"""The namespace of the system state."""
 
 
 def _make_genesis(has_l1: bool = True) -> Genesis:
@@ -50,7 +56,7 @@ def _make_genesis(has_l1: bool = True) -> Genesis:
     ]
     rollups[0] = replace(rollups[0], state=((ALICE_USD, 100),))
     validators = tuple(
-        replace(validator, l1_address=bytes([i + 1]) * 20) for i, validator in enumerate(base.validators)
+        replace(validator, l1_address=bytes([index + 1]) * 20) for index, validator in enumerate(base.validators)
     )
     return replace(base, validators=validators, rollups=tuple(rollups), l1=L1Config(1, PAYEE) if has_l1 else None)
 
@@ -74,43 +80,36 @@ def _make_account(wei: int, code: bytes = b"") -> bytes:
     return bytes(8) + wei.to_bytes(32) + keccak(code)
 
 
-def _list_assignments() -> list[Case]:
-    def case(
-        name: str,
-        rules: str,
-        states: Mapping[int, State],
-        *deliveries: Transfer,
-        has_l1: bool = True,
-        is_solvent: bool = True,
-    ) -> Case:
-        """`states` are changes to the state at height 0, in which zero deletes a key."""
-        initial: dict[int, State] = {0: {"reserve/1/usd": 100}, ALPHA: {ALICE_USD: 100}}
-        rendered = {
-            str(namespace): {
-                key: to_hex(value) if isinstance(value, bytes) else str(value)
-                for key, value in (initial.get(namespace, {}) | states.get(namespace, {})).items()
-                if value
-            }
-            for namespace in sorted({*initial, *states})
+def _case(
+    name: str,
+    *,
+    rules: str,
+    states: Mapping[int, State],
+    deliveries: Sequence[Transfer] = (),
+    has_l1: bool = True,
+    is_solvent: bool = True,
+) -> Case:
+    """Return a case of `claims`. `states` are changes to the states at height 0, in which zero deletes a key."""
+    initial: dict[int, State] = {SYSTEM: {"reserve/1/usd": 100}, ALPHA: {ALICE_USD: 100}}
+    rendered = {}
+    for namespace in sorted({*initial, *states}):
+        state = initial.get(namespace, {}) | states.get(namespace, {})
+        rendered[str(namespace)] = {
+            key: to_hex(value) if isinstance(value, bytes) else str(value) for key, value in state.items() if value
         }
-        given = {
-            "genesis": to_wire(_make_genesis(has_l1)),
-            "states": rendered,
-            "deliveries": [*map(to_wire, deliveries)],
-        }
-        assert _assign(given)["solvent"] == is_solvent, name
-        return Case(name, rules, given, not is_solvent)
+    given = {"genesis": to_wire(_make_genesis(has_l1)), "states": rendered, "deliveries": [*map(to_wire, deliveries)]}
+    assert _assign(given)["solvent"] == is_solvent, name
+    return Case(name, rules, given, is_negative=not is_solvent)
 
-    def deposit(rollup: int, gwei: int) -> State:
-        return {"ether_deposited": gwei, f"reserve/{rollup}/eth": gwei}
 
-    exits: State = {f"exit/{BOB.hex()}": PAYEE}
-    sent: State = {ALICE_USD: 95}
-    admitted: State = exits | {"reserve/1/usd": 95, "in_transit/usd": 5}
-    queued: State = admitted | {f"transfer/{BETA}/0": encode(TRANSFER), f"transfer/{BETA}/tail": 1}
-    withdrawn = f"withdrawn/{PAYEE.hex()}"
-    ether = f"balance/eth/{BOB.hex()}"
-    evm: State = {
+def _deposit(rollup: int, *, gwei: int) -> State:
+    """Return the system keys that record a deposit of ether to a rollup."""
+    return {"ether_deposited": gwei, f"reserve/{rollup}/eth": gwei}
+
+
+def _make_evm_state() -> State:
+    """Return an EVM state with a balance of 7 gwei, a withdrawal of 5 gwei, and entries that give no claim."""
+    return {
         f"a/{WALLET.hex()}": _make_account(7 * GWEI + 999),
         f"a/{PAYEE.hex()}": _make_account(GWEI - 1),
         f"a/{bytes(20).hex()}": _make_account(2 * GWEI),
@@ -119,87 +118,143 @@ def _list_assignments() -> list[Case]:
         f"s/{WITHDRAWALS_ADDRESS.hex()}/{2**160:064x}": GWEI.to_bytes(4),
         f"s/{WALLET.hex()}/{PAYEE.hex():0>64}": GWEI.to_bytes(4),
     }
+
+
+def _list_assignments() -> Iterator[Case]:
+    yield _case("With an L1, ether has an empty tree before any deposit", rules="S1.1 S1.2 S4.5 S5.1 S5.2", states={})
+    yield _case(
+        "Without an L1, only the assets of the genesis have trees",
+        rules="S2.2 S5.2",
+        states={EVM: _make_evm_state()},
+        has_l1=False,
+    )
+    yield from _list_payee_cases()
+    yield from _list_transit_cases()
+    yield from _list_vm_cases()
+    yield from _list_insolvent_cases()
+
+
+def _list_payee_cases() -> Iterator[Case]:
+    """Yield cases that show to whom a balance is payable."""
+    holders: State = {f"balance/eth/{fill(number).hex()}": 1 for number in range(20)}
+    yield _case(
+        "Ether is payable to the exit address, or else to the recovery address",
+        rules="S2.1 S2.3 S4.7 S11.1",
+        states={SYSTEM: BOB_EXIT | _deposit(ALPHA, gwei=24), ALPHA: {BOB_ETHER: 4, **holders}},
+    )
+    yield _case(
+        "An exit address does not apply to other assets",
+        rules="S2.1 S2.3 S4.1",
+        states={SYSTEM: BOB_EXIT, ALPHA: {ALICE_USD: 60, BOB_USD: 40}},
+    )
+    yield _case(
+        "Without a recovery address, a pool and an unregistered balance have the zero payee",
+        rules="S2.4 S3.1",
+        states={
+            SYSTEM: {"reserve/1/usd": 0, "reserve/2/usd": 100},
+            ALPHA: {ALICE_USD: 0},
+            BETA: {BOB_USD: 30, "pool/a-usd/usd": 70},
+        },
+    )
+
+
+def _list_transit_cases() -> Iterator[Case]:
+    """Yield cases with amounts that are on their way to a rollup or to the L1."""
+    sent: State = {ALICE_USD: 95}
+    admitted: State = BOB_EXIT | {"reserve/1/usd": 95, "in_transit/usd": 5}
+    queued: State = admitted | {f"transfer/{BETA}/0": encode(TRANSFER), f"transfer/{BETA}/tail": 1}
+    yield _case("A queued transfer belongs to its recipient", rules="S2.1 S2.3", states={SYSTEM: queued, ALPHA: sent})
+    yield _case(
+        "A transfer whose delivery is pending counts once",
+        rules="S2.1",
+        states={SYSTEM: admitted, ALPHA: sent},
+        deliveries=[TRANSFER],
+    )
+    deposit = replace(
+        TRANSFER, source=SYSTEM, destination=ALPHA, asset="eth", sender=fill(1), amount=9, bundle_id=fill(2)
+    )
+    yield _case(
+        "A pending deposit is in transit",
+        rules="S2.1 S2.3 S11.1",
+        states={SYSTEM: BOB_EXIT | {"ether_deposited": 9}},
+        deliveries=[deposit],
+    )
+    withdrawn = f"withdrawn/{PAYEE.hex()}"
+    yield _case(
+        "Withdrawals to one payee from a rollup and from the system state have different ids",
+        rules="S1.2 S2.1 S4.1",
+        states={
+            SYSTEM: {"ether_deposited": 12, "reserve/1/eth": 10, withdrawn: 2},
+            ALPHA: {withdrawn: 6, BOB_ETHER: 4},
+        },
+    )
+
+
+def _list_vm_cases() -> Iterator[Case]:
+    """Yield cases for EVM rollups, and for rollups whose state gives no claims."""
+    yield _case(
+        "An EVM rollup leaves contracts, dust, burned fees and the zero address to the remainder",
+        rules="S2.1 S2.2 S3.1",
+        states={SYSTEM: _deposit(EVM, gwei=20), EVM: _make_evm_state()},
+    )
     delegation = DELEGATION_PREFIX + PAYEE
     delegated: State = {
         f"a/{WALLET.hex()}": _make_account(7 * GWEI, delegation),
         f"c/{keccak(delegation).hex()}/0": delegation,
     }
-    holders: State = {f"balance/eth/{fill(i).hex()}": 1 for i in range(20)}
-    pending_deposit = Transfer(0, ALPHA, "eth", fill(1), BOB, 9, fill(2), 0, 0)
-    return [
-        case("With an L1, ether has an empty tree before any deposit", "S1.1 S1.2 S4.5 S5.1 S5.2", {}),
-        case("Without an L1, only the assets of the genesis have trees", "S2.2 S5.2", {EVM: evm}, has_l1=False),
-        case(
-            "Ether is payable to the exit address, or else to the recovery address",
-            "S2.1 S2.3 S4.7 S11.1",
-            {0: exits | deposit(ALPHA, 24), ALPHA: {ether: 4, **holders}},
-        ),
-        case(
-            "An exit address does not apply to other assets",
-            "S2.1 S2.3 S4.1",
-            {0: exits, ALPHA: {ALICE_USD: 60, BOB_USD: 40}},
-        ),
-        case(
-            "Without a recovery address, a pool and an unregistered balance have the zero payee",
-            "S2.4 S3.1",
-            {
-                0: {"reserve/1/usd": 0, "reserve/2/usd": 100},
-                ALPHA: {ALICE_USD: 0},
-                BETA: {BOB_USD: 30, "pool/a-usd/usd": 70},
-            },
-        ),
-        case("A queued transfer belongs to its recipient", "S2.1 S2.3", {0: queued, ALPHA: sent}),
-        case("A transfer whose delivery is pending counts once", "S2.1", {0: admitted, ALPHA: sent}, TRANSFER),
-        case(
-            "A pending deposit is in transit", "S2.1 S2.3 S11.1", {0: exits | {"ether_deposited": 9}}, pending_deposit
-        ),
-        case(
-            "Withdrawals to one payee from a rollup and from the system state have different ids",
-            "S1.2 S2.1 S4.1",
-            {0: {"ether_deposited": 12, "reserve/1/eth": 10, withdrawn: 2}, ALPHA: {withdrawn: 6, ether: 4}},
-        ),
-        case(
-            "An EVM rollup leaves contracts, dust, burned fees and the zero address to the remainder",
-            "S2.1 S2.2 S3.1",
-            {0: deposit(EVM, 20), EVM: evm},
-        ),
-        case(
-            "An EVM account that delegates to a contract keeps its claim", "S2.1", {0: deposit(EVM, 7), EVM: delegated}
-        ),
-        case(
-            "Each L1 message is a claim without an amount",
-            "S2.1 B11.3",
-            {0: deposit(EVM, 2), EVM: {make_message_key(index, bytes(20), bytes(32)): b"\x01" for index in range(2)}},
-        ),
-        case("The state of an external rollup is ignored", "S3.1", {0: deposit(EXTERNAL, 8), EXTERNAL: {ether: 8}}),
-        case("The state of a plug-in rollup is ignored", "S3.1", {0: deposit(PLUGIN, 8), PLUGIN: {ether: 900}}),
-        case(
-            "Balances above a rollup's reserve are insolvent although the total is right",
-            "S6.1",
-            {0: {"reserve/1/usd": 99}},
-            is_solvent=False,
-        ),
-        case("A total above the supply is insolvent", "S6.1", {0: {"reserve/3/usd": 1}}, is_solvent=False),
-        case("A total below the deposits is insolvent", "S6.1", {0: {"ether_deposited": 1}}, is_solvent=False),
-        case("An asset without a supply is insolvent", "S6.1", {0: {"reserve/3/gold": 1}}, is_solvent=False),
-    ]
+    yield _case(
+        "An EVM account that delegates to a contract keeps its claim",
+        rules="S2.1",
+        states={SYSTEM: _deposit(EVM, gwei=7), EVM: delegated},
+    )
+    messages: State = {make_message_key(index, bytes(20), bytes(32)): b"\x01" for index in range(2)}
+    yield _case(
+        "Each L1 message is a claim without an amount",
+        rules="S2.1 B11.3",
+        states={SYSTEM: _deposit(EVM, gwei=2), EVM: messages},
+    )
+    yield _case(
+        "The state of an external rollup is ignored",
+        rules="S3.1",
+        states={SYSTEM: _deposit(EXTERNAL, gwei=8), EXTERNAL: {BOB_ETHER: 8}},
+    )
+    yield _case(
+        "The state of a plug-in rollup is ignored",
+        rules="S3.1",
+        states={SYSTEM: _deposit(PLUGIN, gwei=8), PLUGIN: {BOB_ETHER: 900}},
+    )
+
+
+def _list_insolvent_cases() -> Iterator[Case]:
+    """Yield cases in which the system state disagrees with the balances or the supply."""
+
+    def case(name: str, *, system: State) -> Case:
+        return _case(name, rules="S6.1", states={SYSTEM: system}, is_solvent=False)
+
+    yield case(
+        "Balances above a rollup's reserve are insolvent although the total is right", system={"reserve/1/usd": 99}
+    )
+    yield case("A total above the supply is insolvent", system={"reserve/3/usd": 1})
+    yield case("A total below the deposits is insolvent", system={"ether_deposited": 1})
+    yield case("An asset without a supply is insolvent", system={"reserve/3/gold": 1})
 
 
 def _build_tree(given: Json) -> Json:
     claims = [decode(from_hex(claim), Claim) for claim in given["claims"]]
     root = compute_sum_root(claims)
-    proofs = [to_wire(ClaimProof.build(claims, i)) for i in range(len(claims))]
+    proofs = [to_wire(ClaimProof.build(claims, index)) for index in range(len(claims))]
     return {"root": to_hex(root.digest), "total": str(root.sum), "proofs": proofs}
 
 
 def _list_trees() -> list[Case]:
-    claims = [
-        to_wire(Claim(ClaimKind.BALANCE, fill(i), PAYEE if i < 16 else fill(i)[:20], 2**58 + i)) for i in range(24)
-    ]
-    counts = {0: "S4.5", 1: "S1.1 S4.2", 2: "S4.3", 5: "S4.4", 7: "S4.4", 14: "S4.1", 15: "S4.7", 24: "S4.7"}
+    claims = []
+    for number in range(24):
+        payee = PAYEE if number < 16 else fill(number)[:20]
+        claims.append(to_wire(Claim(ClaimKind.BALANCE, id=fill(number), payee=payee, amount=2**58 + number)))
+    rules_by_count = {0: "S4.5", 1: "S1.1 S4.2", 2: "S4.3", 5: "S4.4", 7: "S4.4", 14: "S4.1", 15: "S4.7", 24: "S4.7"}
     return [
         Case(f"A tree of {count} claims has one path per claim", rules, {"claims": claims[:count]})
-        for count, rules in counts.items()
+        for count, rules in rules_by_count.items()
     ]
 
 
@@ -210,134 +265,186 @@ def _verify_solvency(given: Json) -> Json:
     return {"asset": proof.asset, "account": to_hex(proof.account), "balances": balances}
 
 
-def _prove(asset: str, account: bytes, claims: list[Claim], *indices: tuple[int, int], **options: Any) -> SolvencyProof:
-    """Return the proof of the claims at these (rollup, index) pairs, under a commitment that certifies the tree."""
-    system: State = {"ether_deposited": options.get("deposited", 12), "burned": 12}
-    entry = ExecutionEntry(options.get("namespace", 0), 5, compute_state_root(system), fill(1))
-    assets = [encode_asset_entry(asset, options.get("root", compute_sum_root(claims))), fill(3) + bytes(16) + b"zinc"]
-    genesis = options.get("genesis", GENESIS)
-    names = (genesis.hash, 0, 5, fill(4), genesis.time_ms, fill(5), genesis.committee.digest)
+def _prove(
+    claims: Sequence[Claim],
+    *,
+    shown: Mapping[int, int],
+    asset: str = "usd",
+    account: bytes = ALICE,
+    root: SumNode | None = None,
+    deposited: int | bytes = 12,
+    deposits_namespace: int = SYSTEM,
+    deposits_key: str = "ether_deposited",
+    signers: Sequence[int] = (0, 1, 2),
+    genesis: Genesis = GENESIS,
+) -> SolvencyProof:
+    """Return a proof under a commitment that certifies the tree of `claims`, or `root` if that is given.
+
+    `shown` maps each rollup that the proof lists to the index of the claim that it shows for that rollup.
+    """
+    system: State = {"ether_deposited": deposited, "burned": 12}
+    entry = ExecutionEntry(
+        deposits_namespace, resolved_height=5, state_root=compute_state_root(system), receipt_root=fill(1)
+    )
+    other_asset = fill(3) + bytes(16) + b"zinc"
+    assets = [encode_asset_entry(asset, root or compute_sum_root(claims)), other_asset]
     commitment = Commitment(
-        *names, fill(6), fill(7), fill(8), compute_root([encode(entry)]), fill(9), compute_root(assets)
+        genesis_hash=genesis.hash,
+        epoch=0,
+        height=5,
+        block_digest=fill(4),
+        time_ms=genesis.time_ms,
+        parent=fill(5),
+        validators_hash=genesis.committee.digest,
+        batch_root=fill(6),
+        pending_root=fill(7),
+        outcome_root=fill(8),
+        exec_root=compute_root([encode(entry)]),
+        next_validators_hash=fill(9),
+        claims_root=compute_root(assets),
     )
-    signatures = samples.sign_quorum(
-        SignatureKind.COMMITMENT, 5, commitment.digest, options.get("signers", (0, 1, 2)), genesis=genesis
+    bitmap, signatures = samples.sign_quorum(
+        SignatureKind.COMMITMENT, commitment.height, commitment.digest, signers, genesis=genesis
     )
-    chain = CertifiedChain((commitment,), CommitmentCertificate(0, 5, commitment.digest, *signatures))
-    key = options.get("key", "ether_deposited")
-    path = MerklePath(0, 1, ())
-    deposits = KeyProof(entry.namespace, key, system[key], TreeProof.build(system, key), 5, fill(1), path)
-    balances = tuple((rollup, ClaimProof.build(claims, index)) for rollup, index in indices)
-    return SolvencyProof(chain, asset, account, balances, MerklePath.build(assets, 0), deposits)
+    certificate = CommitmentCertificate(commitment.epoch, commitment.height, commitment.digest, bitmap, signatures)
+    deposits = KeyProof(
+        namespace=entry.namespace,
+        key=deposits_key,
+        value=system[deposits_key],
+        tree=TreeProof.build(system, deposits_key),
+        resolved_height=entry.resolved_height,
+        receipt_root=entry.receipt_root,
+        entry_path=SINGLE_PATH,
+    )
+    return SolvencyProof(
+        chain=CertifiedChain((commitment,), certificate),
+        asset=asset,
+        account=account,
+        balances=tuple((rollup, ClaimProof.build(claims, index)) for rollup, index in shown.items()),
+        asset_path=MerklePath.build(assets, 0),
+        deposits=deposits,
+    )
+
+
+def _make_balance(rollup: int, key: str, amount: int) -> Claim:
+    return Claim(ClaimKind.BALANCE, compute_claim_id(rollup, key), PAYEE, amount)
+
+
+ALICE_ON_ALPHA = _make_balance(ALPHA, ALICE_USD, 50)
+BOB_ON_ALPHA = _make_balance(ALPHA, BOB_USD, 30)
+ALICE_ON_BETA = _make_balance(BETA, ALICE_USD, 20)
+USD_CLAIMS = (ALICE_ON_ALPHA, BOB_ON_ALPHA, ALICE_ON_BETA)
+ETHER_CLAIMS = (_make_balance(EVM, f"a/{WALLET.hex()}", 5), _make_balance(ALPHA, BOB_ETHER, 7))
 
 
 def prove_sample() -> SolvencyProof:
     """Return a valid proof that Alice holds all usd."""
-    return _prove("usd", ALICE, [Claim(ClaimKind.BALANCE, compute_claim_id(ALPHA, ALICE_USD), PAYEE, 100)], (ALPHA, 0))
+    return _prove([_make_balance(ALPHA, ALICE_USD, 100)], shown={ALPHA: 0})
+
+
+def _prove_ether(claims: Sequence[Claim] = ETHER_CLAIMS, **options: Any) -> SolvencyProof:
+    """Show the first claim as the ether of the EVM account `WALLET`. The options are those of `_prove`."""
+    return _prove(claims, shown={EVM: 0}, asset="eth", account=WALLET, **options)
+
+
+def _add_leaf_examples(examples: Examples) -> None:
+    """Add a proof of Alice's balances, and proofs that show a wrong leaf."""
+    good = _prove(USD_CLAIMS, shown={ALPHA: 0, BETA: 2})
+    on_alpha = good.balances[0]
+    examples.accept("A proof of balances on two rollups", good)
+    examples.reject("One account's leaf shown to another", replace(good, account=BOB))
+    examples.reject("A leaf attributed to another rollup", _prove(USD_CLAIMS, shown={BETA: 0}))
+    examples.reject("A leaf listed twice", replace(good, balances=(on_alpha, on_alpha)))
+    withdrawal = replace(ALICE_ON_ALPHA, kind=ClaimKind.WITHDRAWAL)
+    examples.reject("A withdrawal shown as a balance", _prove([withdrawal, *USD_CLAIMS[1:]], shown={ALPHA: 0}))
+    other_tree = _prove([ALICE_ON_ALPHA, replace(BOB_ON_ALPHA, amount=50), ALICE_ON_BETA], shown={BETA: 2})
+    examples.reject("A second leaf from another tree", replace(good, balances=(on_alpha, *other_tree.balances)))
+
+
+def _add_false_sums(examples: Examples) -> None:
+    """Add proofs whose claims do not add up to the supply of 100 usd."""
+
+    def understate(*claims: Claim) -> SolvencyProof:
+        return _prove(claims, shown={ALPHA: 0}, root=compute_sum_root(claims)._replace(sum=100))
+
+    bobs_half = replace(BOB_ON_ALPHA, amount=50)
+    halves = _prove([ALICE_ON_ALPHA, bobs_half], shown={})
+    sibling = Sibling(bobs_half.node.digest, total=40, is_left=False)
+    inflated = ClaimProof(replace(ALICE_ON_ALPHA, amount=60), path=(sibling,))
+    examples.reject(
+        "A larger balance with a sibling whose sum is understated",
+        replace(halves, balances=((ALPHA, inflated),)),
+        rules="S4.3 S8.1",
+    )
+    examples.reject(
+        "A certified root whose total understates its leaves", understate(ALICE_ON_ALPHA, bobs_half, ALICE_ON_BETA)
+    )
+    wrapping = understate(ALICE_ON_ALPHA, replace(BOB_ON_ALPHA, amount=U64_MAX), replace(ALICE_ON_BETA, amount=51))
+    examples.reject("A sum that equals the supply only modulo 2^64", wrapping, rules="S4.6")
+    examples.reject("A certified total below the supply", _prove(USD_CLAIMS[:2], shown={ALPHA: 0}))
+
+
+def _add_ether_examples(examples: Examples) -> None:
+    """Add proofs for an EVM account, and proofs of the deposits, which are the supply of ether."""
+    wallet, other = ETHER_CLAIMS
+    good = _prove_ether()
+    largest = _prove_ether([wallet, replace(other, amount=U64_MAX - wallet.amount)], deposited=U64_MAX)
+    examples.accept("A total of 2^64 - 1", largest, rules="S4.6")
+    examples.accept("A proof of an EVM account, whose total equals the deposits", good)
+    examples.reject("A certified total above the deposits", _prove_ether([*ETHER_CLAIMS, ALICE_ON_ALPHA]))
+    examples.reject("Deposits that are read from another key", _prove_ether(deposits_key="burned"))
+    uncommitted = replace(good.deposits, resolved_height=4)
+    examples.reject("Deposits that are not under the exec root", replace(good, deposits=uncommitted))
+    wallet_usd = _prove([replace(wallet, amount=100)], shown={EVM: 0}, account=WALLET)
+    examples.reject("An EVM account with an asset other than ether", wallet_usd)
+    examples.reject("Deposits that are read from a rollup", _prove_ether(deposits_namespace=ALPHA))
+    examples.reject("Deposits that are bytes", _prove(USD_CLAIMS, shown={ALPHA: 0}, deposited=b"1"))
+
+
+def _add_position_examples(examples: Examples) -> None:
+    """Put each fault of a commitment or a balance first, in the middle and last."""
+    shown = {ALPHA: 0, BETA: 1, EXTERNAL: 2}
+    alices = tuple(_make_balance(rollup, ALICE_USD, 10) for rollup in shown)
+    claims = alices + (replace(BOB_ON_ALPHA, amount=35),) * 2
+    good = _prove(claims, shown=shown)
+    examples.accept("A proof of balances on three rollups", good)
+    add_longer_chains(examples, _prove_ether(), GENESIS)
+    # A file need not list every rollup, so it stays valid without one of its balances.
+    tampered = list_tamperings("A proof", "S8.1", good, "SolvencyProof.chain")
+    examples.extend(invalid=[example for example in tampered if len(example.value.balances) >= len(shown)])
+    for index, position in name_positions(3).items():
+        subject = f"A proof whose {position} claim"
+        with_bob = put(claims, [index], replace(BOB_ON_ALPHA, amount=10))
+        examples.reject(f"{subject} is another account's", _prove(with_bob, shown=shown))
+        with_withdrawal = put(claims, [index], replace(claims[index], kind=ClaimKind.WITHDRAWAL))
+        examples.reject(f"{subject} is a withdrawal", _prove(with_withdrawal, shown=shown))
+        rollup, proof = good.balances[index]
+        redirected = replace(proof, claim=replace(proof.claim, payee=WALLET))
+        balances = put(good.balances, [index], (rollup, redirected))
+        examples.reject(f"{subject} has another payee", replace(good, balances=balances))
 
 
 def _list_solvency_proofs() -> list[Case]:
-    def balance(rollup: int, key: str, amount: int) -> Claim:
-        return Claim(ClaimKind.BALANCE, compute_claim_id(rollup, key), PAYEE, amount)
+    examples = Examples(rules="S8.1")
+    _add_leaf_examples(examples)
+    _add_false_sums(examples)
+    _add_ether_examples(examples)
+    examples.reject("A tree without a quorum", _prove(USD_CLAIMS, shown={ALPHA: 0}, signers=(0, 1)))
+    _add_position_examples(examples)
 
-    def with_path(proof: SolvencyProof, claim: Claim, *path: Sibling) -> SolvencyProof:
-        return replace(proof, balances=((ALPHA, ClaimProof(claim, path)),))
+    alpha = replace(GENESIS.get_rollup(ALPHA), state=((ALICE_USD, 60), ("kv/usd", 5)))
+    beta = replace(GENESIS.get_rollup(BETA), state=(("pool/a-usd/usd", 40),))
+    pooled = replace(GENESIS, rollups=(alpha, beta))
+    continued = samples.make_continuation(pooled)
+    examples.accept("A supply from a balance and a pool", _prove(USD_CLAIMS, shown={ALPHA: 0}, genesis=pooled))
+    examples.accept("A supply in a continuation", _prove(USD_CLAIMS, shown={ALPHA: 0}, genesis=continued))
+    networks = {genesis.hash: genesis for genesis in (GENESIS, pooled, continued)}
 
-    usd = [balance(ALPHA, ALICE_USD, 50), balance(ALPHA, BOB_USD, 30), balance(BETA, ALICE_USD, 20)]
-    eth = [balance(EVM, f"a/{WALLET.hex()}", 5), balance(ALPHA, f"balance/eth/{BOB.hex()}", 7)]
-    good = _prove("usd", ALICE, usd, (ALPHA, 0), (BETA, 2))
-    pair = [usd[0], replace(usd[1], amount=50)]
-    wrapping = [usd[0], replace(usd[1], amount=U64_MAX), replace(usd[2], amount=51)]
-    ether = _prove("eth", WALLET, eth, (EVM, 0))
-    valid = [
-        ("A proof of balances on two rollups", "S8.1", good),
-        (
-            "A total of 2^64 - 1",
-            "S4.6",
-            _prove("eth", WALLET, [eth[0], replace(eth[1], amount=U64_MAX - 5)], (EVM, 0), deposited=U64_MAX),
-        ),
-        ("A proof of an EVM account, whose total equals the deposits", "S8.1", ether),
-    ]
-    invalid = [
-        ("One account's leaf shown to another", "S8.1", replace(good, account=BOB)),
-        ("A leaf attributed to another rollup", "S8.1", _prove("usd", ALICE, usd, (BETA, 0))),
-        ("A leaf listed twice", "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), (ALPHA, 0))),
-        (
-            "A withdrawal shown as a balance",
-            "S8.1",
-            _prove("usd", ALICE, [replace(usd[0], kind=ClaimKind.WITHDRAWAL), *usd[1:]], (ALPHA, 0)),
-        ),
-        (
-            "A second leaf from another tree",
-            "S8.1",
-            replace(good, balances=(good.balances[0], (BETA, ClaimProof.build([*pair, usd[2]], 2)))),
-        ),
-        (
-            "A larger balance with a sibling whose sum is understated",
-            "S4.3 S8.1",
-            with_path(_prove("usd", ALICE, pair), replace(usd[0], amount=60), Sibling(pair[1].node.digest, 40, False)),
-        ),
-        (
-            "A certified root whose total understates its leaves",
-            "S8.1",
-            _prove("usd", ALICE, [*pair, usd[2]], (ALPHA, 0), root=compute_sum_root([*pair, usd[2]])._replace(sum=100)),
-        ),
-        (
-            "A sum that equals the supply only modulo 2^64",
-            "S4.6",
-            _prove("usd", ALICE, wrapping, (ALPHA, 0), root=compute_sum_root(wrapping)._replace(sum=100)),
-        ),
-        ("A certified total below the supply", "S8.1", _prove("usd", ALICE, usd[:2], (ALPHA, 0))),
-        ("A certified total above the deposits", "S8.1", _prove("eth", WALLET, [*eth, usd[0]], (EVM, 0))),
-        ("Deposits that are read from another key", "S8.1", _prove("eth", WALLET, eth, (EVM, 0), key="burned")),
-        (
-            "Deposits that are not under the exec root",
-            "S8.1",
-            replace(ether, deposits=replace(ether.deposits, resolved_height=4)),
-        ),
-        (
-            "An EVM account with an asset other than ether",
-            "S8.1",
-            _prove("usd", WALLET, [replace(eth[0], amount=100)], (EVM, 0)),
-        ),
-        ("Deposits that are read from a rollup", "S8.1", _prove("eth", WALLET, eth, (EVM, 0), namespace=ALPHA)),
-        ("Deposits that are bytes", "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), deposited=b"1")),
-        ("A tree without a quorum", "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), signers=(0, 1))),
-    ]
-    rollups = (ALPHA, BETA, EXTERNAL)
-    spread = [*(balance(rollup, ALICE_USD, 10) for rollup in rollups), *[replace(usd[1], amount=35)] * 2]
-    three = _prove("usd", ALICE, spread, *((rollup, i) for i, rollup in enumerate(rollups)))
-    linked, unlinked = list_chain_rows(ether, GENESIS)
-    valid += [("A proof of balances on three rollups", "S8.1", three), *linked]
-    # A file need not list every rollup, so it stays valid without one of its balances.
-    tampered = list_tamperings("A proof", "S8.1", three, "SolvencyProof.chain")
-    invalid += [*unlinked, *(row for row in tampered if len(row[2].balances) >= len(rollups))]
-    for i, position in name_positions(3).items():
-        for text, claim in (
-            ("another account's", usd[1]),
-            ("a withdrawal", replace(spread[i], kind=ClaimKind.WITHDRAWAL)),
-        ):
-            claims = list(put(tuple(spread), [i], replace(claim, amount=10)))
-            proof = _prove("usd", ALICE, claims, *((rollup, index) for index, rollup in enumerate(rollups)))
-            invalid.append((f"A proof whose {position} claim is {text}", "S8.1", proof))
-        other_payee = put(three.balances, [i, 1, 0], replace(spread[i], payee=WALLET))
-        invalid.append(
-            (f"A proof whose {position} claim has another payee", "S8.1", replace(three, balances=other_payee))
-        )
+    def make_input(file: SolvencyProof) -> Json:
+        genesis = networks[file.chain.commitments[-1].genesis_hash]
+        return {"genesis": to_wire(genesis), "file": to_wire(file)}
 
-    def give(file: SolvencyProof) -> Json:
-        return {"genesis": to_wire(networks[file.chain.commitments[-1].genesis_hash]), "file": to_wire(file)}
-
-    alpha, beta = (replace(rollup, state=()) for rollup in GENESIS.rollups[:2])
-    pooled = (replace(alpha, state=((ALICE_USD, 60), ("kv/usd", 5))), replace(beta, state=(("pool/a-usd/usd", 40),)))
-    networks = {GENESIS.hash: GENESIS}
-    for subject, genesis in (
-        ("A supply from a balance and a pool", replace(GENESIS, rollups=pooled)),
-        ("A supply in a continuation", samples.make_continuation(replace(GENESIS, rollups=pooled))),
-    ):
-        networks[genesis.hash] = genesis
-        valid.append((subject, "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), genesis=genesis)))
-    return samples.list_validity_cases(_verify_solvency, give, valid, invalid)
+    return examples.to_cases(_verify_solvency, make_input)
 
 
 HANDLERS = [

@@ -1,17 +1,26 @@
 """Vectors for the checks that a client applies to proofs that are valid by themselves."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from itertools import combinations
-from typing import Any
+from typing import Any, NamedTuple
 
 from sequencer_spec import client_checks, proofs
 from sequencer_spec.encoding import decode, encode
 from sequencer_spec.generators import claims, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.light_client import EPOCH_MS, START_MS, History
-from sequencer_spec.generators.proofs import EVM_BUNDLE, FIRST, get_sample_file, prove_layout, prove_outcome
+from sequencer_spec.generators.proofs import (
+    EVM_BUNDLE,
+    FIRST,
+    get_sample_file,
+    make_certificate_file,
+    prove_layout,
+    prove_outcome,
+)
 from sequencer_spec.generators.samples import ALICE, ALPHA, BOB, GENESIS, SMALL_GENESIS, fill, to_wire
-from sequencer_spec.generators.variants import Rows, name_positions, put
+from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.light_client import LightClient
 from sequencer_spec.merkle import MerklePath, compute_root
@@ -25,6 +34,8 @@ from sequencer_spec.types.directory import DirectoryEntry
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.genesis import Genesis
 
+SEQUENCE_KEY = f"sequence/{ALICE.hex()}/2"
+FEE_KEY = f"deposit/{ALICE.hex()}"
 ANY_FILE = (
     StateProof
     | proofs.Receipt
@@ -73,72 +84,127 @@ def _compare(given: Json) -> Json:
     return {}
 
 
-def _list_request_cases() -> list[Case]:
-    rule = "objects#proof-files.31"
+class _Exchange(NamedTuple):
+    """A request for a proof, and the file that a node returns for it."""
+
+    kind: str
+    request: Json
+    file: Any
+
+    def with_request(self, **changes: Json) -> "_Exchange":
+        return self._replace(request=self.request | changes)
+
+    def to_input(self) -> Json:
+        genesis = claims.GENESIS if isinstance(self.file, proofs.SolvencyProof) else GENESIS
+        return {"genesis": to_wire(genesis), "request": {"kind": self.kind, **self.request}, "file": to_wire(self.file)}
+
+
+def _make_honest_exchanges() -> dict[str, _Exchange]:
+    """Return each kind of request with its right answer."""
     alice = to_hex(ALICE)
-    alpha = {"rollup": "alpha"}
-    receipt, inclusion, effects, verdict = map(
-        get_sample_file,
-        (proofs.Receipt, proofs.InclusionProof, proofs.EffectsProof, proofs.CertificateFile),
-    )
-    sequence = f"sequence/{ALICE.hex()}/2"
-    deposit = f"deposit/{ALICE.hex()}"
-    answers: list[tuple[str, Json, Any]] = [
-        ("state", alpha | {"key": "kv/a", "height": 5}, prove_key(genesis=GENESIS)),
-        ("sequence", {"address": alice, "nonce_key": 2, "height": 5}, prove_key(0, sequence, genesis=GENESIS)),
-        ("fee_balance", {"address": alice, "height": 5}, prove_key(0, deposit, genesis=GENESIS)),
-        ("outcome", {"id": to_hex(receipt.outcome.bundle_id)}, receipt),
-        ("inclusion", {"id": to_hex(inclusion.item_id)}, inclusion),
-        ("effects", {"id": to_hex(effects.list_transactions(GENESIS)[-1])}, effects),
-        ("list", alpha | {"height": 5}, get_sample_file(proofs.ListProof)),
-        ("list", {"rollup": "blobs", "height": 5}, get_sample_file(proofs.AbsenceProof)),
-        ("verdict", {"rollup": "gamma", "id": to_hex(verdict.attestation.verdicts[0].bundle_id)}, verdict),
-        ("solvency", {"address": alice, "asset": "usd", "epoch": 0}, claims.prove_sample()),
-    ]
-    others = {"rollup": "beta", "key": "kv/b", "height": 4, "id": to_hex(fill(0xEE))}
-    others |= {"address": to_hex(BOB), "nonce_key": 3, "asset": "eth", "epoch": 1}
-
-    def give(kind: str, request: Json, file: object) -> Json:
-        genesis = claims.GENESIS if isinstance(file, proofs.SolvencyProof) else GENESIS
-        return {"genesis": to_wire(genesis), "request": {"kind": kind, **request}, "file": to_wire(file)}
-
-    heartbeat = samples.certify(HeartbeatAttestation(samples.EXTERNAL, 9))
-    unrelated = proofs.CertificateFile(heartbeat.attestation, b"\5", (), heartbeat.signatures)
-    (requested,) = verdict.attestation.verdicts
-    longer = samples.certify(samples.make_list(requested, replace(requested, bundle_id=fill(9))))
-    two_verdicts = proofs.CertificateFile(longer.attestation, b"\5", (), longer.signatures)
-    valid: Rows = [("A state of any height", rule, give("state", alpha | {"key": "kv/a"}, answers[0][2]))]
-    invalid: Rows = [
-        ("An inclusion proof in place of a receipt", rule, give("outcome", answers[4][1], inclusion)),
-        (
-            "A receipt of which only a leg has the id",
-            rule,
-            give("outcome", {"id": to_hex(receipt.legs[0][0])}, receipt),
+    receipt = get_sample_file(proofs.Receipt)
+    inclusion = get_sample_file(proofs.InclusionProof)
+    effects = get_sample_file(proofs.EffectsProof)
+    certificate = get_sample_file(proofs.CertificateFile)
+    (verdict,) = certificate.attestation.verdicts
+    return {
+        "state": _Exchange(
+            kind="state", request={"rollup": "alpha", "key": "kv/a", "height": 5}, file=prove_key(genesis=GENESIS)
         ),
-        ("Two verdicts in place of one", rule, give("verdict", answers[8][1], two_verdicts)),
-        ("A heartbeat in place of a verdict", rule, give("verdict", answers[8][1], unrelated)),
-        ("A sequence number of a rollup", rule, give(*answers[1][:2], prove_key(ALPHA, sequence, genesis=GENESIS))),
-        ("A fee balance of a rollup", rule, give(*answers[2][:2], prove_key(ALPHA, deposit, genesis=GENESIS))),
-    ]
-    ethereum = prove_outcome(EVM_BUNDLE)
-    for kind, file in (("outcome", ethereum), ("inclusion", ethereum.inclusion)):
-        for i, (digest, _) in enumerate(ethereum.legs):
-            subject = f"An answer to a request of kind {kind} for the hash of the bundle's transaction {i}"
-            valid.append((subject, rule, give(kind, {"id": to_hex(digest)}, file)))
-    for i, position in name_positions(3).items():
-        mixed = prove_layout(1, 0, *put((samples.EVM,) * 3, [i], ALPHA))
-        subject = f"An answer to a request for a leg's digest in a bundle whose {position} leg is not on an EVM rollup"
-        invalid.append((subject, rule, give("inclusion", {"id": to_hex(mixed.legs[i][0])}, mixed)))
-    for kind, request, file in answers:
-        subject = f"An answer of the format {file.KIND} to a request of kind {kind}"
-        valid.append((subject, rule, give(kind, request, file)))
-        if "height" in request:
-            invalid.append((f"{subject} for a later height", rule, give(kind, request | {"height": 6}, file)))
-        invalid += [
-            (f"{subject} for another {name}", rule, give(kind, request | {name: others[name]}, file))
-            for name in request
-        ]
-    return samples.list_validity_cases(_compare, lambda given: given, valid, invalid)
+        "sequence": _Exchange(
+            kind="sequence",
+            request={"address": alice, "nonce_key": 2, "height": 5},
+            file=prove_key(0, SEQUENCE_KEY, genesis=GENESIS),
+        ),
+        "fee_balance": _Exchange(
+            kind="fee_balance", request={"address": alice, "height": 5}, file=prove_key(0, FEE_KEY, genesis=GENESIS)
+        ),
+        "outcome": _Exchange(kind="outcome", request={"id": to_hex(receipt.outcome.bundle_id)}, file=receipt),
+        "inclusion": _Exchange(kind="inclusion", request={"id": to_hex(inclusion.item_id)}, file=inclusion),
+        "effects": _Exchange(
+            kind="effects", request={"id": to_hex(effects.list_transactions(GENESIS)[-1])}, file=effects
+        ),
+        "list": _Exchange(
+            kind="list", request={"rollup": "alpha", "height": 5}, file=get_sample_file(proofs.ListProof)
+        ),
+        "absence": _Exchange(
+            kind="list", request={"rollup": "blobs", "height": 5}, file=get_sample_file(proofs.AbsenceProof)
+        ),
+        "verdict": _Exchange(
+            kind="verdict", request={"rollup": "gamma", "id": to_hex(verdict.bundle_id)}, file=certificate
+        ),
+        "solvency": _Exchange(
+            kind="solvency", request={"address": alice, "asset": "usd", "epoch": 0}, file=claims.prove_sample()
+        ),
+    }
+
+
+def _add_substituted_answers(examples: Examples, honest: dict[str, _Exchange]) -> None:
+    """Add valid files that resemble the right answer, but prove something else."""
+    examples.reject("An inclusion proof in place of a receipt", honest["inclusion"]._replace(kind="outcome"))
+    leg_digest, _ = honest["outcome"].file.legs[0]
+    examples.reject("A receipt of which only a leg has the id", honest["outcome"].with_request(id=to_hex(leg_digest)))
+
+    (verdict,) = honest["verdict"].file.attestation.verdicts
+    two_verdicts = samples.make_list(verdict, replace(verdict, bundle_id=fill(9)))
+    file = make_certificate_file(samples.certify(two_verdicts))
+    examples.reject("Two verdicts in place of one", honest["verdict"]._replace(file=file))
+    file = make_certificate_file(samples.certify(HeartbeatAttestation(samples.EXTERNAL, height=9)))
+    examples.reject("A heartbeat in place of a verdict", honest["verdict"]._replace(file=file))
+
+    on_alpha = prove_key(ALPHA, SEQUENCE_KEY, genesis=GENESIS)
+    examples.reject("A sequence number of a rollup", honest["sequence"]._replace(file=on_alpha))
+    on_alpha = prove_key(ALPHA, FEE_KEY, genesis=GENESIS)
+    examples.reject("A fee balance of a rollup", honest["fee_balance"]._replace(file=on_alpha))
+
+
+def _add_requests_by_leg(examples: Examples) -> None:
+    """Add requests that name a bundle by the digest of a leg, which only bundles on EVM rollups allow."""
+    receipt = prove_outcome(EVM_BUNDLE)
+    for kind, file in {"outcome": receipt, "inclusion": receipt.inclusion}.items():
+        for index, (digest, _) in enumerate(receipt.legs):
+            examples.accept(
+                f"An answer to a request of kind {kind} for the hash of the bundle's transaction {index}",
+                _Exchange(kind=kind, request={"id": to_hex(digest)}, file=file),
+            )
+    for index, position in name_positions(3).items():
+        mixed = prove_layout(leg_namespaces=put((samples.EVM,) * 3, [index], ALPHA))
+        digest, _ = mixed.legs[index]
+        examples.reject(
+            f"An answer to a request for a leg's digest in a bundle whose {position} leg is not on an EVM rollup",
+            _Exchange(kind="inclusion", request={"id": to_hex(digest)}, file=mixed),
+        )
+
+
+def _add_changed_requests(examples: Examples, exchange: _Exchange) -> None:
+    """Add an honest exchange, and its file as the answer to requests that differ in one parameter."""
+    other_values = {
+        "rollup": "beta",
+        "key": "kv/b",
+        "height": 4,
+        "id": to_hex(fill(0xEE)),
+        "address": to_hex(BOB),
+        "nonce_key": 3,
+        "asset": "eth",
+        "epoch": 1,
+    }
+    subject = f"An answer of the format {exchange.file.KIND} to a request of kind {exchange.kind}"
+    examples.accept(subject, exchange)
+    if "height" in exchange.request:
+        examples.reject(f"{subject} for a later height", exchange.with_request(height=6))
+    for name in exchange.request:
+        examples.reject(f"{subject} for another {name}", exchange.with_request(**{name: other_values[name]}))
+
+
+def _list_request_cases() -> list[Case]:
+    honest = _make_honest_exchanges()
+    examples = Examples(rules="objects#proof-files.31")
+    examples.accept("A state of any height", honest["state"]._replace(request={"rollup": "alpha", "key": "kv/a"}))
+    _add_substituted_answers(examples, honest)
+    _add_requests_by_leg(examples)
+    for exchange in honest.values():
+        _add_changed_requests(examples, exchange)
+    return examples.to_cases(_compare, _Exchange.to_input)
 
 
 @samples.report_validity
@@ -154,30 +220,28 @@ def _read_directory(given: Json) -> Json:
 
 def _list_directory_cases() -> list[Case]:
     entries = tuple(DirectoryEntry(rollup, b"", 0 if rollup.id == ALPHA else 3) for rollup in GENESIS.rollups[:3])
-    data = encode(entries)
-    digest = hash_tagged(Tag.DIRECTORY, data)
-    proven = prove_key(0, "directory", digest)
-    absent = prove_key(0, "directory", None)
-    valid = [
-        ("A directory with a proof of its hash", (data, proven)),
-        ("No directory with a proof of absence", (b"", absent)),
-    ]
-    invalid = [
-        ("No directory although the state has a hash", (b"", proven)),
-        ("A directory although the state has no hash", (data, absent)),
-        ("A directory whose hash is under another key", (data, prove_key(0, "kv/directory", digest))),
-        ("A directory whose hash is in a rollup's state", (data, prove_key(ALPHA, "directory", digest))),
-        ("A directory whose hash lacks a quorum", (data, prove_key(0, "directory", digest, signers=(0, 1)))),
-        *(
-            (f"A directory whose {position} rollup is renamed", (encode(put(entries, [i, 0, 1], "fake")), proven))
-            for i, position in name_positions(3).items()
-        ),
-    ]
-    return samples.list_validity_cases(
-        _read_directory,
-        lambda pair: {"genesis": to_wire(SMALL_GENESIS), "directory": to_hex(pair[0]), "file": to_wire(pair[1])},
-        *([(subject, "A50.4", pair) for subject, pair in group] for group in (valid, invalid)),
-    )
+    directory = encode(entries)
+    digest = hash_tagged(Tag.DIRECTORY, directory)
+
+    def give(
+        directory: bytes, *, namespace: int = 0, key: str = "directory", value: bytes | None = digest, **options: Any
+    ) -> Json:
+        file = prove_key(namespace, key, value, **options)
+        return {"genesis": to_wire(SMALL_GENESIS), "directory": to_hex(directory), "file": to_wire(file)}
+
+    examples = Examples(rules="A50.4")
+    examples.accept("A directory with a proof of its hash", give(directory))
+    examples.accept("No directory with a proof of absence", give(b"", value=None))
+    examples.reject("No directory although the state has a hash", give(b""))
+    examples.reject("A directory although the state has no hash", give(directory, value=None))
+    examples.reject("A directory whose hash is under another key", give(directory, key="kv/directory"))
+    examples.reject("A directory whose hash is in a rollup's state", give(directory, namespace=ALPHA))
+    examples.reject("A directory whose hash lacks a quorum", give(directory, signers=(0, 1)))
+    for index, position in name_positions(3).items():
+        renamed = replace(entries[index].rollup, name="fake")
+        forged = put(entries, [index], replace(entries[index], rollup=renamed))
+        examples.reject(f"A directory whose {position} rollup is renamed", give(encode(forged)))
+    return examples.to_cases(_read_directory)
 
 
 @samples.report_validity
@@ -188,12 +252,13 @@ def _check_age(given: Json) -> Json:
 
 
 def _list_age_cases() -> list[Case]:
+    development = SMALL_GENESIS
     public = replace(SMALL_GENESIS, time_ms=START_MS)
     limit = client_checks.DEFAULT_MAX_AGE_MS
 
-    def give(genesis: Genesis, *ages: int, max_age_ms: int = limit) -> Json:
+    def give(genesis: Genesis, *, ages_ms: list[int], max_age_ms: int = limit) -> Json:
         now_ms = START_MS + 10 * limit
-        files = [prove_key(genesis=genesis, height=10**7 - age, time_ms=now_ms - age) for age in ages]
+        files = [prove_key(genesis=genesis, height=10**7 - age, time_ms=now_ms - age) for age in ages_ms]
         return {
             "genesis": to_wire(genesis),
             "files": [*map(to_wire, files)],
@@ -201,26 +266,27 @@ def _list_age_cases() -> list[Case]:
             "max_age_ms": max_age_ms,
         }
 
-    valid = [
-        ("A value of exactly the maximum age", give(public, limit)),
-        ("A value from a block that is ahead of the clock", give(public, -500)),
-        ("A value within a longer configured age", give(public, limit + 1, max_age_ms=2 * limit)),
-        ("An old value of a development network that has stood still", give(SMALL_GENESIS, 5 * limit)),
-        ("A development value that is the maximum age behind another", give(SMALL_GENESIS, limit, 2 * limit)),
-    ]
-    invalid = [
-        ("A value that is one millisecond too old", give(public, limit + 1)),
-        ("A value beyond a shorter configured age", give(public, 5_001, max_age_ms=5_000)),
-        *(
-            (
-                f"A development value that is too far behind the {position} verified block",
-                give(SMALL_GENESIS, *put((limit + 1, limit + 2, limit + 3), [i], limit), 2 * limit + 1),
-            )
-            for i, position in name_positions(3).items()
-        ),
-    ]
-    rows = ([(subject, "E11.1", given) for subject, given in group] for group in (valid, invalid))
-    return samples.list_validity_cases(_check_age, lambda given: given, *rows)
+    examples = Examples(rules="E11.1")
+    examples.accept("A value of exactly the maximum age", give(public, ages_ms=[limit]))
+    examples.accept("A value from a block that is ahead of the clock", give(public, ages_ms=[-500]))
+    examples.accept("A value within a longer configured age", give(public, ages_ms=[limit + 1], max_age_ms=2 * limit))
+    examples.reject("A value that is one millisecond too old", give(public, ages_ms=[limit + 1]))
+    examples.reject("A value beyond a shorter configured age", give(public, ages_ms=[5_001], max_age_ms=5_000))
+
+    examples.accept(
+        "An old value of a development network that has stood still", give(development, ages_ms=[5 * limit])
+    )
+    examples.accept(
+        "A development value that is the maximum age behind another", give(development, ages_ms=[limit, 2 * limit])
+    )
+    for index, position in name_positions(3).items():
+        ages_ms = [limit + 1, limit + 2, limit + 3, 2 * limit + 1]
+        ages_ms[index] = limit
+        examples.reject(
+            f"A development value that is too far behind the {position} verified block",
+            give(development, ages_ms=ages_ms),
+        )
+    return examples.to_cases(_check_age)
 
 
 @samples.report_validity
@@ -230,28 +296,32 @@ def _find_fork(given: Json) -> Json:
     return {"fork": bool(evidence), "evidence": [*map(to_wire, evidence)]}
 
 
-def _list_fork_cases() -> list[Case]:
-    one = prove_key()
+def _list_fork_cases() -> Iterator[Case]:
+    def case(name: str, *, files: list[StateProof], is_negative: bool = False) -> Case:
+        return Case(name, "E12.1", {"genesis": to_wire(SMALL_GENESIS), "files": [*map(to_wire, files)]}, is_negative)
+
+    original = prove_key()
     rival = prove_key(value=2, signers=(1, 2, 3))
-    others = tuple(prove_key(height=height) for height in (6, 7, 8))
-    harmless = {
-        "Two certificates of one commitment are no fork": (one, prove_key(signers=(1, 2, 3))),
-        "Certificates of different heights are no fork": (one, others[0]),
-        "Certificates of different epochs are no fork": (one, prove_key(value=2, epoch=1)),
-    }
-    refused = {
-        "A conflicting certificate without a quorum is invalid and no fork": (one, prove_key(value=2, signers=(0, 1))),
-        "Conflicting certificates convict their common signers": (one, rival),
-        "The evidence does not depend on the order of the certificates": (rival, one),
-        **{
-            f"A conflict with the {position} of three earlier certificates is a fork": (*put(others, [i], one), rival)
-            for i, position in name_positions(3).items()
-        },
-    }
-    return [
-        Case(name, "E12.1", {"genesis": to_wire(SMALL_GENESIS), "files": [*map(to_wire, files)]}, name in refused)
-        for name, files in (harmless | refused).items()
-    ]
+    yield case("Two certificates of one commitment are no fork", files=[original, prove_key(signers=(1, 2, 3))])
+    yield case("Certificates of different heights are no fork", files=[original, prove_key(height=6)])
+    yield case("Certificates of different epochs are no fork", files=[original, prove_key(value=2, epoch=1)])
+    yield case(
+        "A conflicting certificate without a quorum is invalid and no fork",
+        files=[original, prove_key(value=2, signers=(0, 1))],
+        is_negative=True,
+    )
+    yield case("Conflicting certificates convict their common signers", files=[original, rival], is_negative=True)
+    yield case(
+        "The evidence does not depend on the order of the certificates", files=[rival, original], is_negative=True
+    )
+    for index, position in name_positions(3).items():
+        earlier = [prove_key(height=height) for height in (6, 7, 8)]
+        earlier[index] = original
+        yield case(
+            f"A conflict with the {position} of three earlier certificates is a fork",
+            files=[*earlier, rival],
+            is_negative=True,
+        )
 
 
 @samples.report_validity
@@ -266,47 +336,40 @@ def _choose_committees(given: Json) -> Json:
 
 
 def _list_committee_cases() -> list[Case]:
-    h = History(START_MS)
+    history = History(START_MS)
     now_ms = START_MS + 2 * EPOCH_MS + 5_000
-    following = h.committees[2]
-    recent = h.commit(1, 15, time_ms=now_ms, next_validators_hash=following.digest)
+    following = history.committees[2]
+    recent = history.commit(epoch=1, height=15, time_ms=now_ms, next_validators_hash=following.digest)
 
     def give(
-        known: int,
         *commitments: Commitment,
+        known_changes: int = 1,
         validators: object = following.validators,
         signers: tuple[int, ...] = (0, 1, 3),
     ) -> Json:
         last = commitments[-1]
-        chain = CertifiedChain(commitments, h.certify(last, last.epoch, signers, h.committees[last.epoch]))
-        return h.give(*h.changes[:known]) | {
-            "proof": to_wire(chain),
+        certificate = history.certify(last, last.epoch, signers, history.committees[last.epoch])
+        return history.give(*history.changes[:known_changes]) | {
+            "proof": to_wire(CertifiedChain(commitments, certificate)),
             "validators": to_wire(validators),
             "now_ms": str(now_ms),
         }
 
-    before = replace(recent, height=20)
-    valid = [
-        ("The current and the next committee", give(1, recent)),
-        ("Only the next committee after a closing block", give(1, h.changes[1].commitment)),
-        ("Only the next committee once the epoch is known to have ended", give(2, recent)),
-    ]
-    invalid = [
-        (
-            "A next committee with another encryption key",
-            give(1, recent, validators=put(following.validators, [4, 6], b"\2")),
-        ),
-        ("A next committee from a height outside its epoch", give(1, replace(recent, height=5))),
-        ("A next committee without a quorum", give(1, recent, signers=(0, 1))),
-        ("A next committee from a block that is too old", give(1, replace(recent, time_ms=now_ms - 120_001))),
-        ("A next committee whose own epoch is known to have ended", give(3, recent)),
-        (
-            "A next committee under a certificate of its own epoch",
-            give(2, before, h.commit(2, 21, parent=before.digest)),
-        ),
-    ]
-    rows = ([(subject, "H11", given) for subject, given in group] for group in (valid, invalid))
-    return samples.list_validity_cases(_choose_committees, lambda given: given, *rows)
+    examples = Examples(rules="H11")
+    examples.accept("The current and the next committee", give(recent))
+    examples.accept("Only the next committee after a closing block", give(history.changes[1].commitment))
+    examples.accept("Only the next committee once the epoch is known to have ended", give(recent, known_changes=2))
+
+    forged = (*following.validators[:-1], replace(following.validators[-1], encryption_key=b"\2"))
+    examples.reject("A next committee with another encryption key", give(recent, validators=forged))
+    examples.reject("A next committee from a height outside its epoch", give(replace(recent, height=5)))
+    examples.reject("A next committee without a quorum", give(recent, signers=(0, 1)))
+    examples.reject("A next committee from a block that is too old", give(replace(recent, time_ms=now_ms - 120_001)))
+    examples.reject("A next committee whose own epoch is known to have ended", give(recent, known_changes=3))
+    parent = replace(recent, height=20)
+    child = history.commit(epoch=2, height=21, parent=parent.digest)
+    examples.reject("A next committee under a certificate of its own epoch", give(parent, child, known_changes=2))
+    return examples.to_cases(_choose_committees)
 
 
 HANDLERS = [

@@ -2,17 +2,19 @@
 
 from dataclasses import replace
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.encoding import U64_MAX, decode, encode
 from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
-from sequencer_spec.generators.samples import GENESIS, fill, make_leg, to_wire
-from sequencer_spec.generators.variants import Constraints, Rows
+from sequencer_spec.generators.examples import Examples
+from sequencer_spec.generators.samples import ALPHA, BETA, EVM, EXTERNAL, GENESIS, GETH, fill, make_leg, to_wire
+from sequencer_spec.generators.variants import Constraints
 from sequencer_spec.merkle import MerklePath
 from sequencer_spec.proofs import CertifiedChain, ListProof
+from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.attestation import Assertion, Attestation, BundleVerdict, RootAttestation, Verdict
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash, decode_payload
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
@@ -53,8 +55,40 @@ DIGESTED_TYPES = ("Leg", "Commitment", "Attestation", "BatchHeader", "BlockHeade
 CLIENT_TYPES = ("Operation", "Leg", "Commitment", "OutcomeLeaf")
 SIGNATURE = b"\x55" * 64
 HEADER = replace(GENESIS.header, view=2, height=1)
-BATCH = Batch(BatchHeader(0, 1, 1, fill(0), compute_payload_hash(b"\x90"), 1, 0), SIGNATURE, b"\x90")
-COMMITMENT = Commitment(fill(0x11), 0, 5, fill(0x22), 1_700_000_000_000, *(fill(0x11 * n) for n in range(3, 11)))
+EMPTY_PAYLOAD = encode([])
+BATCH_HEADER = BatchHeader(
+    epoch=0,
+    lane=1,
+    position=1,
+    parent=fill(0),
+    payload_hash=compute_payload_hash(EMPTY_PAYLOAD),
+    payload_bytes=1,
+    item_count=0,
+)
+BATCH = Batch(BATCH_HEADER, SIGNATURE, EMPTY_PAYLOAD)
+COMMITMENT = Commitment(
+    genesis_hash=fill(0x11),
+    epoch=0,
+    height=5,
+    block_digest=fill(0x22),
+    time_ms=1_700_000_000_000,
+    parent=fill(0x33),
+    validators_hash=fill(0x44),
+    batch_root=fill(0x55),
+    pending_root=fill(0x66),
+    outcome_root=fill(0x77),
+    exec_root=fill(0x88),
+    next_validators_hash=fill(0x99),
+    claims_root=fill(0xAA),
+)
+YES = BundleVerdict(EXTERNAL, bundle_id=fill(1), verdict=Verdict.YES, reason="", outputs=(), assumption=fill(2))
+ABORT = OutcomeLeaf(fill(1), Status.ABORT, reason="CONTENDED", fee=1_000)
+ASSERTION = Assertion(EXTERNAL, height=5, segment=0, start_root=fill(1), results=(Void(fill(3)), Applied(fill(2))))
+OFFENCE = ConsensusOffence(
+    key=fill(1), rule=1, epoch=0, number=7, first=(fill(1), SIGNATURE), second=(fill(2), SIGNATURE)
+)
+RANGE = InboxBody(epoch=0, first_index=0, previous_hash=fill(1), entries=(b"\4",), signers=(fill(1),))
+PLUGIN = Plugin(version="1.0", has_balances=True)
 CHAIN = CertifiedChain((COMMITMENT,), CommitmentCertificate(0, 5, COMMITMENT.digest, b"\1", (SIGNATURE,)))
 
 
@@ -64,9 +98,30 @@ def _decode_object(given: Json) -> Json:
     return {"digest": to_hex(value.digest)} if given["type"] in DIGESTED_TYPES else {}
 
 
-def _derive_object_rows() -> tuple[Rows, Rows]:
-    """Return the rows for the constraints of each type. The client's types come first, so they get the shared ones."""
-    four = range(4)
+class _RawObject(NamedTuple):
+    """Bytes or an array that a case tries to decode as one of `TYPES`."""
+
+    type_name: str
+    content: object
+
+
+def _make_object_input(value: object) -> Json:
+    if isinstance(value, _RawObject):
+        return {"type": value.type_name, "bytes": to_wire(value.content)}
+    type_name = next(name for name, kind in TYPES.items() if isinstance(value, kind))
+    return {"type": type_name, "bytes": to_wire(value)}
+
+
+def _make_put(*arguments: Any) -> Operation:
+    return Operation("put", arguments)
+
+
+def _add_client_constraints(constraints: Constraints) -> None:
+    """Add samples of the types that every client decodes."""
+    constraints.add("An operation", "objects#operation", _make_put(1, "a", b"a"))
+    constraints.add("An operation with a reference", "objects#operation", _make_put(OutputReference(0, "a")))
+    access = tuple((f"kv/{number}", AccessMode.READ) for number in range(4))
+    constraints.add("A leg", "objects#leg", make_leg(access=access, entries=(b"a",)))
     conditions = {
         "an expected amount": Equals("a", 1),
         "expected bytes": Equals("a", b"a"),
@@ -74,147 +129,170 @@ def _derive_object_rows() -> tuple[Rows, Rows]:
         "a range": InRange("a", 1, 2),
         "a nonce": NonceIs(fill(1), 1),
     }
-    leg = make_leg(access=tuple((f"kv/{i}", AccessMode.READ) for i in four), entries=(b"a",))
-    verdict = BundleVerdict(3, fill(1), Verdict.YES, "", tuple((i, "a", 1) for i in four), fill(2))
-    refusal = replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())
-    assertion = Assertion(3, 5, 0, fill(1), (Void(fill(3)), Applied(fill(2))))
-    step = Step(None, samples.TRANSFER, 5, 6, ((0, "a", 1),))
-    signed = [(fill(i), SIGNATURE) for i in (1, 2)]
-    segments = [ProvenSegments(i + 1, 0, 1, fill(1), 2, tuple(four)) for i in four]
-    hosts = (fill(2), fill(3), fill(4))
-    proofs = (SIGNATURE, bytes(65), bytes(65), (SIGNATURE,) * 3)
-    examples: list[tuple[str, str, Any]] = [
-        ("An operation", "operation", Operation("put", (1, "a", b"a"))),
-        ("An operation with a reference", "operation", Operation("put", (OutputReference(0, "a"),))),
-        ("A leg", "leg", leg),
-        *(
-            (f"A leg with {text}", "condition", make_leg(conditions=(condition,)))
-            for text, condition in conditions.items()
-        ),
-        ("A commitment", "commitment", COMMITMENT),
-        ("An abort", "outcomeleaf", OutcomeLeaf(fill(1), Status.ABORT, "CONTENDED", 1_000)),
-        ("A bundle", "bundle", samples.make_bundle(make_leg(operations=()), deps=(fill(1),))),
-        ("A batch header", "batchheader", BATCH.header),
-        ("A block header", "blockheader", HEADER),
-        ("A YES", "bundleverdict", samples.make_list(verdict)),
-        ("A NO", "bundleverdict", samples.make_list(refusal)),
-        ("A list", "verdictlist", samples.make_list(refusal, replace(refusal, bundle_id=fill(3)))),
-        ("A root", "rootattestation", RootAttestation(3, 5, 4, fill(1), fill(2))),
-        ("An assertion", "assertion", assertion),
-        ("A transfer", "transfer", samples.TRANSFER),
-        ("A step", "step", step),
-        ("A challenge", "challenge", Challenge(assertion, (fill(1),), 0, step, (b"a",))),
-        ("A validity proof", "validityproof", ValidityProof(tuple(segments), b"proof")),
-        ("A request for an embedded rollup", "A51", RollupRequest("notes", "transfer", state_quota=1)),
-        (
-            "A request for an EVM",
-            "A51",
-            RollupRequest("notes", "evm", (fill(1),), None, 0, 10**7, bytes(20), bytes(20)),
-        ),
-        ("A request for a plug-in", "A51", RollupRequest("notes", "shop", (fill(1),), Plugin("1.0", True))),
-        ("An executor's key", "A52", ExecutorKey(3, 0, samples.ALICE, SIGNATURE)),
-        ("A registration", "K2", Registration("v4", fill(1), bytes(20), bytes(33), hosts, "a:1", *proofs)),
-        ("An offence", "K3", ConsensusOffence(fill(1), 1, 0, 7, *signed)),
-        ("A nullify and a finalize vote", "K3", ConsensusOffence(fill(1), 3, 0, 7, (fill(0), SIGNATURE), signed[1])),
-        ("An L1 offence", "K3", L1Offence(bytes(20), 0, (bytes(320), bytes(65)), (b"\1" * 320, bytes(65)))),
-        ("A range", "B4", InboxBody(0, 0, fill(1), (b"\4",), (fill(1),))),
-    ]
-    constraints = Constraints()
-    for subject, section, sample in examples:
-        constraints.add(subject, section if section[0].isupper() else f"objects#{section}", sample)
+    for text, condition in conditions.items():
+        constraints.add(f"A leg with {text}", "objects#condition", make_leg(conditions=(condition,)))
+    constraints.add("A commitment", "objects#commitment", COMMITMENT)
+    constraints.add("An abort", "objects#outcomeleaf", ABORT)
 
-    def name_types(rows: Rows) -> Rows:
-        return [
-            (subject, rules, (next(name for name, kind in TYPES.items() if isinstance(value, kind)), value))
-            for subject, rules, value in rows
-        ]
 
-    return name_types(constraints.valid), name_types(constraints.invalid)
+def _add_block_constraints(constraints: Constraints) -> None:
+    """Add samples of headers, and of the items that a block orders."""
+    constraints.add("A bundle", "objects#bundle", samples.make_bundle(make_leg(operations=()), deps=(fill(1),)))
+    constraints.add("A batch header", "objects#batchheader", BATCH.header)
+    constraints.add("A block header", "objects#blockheader", HEADER)
+    yes = replace(YES, outputs=tuple((leg, "a", 1) for leg in range(4)))
+    no = replace(YES, verdict=Verdict.NO, reason="TOO_LOW@legs[0]")
+    constraints.add("A YES", "objects#bundleverdict", samples.make_list(yes))
+    constraints.add("A NO", "objects#bundleverdict", samples.make_list(no))
+    constraints.add("A list", "objects#verdictlist", samples.make_list(no, replace(no, bundle_id=fill(3))))
+    root = RootAttestation(EXTERNAL, height=5, resolved_height=4, state_root=fill(1), receipt_root=fill(2))
+    constraints.add("A root", "objects#rootattestation", root)
+    constraints.add("An assertion", "objects#assertion", ASSERTION)
+    constraints.add("A transfer", "objects#transfer", samples.TRANSFER)
+
+
+def _add_upload_constraints(constraints: Constraints) -> None:
+    """Add samples of what challengers and provers upload."""
+    step = Step(bundle=None, transfer=samples.TRANSFER, height=5, time_ms=6, inputs=((0, "a", 1),))
+    constraints.add("A step", "objects#step", step)
+    challenge = Challenge(ASSERTION, step_digests=(fill(1),), index=0, step=step, witness=(b"a",))
+    constraints.add("A challenge", "objects#challenge", challenge)
+    segments = tuple(
+        ProvenSegments(rollup, first_segment=0, end_segment=1, root=fill(1), size=2, void_steps=(0, 1, 2, 3))
+        for rollup in range(1, 5)
+    )
+    constraints.add("A validity proof", "objects#validityproof", ValidityProof(segments, b"proof"))
+
+
+def _add_system_constraints(constraints: Constraints) -> None:
+    """Add samples of the arguments of system operations, and of an inbox range."""
+    constraints.add("A request for an embedded rollup", "A51", RollupRequest("notes", "transfer", state_quota=1))
+    evm = RollupRequest(
+        "notes", "evm", seats=(fill(1),), gas_per_second=10**7, funded_address=bytes(20), recovery_address=bytes(20)
+    )
+    constraints.add("A request for an EVM", "A51", evm)
+    constraints.add("A request for a plug-in", "A51", RollupRequest("notes", "shop", seats=(fill(1),), plugin=PLUGIN))
+    key = ExecutorKey(EXTERNAL, seat=0, public_key=samples.ALICE, proof=SIGNATURE)
+    constraints.add("An executor's key", "A52", key)
+    registration = Registration(
+        name="v4",
+        public_key=fill(1),
+        l1_address=bytes(20),
+        encryption_key=bytes(33),
+        hosts=(fill(2), fill(3), fill(4)),
+        address="a:1",
+        consensus_proof=SIGNATURE,
+        l1_proof=bytes(65),
+        encryption_proof=bytes(65),
+        host_proofs=(SIGNATURE,) * 3,
+    )
+    constraints.add("A registration", "K2", registration)
+    constraints.add("An offence", "K3", OFFENCE)
+    constraints.add("A nullify and a finalize vote", "K3", replace(OFFENCE, rule=3, first=(fill(0), SIGNATURE)))
+    l1_offence = L1Offence(key=bytes(20), epoch=0, first=(bytes(320), bytes(65)), second=(b"\1" * 320, bytes(65)))
+    constraints.add("An L1 offence", "K3", l1_offence)
+    constraints.add("A range", "B4", RANGE)
+
+
+def _add_encoding_examples(examples: Examples) -> None:
+    """Add values at the edges of the subset of MessagePack that the protocol allows."""
+
+    def argument(encoding: str) -> _RawObject:
+        """Return the operation `put` with one argument, whose encoding is given in hex."""
+        return _RawObject("Operation", bytes.fromhex("92 a3707574 91" + encoding))
+
+    type_rule = "objects#encoding.1"
+    form_rule = "objects#encoding.2"
+    examples.accept("The largest integer", _make_put(U64_MAX), rules=f"{type_rule} {form_rule}")
+    largest = _make_put("é" * 64, bytes(1_024), *range(6))
+    examples.accept("An operation with arguments of the largest sizes", largest, rules=form_rule)
+    examples.accept("A text that starts with a byte order mark", _make_put("\ufeffa"), rules=f"{type_rule} {form_rule}")
+
+    examples.reject("A negative integer", argument("ff"), rules=type_rule)
+    examples.reject("A float", argument("cb3ff0000000000000"), rules=type_rule)
+    examples.reject("A map", argument("80"), rules=type_rule)
+    examples.reject("An extension", argument("d40100"), rules=type_rule)
+    examples.reject("A text that is not UTF-8", argument("a1ff"), rules=type_rule)
+    examples.reject("A text with a surrogate", argument("a3eda080"), rules=type_rule)
+
+    canonical_rules = "objects#encoding.2 objects#encoding.6"
+    examples.reject("The integer 127 in two bytes", argument("cc7f"), rules=f"{canonical_rules} G2.2")
+    examples.reject("The integer 65,535 in five bytes", argument("ce0000ffff"), rules=canonical_rules)
+    examples.reject("A positive integer in a signed format", argument("d10100"), rules=canonical_rules)
+    examples.reject("A short text with a length byte", argument("d90161"), rules=canonical_rules)
+    examples.reject("A short byte string with a 16-bit length", argument("c5000161"), rules=canonical_rules)
+    examples.reject("A short array with a 16-bit length", argument("dc000200a161"), rules=canonical_rules)
+
+    examples.reject("An object with a trailing byte", argument("00c0"), rules="objects#encoding.3 G2.2")
+    examples.reject("A truncated object", argument("c40261"), rules="objects#encoding.6")
+    examples.reject("An empty input", _RawObject("Operation", b""), rules="objects#encoding.6")
+    long_list = ListProof(CHAIN, ALPHA, leaves=(b"",) * 65_537, entry_path=MerklePath(0, 1, ()))
+    examples.reject("An array of 65,537 elements", long_list, rules="objects#encoding.4")
+    examples.reject("A text of 1,025 bytes", replace(ABORT, reason="x" * 1_025), rules="objects#encoding.5")
+
+
+def _add_leg_examples(examples: Examples) -> None:
+    """Add legs and operations that are canonically encoded, and valid or not by their fields."""
+    examples.reject("An object with a surplus field", _RawObject("Operation", ("put", (), None)))
+    examples.reject("An object without its last field", _RawObject("Leg", (1, fill(1), (), (), None)))
+    examples.reject("A boolean in place of an integer", make_leg(rollup=True))
+    examples.reject("A name with a capital letter", Operation("Put", ()))
+    examples.reject("A state key that ends with a newline", make_leg(conditions=(AtLeast("a\n", 1),)))
+    examples.reject("A text argument of 65 characters in 130 bytes", _make_put("é" * 65), rules="objects#operation")
+    examples.reject("A nil argument", _make_put(None), rules="objects#operation")
+    examples.reject("A condition of kind 7", make_leg(conditions=((7, 1, 2),)), rules="objects#condition")
+
+    rule = "objects#leg"
+    reference = OutputReference(leg=0, name="a")
+    operations = [Operation("put", (reference,) * 8)] * 4
+    examples.accept("A leg with 32 references", make_leg(ALPHA, *operations), rules=rule)
+    examples.accept(
+        "A leg with 32 references in five operations", make_leg(ALPHA, *operations, _make_put()), rules=rule
+    )
+    examples.reject("A leg with 33 references", make_leg(ALPHA, *operations, _make_put(reference)), rules=rule)
+    access = (("B", AccessMode.READ), ("a", AccessMode.WRITE))
+    examples.accept("A leg with an access set", make_leg(access=access), rules=rule)
+
+
+def _add_node_object_examples(examples: Examples) -> None:
+    """Add objects that validators and executors produce."""
+    examples.accept("A batch header", BATCH.header, rules="objects#batchheader")
+    examples.accept("A block header with flags 15", replace(HEADER, flags=15), rules="objects#blockheader")
+    examples.accept("A commitment", COMMITMENT, rules="objects#commitment")
+    examples.reject("A pending outcome", replace(ABORT, status=Status.PENDING, reason=""), rules="objects#outcomeleaf")
+
+    rule = "objects#bundleverdict"
+    yes = replace(YES, outputs=((0, "b", 1), (1, "a", 0)))
+    no = replace(YES, verdict=Verdict.NO, reason="TOO_LOW@legs[1].conditions[0]")
+    examples.accept("A YES with outputs", samples.make_list(yes), rules=rule)
+    examples.accept("A NO with a reason", samples.make_list(no), rules=rule)
+    examples.reject("A YES with a reason", samples.make_list(replace(YES, reason=no.reason)), rules=rule)
+    examples.reject("A NO whose reason has no path", samples.make_list(replace(no, reason="TOO_LOW")), rules=rule)
+    examples.reject("A NO with outputs", samples.make_list(replace(no, outputs=((0, "a", 1),))), rules=rule)
+
+    offence = replace(OFFENCE, rule=3, first=(fill(0), SIGNATURE), second=(fill(0), SIGNATURE))
+    examples.accept("A nullify and a finalize vote for the zero digest", offence, rules="K3")
+    examples.reject("A range with 17 forced items", replace(RANGE, entries=(b"\2",) * 17), rules="B4")
+    assertion = replace(ASSERTION, results=(Applied(fill(2), samples.TRANSFER), Void(fill(3))))
+    examples.accept("An assertion", assertion, rules="objects#assertion")
+    long_assertion = replace(ASSERTION, results=(Void(fill(3)),) * 257)
+    examples.reject("An assertion with 257 results", long_assertion, rules="objects#assertion")
 
 
 @cache
 def _list_object_cases() -> list[Case]:
-    def argument(text: str) -> tuple[str, bytes]:
-        return "Operation", bytes.fromhex("92 a3707574 91" + text)
-
-    def operation(*arguments: Any, name: str = "put") -> tuple[str, Operation]:
-        return "Operation", Operation(name, arguments)
-
-    def leg(*operations: Operation, **changes: Any) -> tuple[str, Leg]:
-        return "Leg", replace(make_leg(1, *operations), **changes)
-
-    def verdict(**changes: Any) -> tuple[str, Attestation]:
-        return "Attestation", samples.make_list(
-            replace(BundleVerdict(3, fill(1), Verdict.YES, "", (), fill(2)), **changes)
-        )
-
-    def assertion(*results: object) -> tuple[str, object]:
-        return "Attestation", (Assertion.KIND, 3, 5, 0, fill(1), results)
-
-    references = (Operation("put", (OutputReference(0, "a"),) * 8),) * 4
-    read = AccessMode.READ
-    no = {"verdict": Verdict.NO, "reason": "TOO_LOW@legs[1].conditions[0]"}
-    zero = fill(0), SIGNATURE
-    legs = "objects#leg"
-    attestations = "objects#bundleverdict"
-    valid = [
-        ("The largest integer", "1 2", operation(U64_MAX)),
-        ("An operation with arguments of the largest sizes", "2", operation("é" * 64, bytes(1_024), *range(6))),
-        ("A text that starts with a byte order mark", "1 2", operation("\ufeffa")),
-        ("A leg with 32 references", legs, leg(*references)),
-        ("A leg with 32 references in five operations", legs, leg(*references, Operation("put", ()))),
-        ("A leg with an access set", legs, leg(access=(("B", read), ("a", AccessMode.WRITE)))),
-        ("A batch header", "objects#batchheader", ("BatchHeader", BATCH.header)),
-        ("A block header with flags 15", "objects#blockheader", ("BlockHeader", replace(HEADER, flags=15))),
-        ("A commitment", "objects#commitment", ("Commitment", COMMITMENT)),
-        ("A YES with outputs", attestations, verdict(outputs=((0, "b", 1), (1, "a", 0)))),
-        ("A NO with a reason", attestations, verdict(**no)),
-        (
-            "A nullify and a finalize vote for the zero digest",
-            "K3",
-            ("Offence", ConsensusOffence(fill(1), 3, 0, 7, zero, zero)),
-        ),
-        ("An assertion", "objects#assertion", assertion(Applied(fill(2), samples.TRANSFER), Void(fill(3)))),
-    ]
-    invalid = [
-        ("A negative integer", "1", argument("ff")),
-        ("A float", "1", argument("cb3ff0000000000000")),
-        ("A map", "1", argument("80")),
-        ("An extension", "1", argument("d40100")),
-        ("A text that is not UTF-8", "1", argument("a1ff")),
-        ("A text with a surrogate", "1", argument("a3eda080")),
-        ("The integer 127 in two bytes", "2 6 G2.2", argument("cc7f")),
-        ("The integer 65,535 in five bytes", "2 6", argument("ce0000ffff")),
-        ("A positive integer in a signed format", "2 6", argument("d10100")),
-        ("A short text with a length byte", "2 6", argument("d90161")),
-        ("A short byte string with a 16-bit length", "2 6", argument("c5000161")),
-        ("A short array with a 16-bit length", "2 6", argument("dc000200a161")),
-        ("An object with a trailing byte", "3 G2.2", argument("00c0")),
-        ("A truncated object", "6", argument("c40261")),
-        ("An empty input", "6", ("Operation", b"")),
-        ("An array of 65,537 elements", "4", ("ListProof", ListProof(CHAIN, 1, (b"",) * 65_537, MerklePath(0, 1, ())))),
-        ("A text of 1,025 bytes", "5", ("OutcomeLeaf", OutcomeLeaf(fill(1), Status.ABORT, "x" * 1_025, 1_000))),
-        ("An object with a surplus field", "objects#encoding", ("Operation", ("put", (), None))),
-        ("An object without its last field", "objects#encoding", ("Leg", (1, fill(1), (), (), None))),
-        ("A boolean in place of an integer", "objects#encoding", leg(rollup=True)),
-        ("A name with a capital letter", "objects#encoding", operation(name="Put")),
-        ("A state key that ends with a newline", "objects#encoding", leg(conditions=(AtLeast("a\n", 1),))),
-        ("A text argument of 65 characters in 130 bytes", "objects#operation", operation("é" * 65)),
-        ("A nil argument", "objects#operation", operation(None)),
-        ("A condition of kind 7", "objects#condition", leg(conditions=((7, 1, 2),))),
-        ("A leg with 33 references", legs, leg(*references, Operation("put", (OutputReference(0, "a"),)))),
-        ("A pending outcome", "objects#outcomeleaf", ("OutcomeLeaf", OutcomeLeaf(fill(1), Status.PENDING, "", 1_000))),
-        ("A YES with a reason", attestations, verdict(reason=no["reason"])),
-        ("A NO whose reason has no path", attestations, verdict(verdict=Verdict.NO, reason="TOO_LOW")),
-        ("A NO with outputs", attestations, verdict(**no, outputs=((0, "a", 1),))),
-        ("A range with 17 forced items", "B4", ("InboxBody", InboxBody(0, 0, fill(1), (b"\2",) * 17, (fill(1),)))),
-        ("An assertion with 257 results", "objects#assertion", assertion(*[Void(fill(3))] * 257)),
-    ]
-    within, outside = _derive_object_rows()
-    cases = samples.list_validity_cases(
-        _decode_object, lambda pair: {"type": pair[0], "bytes": to_wire(pair[1])}, valid + within, invalid + outside
-    )
-    return samples.expand_rules("objects#encoding", cases)
+    examples = Examples(rules="objects#encoding")
+    _add_encoding_examples(examples)
+    _add_leg_examples(examples)
+    _add_node_object_examples(examples)
+    # A constraint is tested with the first type that has it, so the client's types come first.
+    constraints = Constraints()
+    _add_client_constraints(constraints)
+    _add_block_constraints(constraints)
+    _add_upload_constraints(constraints)
+    _add_system_constraints(constraints)
+    examples.extend(constraints.valid, constraints.invalid)
+    return examples.to_cases(_decode_object, _make_object_input)
 
 
 def _read_payload(given: Json) -> Json:
@@ -236,7 +314,12 @@ def _list_payload_cases() -> list[Case]:
             "A well-formed payload has its items, even invalid ones", "objects#batch", {"payload": to_wire([b"a", b""])}
         ),
         *(
-            Case(f"A payload with {fault} has no items", "objects#batch.1", {"payload": to_hex(payload)}, True)
+            Case(
+                f"A payload with {fault} has no items",
+                "objects#batch.1",
+                {"payload": to_hex(payload)},
+                is_negative=True,
+            )
             for fault, payload in malformed.items()
         ),
     ]
@@ -254,199 +337,391 @@ def _describe_genesis(given: Json) -> Json:
     }
 
 
-def _list_genesis_cases() -> list[Case]:
-    def rollup(index: int, **changes: Any) -> Genesis:
-        return replace(
-            GENESIS,
-            rollups=tuple(replace(rollup, **changes) if rollup.id == index else rollup for rollup in GENESIS.rollups),
-        )
+L1_ADDRESSES = tuple(bytes([number]) * 20 for number in range(1, 5))
+EXECUTORS = GENESIS.get_rollup(EXTERNAL).executors
+VALIDATOR_KEY = GENESIS.validators[0].public_key
+SEAT_OF_VALIDATOR = replace(EXECUTORS[0], account=VALIDATOR_KEY)
+SMALL_ORDER_KEY = (1).to_bytes(32, "little")
 
-    def validator(**changes: Any) -> Genesis:
-        return replace(GENESIS, validators=(*GENESIS.validators[:3], replace(GENESIS.validators[3], **changes)))
 
-    def parameters(**changes: Any) -> Genesis:
-        return replace(GENESIS, parameters=Parameters(**changes))
+def _with_rollup(rollup_id: int, **changes: Any) -> Genesis:
+    rollups = tuple(replace(rollup, **changes) if rollup.id == rollup_id else rollup for rollup in GENESIS.rollups)
+    return replace(GENESIS, rollups=rollups)
 
-    def with_l1(*addresses: bytes) -> Genesis:
-        validators = tuple(
-            replace(validator, l1_address=addresses[i]) for i, validator in enumerate(GENESIS.validators)
-        )
-        return replace(GENESIS, validators=validators, l1=L1Config(1, b"\xcc" * 20))
 
-    def with_second_external(public_key: bytes) -> Genesis:
-        first = GENESIS.get_rollup(samples.EXTERNAL)
-        second = replace(first, id=99, name="second", executors=(replace(first.executors[0], public_key=public_key),))
-        return replace(GENESIS, rollups=(*GENESIS.rollups, second))
+def _with_client_rollup(*, chain_id: int = 0, **changes: Any) -> Genesis:
+    return _with_rollup(GETH, vm="client", chain_id=chain_id, **changes)
 
-    def client(**changes: Any) -> Genesis:
-        return rollup(samples.GETH, **{"vm": "client", "chain_id": 0, **changes})
 
-    def secure(index: int = samples.EXTERNAL, security: str = Security.OPTIMISTIC, **changes: Any) -> Genesis:
-        return rollup(index, **{"security": security, "gas_per_second": 4_000_000, **changes})
+def _with_security(
+    rollup_id: int = EXTERNAL, *, security: str = Security.OPTIMISTIC, gas_per_second: int = 4_000_000, **changes: Any
+) -> Genesis:
+    return _with_rollup(rollup_id, security=security, gas_per_second=gas_per_second, **changes)
 
-    addresses = [bytes([index]) * 20 for index in range(1, 5)]
-    external = samples.EXTERNAL
-    executors = GENESIS.get_rollup(samples.EXTERNAL).executors
-    copied = replace(executors[0], public_key=GENESIS.validators[0].public_key)
-    seated = replace(executors[0], account=GENESIS.validators[0].public_key)
-    oversized = (replace(GENESIS.rollups[0], state_quota=2**40 + 1), *GENESIS.rollups[1:])
-    crowded = replace(parameters(max_batch_bytes=1 << 20), validators=samples.list_validators(*[1] * 64))
-    continued = samples.make_continuation(with_l1(*addresses), 7, 90)
 
-    def upgrade(next_size: int, is_closing: bool = True) -> Genesis:
-        recovery = samples.make_continuation(parameters(max_batch_bytes=1 << 20), 7, 90, is_closing)
-        assert recovery.predecessor is not None
-        members = crowded.founders.validators
-        kept = replace(recovery.predecessor, committees=(members[1:8], members[:next_size]), is_recovery=False)
-        return replace(recovery, predecessor=kept)
+def _with_second_external(executor_key: bytes) -> Genesis:
+    executor = replace(EXECUTORS[0], public_key=executor_key)
+    second = replace(GENESIS.get_rollup(EXTERNAL), id=99, name="second", executors=(executor,))
+    return replace(GENESIS, rollups=(*GENESIS.rollups, second))
 
-    valid = [
-        ("An upgrade whose committees differ from its founders", "15 23 24 U3", upgrade(63)),
-        ("A continuation within an epoch", "19 U3", continued),
-        ("A continuation after a closing block", "19 U3", samples.make_continuation(secure(), 7, 90, True)),
-        ("A genesis with every kind of rollup", "1 3 5 6 7", GENESIS),
-        ("An optimistic rollup", "20 22", secure()),
-        ("An optimistic rollup with a plug-in", "20", secure(vm="counter", plugin=Plugin("1.0", True))),
-        ("A validity rollup", "21", secure(security=Security.VALIDITY)),
-        ("A genesis with initial state", "2", rollup(1, state=(("B", 1), ("a", b"blue")))),
-        ("A genesis with fee balances", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0)))),
-        ("A genesis with a plug-in", "objects#genesis", rollup(1, vm="counter", plugin=Plugin("1.0", True))),
-        ("A rollup with 16 executors", "5", rollup(external, executors=samples.list_executors("x", 16))),
-        ("A second external rollup with its own executor key", "7", with_second_external(samples.ALICE)),
-        ("A genesis with open staking", "objects#genesis", replace(GENESIS, allowed_validators=None)),
-        ("A genesis with allowed validators", "17", replace(GENESIS, allowed_validators=(fill(1), fill(2)))),
-        ("A genesis with an L1", "16", with_l1(*addresses)),
-        ("A validator with its own stake account", "objects#validator", validator(account=fill(7))),
-        (
-            "A pace of twice the base timeout, which is also the longest",
-            "14",
-            parameters(pace_ms=600, max_view_timeout_ms=300),
-        ),
-        ("A validator's account with a seat of an attested rollup", "22", rollup(external, executors=(seated,))),
-        (
-            "A committee whose faulty leaders have exactly F",
-            "A21",
-            replace(GENESIS, validators=samples.list_validators(2, 1, 1, 1, 1, 1)),
-        ),
-        ("A client rollup with the highest gas rate", "12", client(gas_per_second=50_000_000)),
-        ("A committee of ten", "A21", replace(GENESIS, validators=samples.list_validators(*[1] * 10))),
-        (
-            "A committee with unequal powers",
-            "A21",
-            replace(GENESIS, validators=samples.list_validators(9, 1, 1, 1, 1, 1, 1)),
-        ),
-        (
-            "A committee whose longest run of faulty leaders spans two cycles of the schedule",
-            "A21",
-            # These priorities never tie, so the schedule does not depend on the genesis hash.
-            replace(GENESIS, validators=samples.list_validators(156, 196, 197, 1, 179)),
-        ),
-    ]
-    invalid = [
-        ("A genesis with descending rollups", "1", replace(GENESIS, rollups=GENESIS.rollups[::-1])),
-        ("A repeated allowed validator", "17", replace(GENESIS, allowed_validators=(fill(1), fill(1)))),
-        ("A repeated rollup id", "1", rollup(2, id=1)),
-        ("A repeated state key", "2", rollup(1, state=(("a", 1), ("a", 2)))),
-        ("A rollup with descending executors", "3", rollup(external, executors=executors[::-1])),
-        ("A repeated fee account", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(1), 6)))),
-        ("An external rollup without executors", "5", rollup(external, executors=())),
-        ("A rollup with 17 executors", "5", rollup(external, executors=samples.list_executors("x", 17))),
-        ("An embedded rollup with executors", "6", rollup(external, kind=RollupKind.EMBEDDED)),
-        ("A key that two validators share", "7", validator(public_key=GENESIS.validators[0].public_key)),
-        ("An executor with a validator's key", "7", rollup(external, executors=(copied,))),
-        ("A key that executors of two rollups share", "7", with_second_external(executors[-1].public_key)),
-        ("A key of small order", "8 G3.3", validator(public_key=(1).to_bytes(32, "little"))),
-        ("A repeated validator name", "9", validator(name="v0")),
-        ("A repeated rollup name", "9", rollup(2, name="alpha")),
-        ("A repeated Ethereum chain id", "9", rollup(samples.GETH, chain_id=901)),
-        ("A rollup with id 0", "10", rollup(1, id=0)),
-        ("A rollup called system", "10", rollup(1, name="system")),
-        ("An external data rollup", "11", rollup(external, vm="data")),
-        ("A geth rollup below the lowest gas rate", "12", rollup(samples.GETH, gas_per_second=3_999_999)),
-        ("A geth rollup above its highest gas rate", "12", rollup(samples.GETH, gas_per_second=35_000_001)),
-        ("An embedded rollup with a gas rate", "12", rollup(samples.EVM, gas_per_second=4_000_000)),
-        ("An embedded client rollup", "11", client(kind=RollupKind.EMBEDDED, executors=())),
-        ("A client rollup with a state", "11", client(state=(("kv/a", 1),))),
-        ("A client rollup with a chain id", "12", client(chain_id=903)),
-        ("A client rollup below the lowest gas rate", "12", client(gas_per_second=3_999_999)),
-        ("A secured client rollup", "20 W1.1", client(security=Security.OPTIMISTIC)),
-        ("An embedded geth rollup", "11", rollup(samples.EVM, vm="geth")),
-        ("An evm rollup without a chain id", "12", rollup(samples.EVM, chain_id=0)),
-        ("A transfer rollup in a call group", "12", rollup(1, call_group=1)),
-        ("A transfer rollup with a fee recipient", "objects#genesis", rollup(1, fee_recipient=bytes(20))),
-        ("A short fee recipient", "objects#genesis", rollup(samples.EVM, fee_recipient=bytes(19))),
-        ("A transfer rollup with a chain id", "12", rollup(1, chain_id=5)),
-        ("An unknown security setting", "objects#genesis", secure(security="trusted")),
-        ("A secured rollup without a gas rate", "12 W1.1", secure(gas_per_second=0)),
-        ("A secured embedded rollup", "20 W1.1", secure(1)),
-        ("A secured geth rollup", "20 W1.1", secure(samples.GETH)),
-        ("A validity rollup with the VM amm", "21", secure(security=Security.VALIDITY, vm="amm")),
-        ("A validity rollup with a plug-in", "21", secure(security=Security.VALIDITY, plugin=Plugin("1.0", True))),
-        ("A validator's account with a seat of a secured rollup", "22 W1.1", secure(executors=(seated,))),
-        (
-            "A separate stake account with such a seat",
-            "22",
-            replace(validator(account=executors[0].public_key), rollups=secure().rollups),
-        ),
-        ("An executor's key of small order", "8", with_second_external((1).to_bytes(32, "little"))),
-        ("A standard state with an amount", "objects#genesis", replace(GENESIS, ethereum_state=(("c/0", 1),))),
-        ("A name of 33 characters in 66 bytes", "objects#genesis", replace(GENESIS, name="é" * 33)),
-        ("A challenge window of no time", "14", parameters(challenge_ms=0)),
-        ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
-        ("A state quota above 1 TiB", "18", replace(GENESIS, rollups=oversized)),
-        ("A continuation that precedes its predecessor", "19", replace(continued, time_ms=GENESIS.time_ms - 1)),
-        ("An upgrade within an epoch", "24", upgrade(1, is_closing=False)),
-        ("An upgrade whose second committee is too large for its batches", "15", upgrade(64)),
-        ("A later protocol version", "23", replace(GENESIS, protocol_version=GENESIS.protocol_version + 1)),
-        ("A lane advance of 17", "14", parameters(max_lane_advance=17)),
-        ("A pace above twice the base timeout", "14", parameters(pace_ms=601)),
-        ("A batch limit above a lane's share of memory", "15", crowded),
-        ("A gas cap below 2^24", "14", parameters(evm_max_item_gas=2**24 - 1)),
-        ("An epoch of 499 ms", "14", parameters(epoch_ms=499)),
-        ("A genesis with an L1 and a validator without an L1 address", "16", with_l1(*addresses[:3], b"")),
-        ("An L1 address that two validators share", "16", with_l1(*addresses[:3], addresses[0])),
-    ]
 
-    def name_entries(prefix: str) -> tuple[tuple[str, bytes], ...]:
+def _with_validator(**changes: Any) -> Genesis:
+    *others, last = GENESIS.validators
+    return replace(GENESIS, validators=(*others, replace(last, **changes)))
+
+
+def _with_powers(*powers: int) -> Genesis:
+    return replace(GENESIS, validators=samples.list_validators(*powers))
+
+
+def _with_parameters(**changes: Any) -> Genesis:
+    return replace(GENESIS, parameters=Parameters(**changes))
+
+
+def _with_l1(addresses: tuple[bytes, ...] = L1_ADDRESSES) -> Genesis:
+    validators = tuple(
+        replace(validator, l1_address=address) for validator, address in zip(GENESIS.validators, addresses, strict=True)
+    )
+    return replace(GENESIS, validators=validators, l1=L1Config(chain_id=1, contract=b"\xcc" * 20))
+
+
+def _continue(genesis: Genesis, *, is_closing: bool = False) -> Genesis:
+    return samples.make_continuation(genesis, epoch=7, height=90, is_closing=is_closing)
+
+
+def _make_upgrade(*, second_committee_size: int, is_closing: bool = True) -> Genesis:
+    """Return an upgrade with batches of 1 MiB, which allow at most 63 validators."""
+    recovery = _continue(_with_parameters(max_batch_bytes=1 << 20), is_closing=is_closing)
+    assert recovery.predecessor is not None
+    members = _with_powers(*[1] * 64).founders.validators
+    committees = (members[1:8], members[:second_committee_size])
+    return replace(recovery, predecessor=replace(recovery.predecessor, committees=committees, is_recovery=False))
+
+
+def _add_valid_features(examples: Examples) -> None:
+    """Add a valid genesis for each optional feature."""
+    examples.accept(
+        "An upgrade whose committees differ from its founders",
+        _make_upgrade(second_committee_size=63),
+        rules="objects#genesis.15 objects#genesis.23 objects#genesis.24 U3",
+    )
+    examples.accept("A continuation within an epoch", _continue(_with_l1()), rules="objects#genesis.19 U3")
+    examples.accept(
+        "A continuation after a closing block",
+        _continue(_with_security(), is_closing=True),
+        rules="objects#genesis.19 U3",
+    )
+    examples.accept(
+        "A genesis with every kind of rollup",
+        GENESIS,
+        rules="objects#genesis.1 objects#genesis.3 objects#genesis.5 objects#genesis.6 objects#genesis.7",
+    )
+    examples.accept("An optimistic rollup", _with_security(), rules="objects#genesis.20 objects#genesis.22")
+    examples.accept(
+        "An optimistic rollup with a plug-in", _with_security(vm="counter", plugin=PLUGIN), rules="objects#genesis.20"
+    )
+    examples.accept("A validity rollup", _with_security(security=Security.VALIDITY), rules="objects#genesis.21")
+    examples.accept(
+        "A genesis with initial state", _with_rollup(ALPHA, state=(("B", 1), ("a", b"blue"))), rules="objects#genesis.2"
+    )
+    examples.accept(
+        "A genesis with fee balances",
+        replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0))),
+        rules="objects#genesis.4",
+    )
+    examples.accept("A genesis with a plug-in", _with_rollup(ALPHA, vm="counter", plugin=PLUGIN))
+    examples.accept(
+        "A rollup with 16 executors",
+        _with_rollup(EXTERNAL, executors=samples.list_executors("x", 16)),
+        rules="objects#genesis.5",
+    )
+    examples.accept(
+        "A second external rollup with its own executor key",
+        _with_second_external(samples.ALICE),
+        rules="objects#genesis.7",
+    )
+    examples.accept("A genesis with open staking", replace(GENESIS, allowed_validators=None))
+    examples.accept(
+        "A genesis with allowed validators",
+        replace(GENESIS, allowed_validators=(fill(1), fill(2))),
+        rules="objects#genesis.17",
+    )
+    examples.accept("A genesis with an L1", _with_l1(), rules="objects#genesis.16")
+    examples.accept(
+        "A validator with its own stake account", _with_validator(account=fill(7)), rules="objects#validator"
+    )
+
+
+def _add_valid_limits(examples: Examples) -> None:
+    """Add networks that are just within a limit, and committees with various values of `min_decide_within`."""
+    examples.accept(
+        "A pace of twice the base timeout, which is also the longest",
+        _with_parameters(pace_ms=600, max_view_timeout_ms=300),
+        rules="objects#genesis.14",
+    )
+    examples.accept(
+        "A validator's account with a seat of an attested rollup",
+        _with_rollup(EXTERNAL, executors=(SEAT_OF_VALIDATOR,)),
+        rules="objects#genesis.22",
+    )
+    examples.accept("A committee whose faulty leaders have exactly F", _with_powers(2, 1, 1, 1, 1, 1), rules="A21")
+    examples.accept(
+        "A client rollup with the highest gas rate",
+        _with_client_rollup(gas_per_second=50_000_000),
+        rules="objects#genesis.12",
+    )
+    examples.accept("A committee of ten", _with_powers(*[1] * 10), rules="A21")
+    examples.accept("A committee with unequal powers", _with_powers(9, 1, 1, 1, 1, 1, 1), rules="A21")
+    # These priorities never tie, so the schedule does not depend on the genesis hash.
+    examples.accept(
+        "A committee whose longest run of faulty leaders spans two cycles of the schedule",
+        _with_powers(156, 196, 197, 1, 179),
+        rules="A21",
+    )
+    largest_quota = _with_rollup(EVM, state_quota=1 << 40)
+    examples.accept("An EVM rollup with the largest state quota and no L1", largest_quota, rules="objects#genesis.18")
+    examples.accept(
+        "An EVM rollup with that quota and an L1",
+        replace(_with_l1(), rollups=largest_quota.rollups),
+        rules="objects#genesis.18",
+    )
+
+
+def _add_invalid_lists(examples: Examples) -> None:
+    """Add networks with a list that does not ascend strictly, or has the wrong length."""
+    examples.reject(
+        "A genesis with descending rollups", replace(GENESIS, rollups=GENESIS.rollups[::-1]), rules="objects#genesis.1"
+    )
+    examples.reject(
+        "A repeated allowed validator",
+        replace(GENESIS, allowed_validators=(fill(1), fill(1))),
+        rules="objects#genesis.17",
+    )
+    examples.reject("A repeated rollup id", _with_rollup(BETA, id=ALPHA), rules="objects#genesis.1")
+    examples.reject("A repeated state key", _with_rollup(ALPHA, state=(("a", 1), ("a", 2))), rules="objects#genesis.2")
+    examples.reject(
+        "A rollup with descending executors",
+        _with_rollup(EXTERNAL, executors=EXECUTORS[::-1]),
+        rules="objects#genesis.3",
+    )
+    examples.reject(
+        "A repeated fee account", replace(GENESIS, fee_balances=((fill(1), 5), (fill(1), 6))), rules="objects#genesis.4"
+    )
+    examples.reject(
+        "An external rollup without executors", _with_rollup(EXTERNAL, executors=()), rules="objects#genesis.5"
+    )
+    examples.reject(
+        "A rollup with 17 executors",
+        _with_rollup(EXTERNAL, executors=samples.list_executors("x", 17)),
+        rules="objects#genesis.5",
+    )
+    examples.reject(
+        "An embedded rollup with executors", _with_rollup(EXTERNAL, kind=RollupKind.EMBEDDED), rules="objects#genesis.6"
+    )
+
+
+def _add_invalid_identities(examples: Examples) -> None:
+    """Add networks with a key, a name or an id that is shared, weak or reserved."""
+    examples.reject(
+        "A key that two validators share", _with_validator(public_key=VALIDATOR_KEY), rules="objects#genesis.7"
+    )
+    executor = replace(EXECUTORS[0], public_key=VALIDATOR_KEY)
+    examples.reject(
+        "An executor with a validator's key", _with_rollup(EXTERNAL, executors=(executor,)), rules="objects#genesis.7"
+    )
+    examples.reject(
+        "A key that executors of two rollups share",
+        _with_second_external(EXECUTORS[-1].public_key),
+        rules="objects#genesis.7",
+    )
+    examples.reject("A key of small order", _with_validator(public_key=SMALL_ORDER_KEY), rules="objects#genesis.8 G3.3")
+    examples.reject("A repeated validator name", _with_validator(name="v0"), rules="objects#genesis.9")
+    examples.reject("A repeated rollup name", _with_rollup(BETA, name="alpha"), rules="objects#genesis.9")
+    examples.reject("A repeated Ethereum chain id", _with_rollup(GETH, chain_id=901), rules="objects#genesis.9")
+    examples.reject("A rollup with id 0", _with_rollup(ALPHA, id=0), rules="objects#genesis.10")
+    examples.reject("A rollup called system", _with_rollup(ALPHA, name="system"), rules="objects#genesis.10")
+
+
+def _add_invalid_vm_settings(examples: Examples) -> None:
+    """Add rollups with a setting that their VM does not allow."""
+    examples.reject("An external data rollup", _with_rollup(EXTERNAL, vm="data"), rules="objects#genesis.11")
+    examples.reject(
+        "A geth rollup below the lowest gas rate",
+        _with_rollup(GETH, gas_per_second=3_999_999),
+        rules="objects#genesis.12",
+    )
+    examples.reject(
+        "A geth rollup above its highest gas rate",
+        _with_rollup(GETH, gas_per_second=35_000_001),
+        rules="objects#genesis.12",
+    )
+    examples.reject(
+        "An embedded rollup with a gas rate", _with_rollup(EVM, gas_per_second=4_000_000), rules="objects#genesis.12"
+    )
+    examples.reject(
+        "An embedded client rollup",
+        _with_client_rollup(kind=RollupKind.EMBEDDED, executors=()),
+        rules="objects#genesis.11",
+    )
+    examples.reject(
+        "A client rollup with a state", _with_client_rollup(state=(("kv/a", 1),)), rules="objects#genesis.11"
+    )
+    examples.reject("A client rollup with a chain id", _with_client_rollup(chain_id=903), rules="objects#genesis.12")
+    examples.reject(
+        "A client rollup below the lowest gas rate",
+        _with_client_rollup(gas_per_second=3_999_999),
+        rules="objects#genesis.12",
+    )
+    examples.reject(
+        "A secured client rollup", _with_client_rollup(security=Security.OPTIMISTIC), rules="objects#genesis.20 W1.1"
+    )
+    examples.reject("An embedded geth rollup", _with_rollup(EVM, vm="geth"), rules="objects#genesis.11")
+    examples.reject("An evm rollup without a chain id", _with_rollup(EVM, chain_id=0), rules="objects#genesis.12")
+    examples.reject("A transfer rollup in a call group", _with_rollup(ALPHA, call_group=1), rules="objects#genesis.12")
+    examples.reject("A transfer rollup with a fee recipient", _with_rollup(ALPHA, fee_recipient=bytes(20)))
+    examples.reject("A short fee recipient", _with_rollup(EVM, fee_recipient=bytes(19)))
+    examples.reject("A transfer rollup with a chain id", _with_rollup(ALPHA, chain_id=5), rules="objects#genesis.12")
+
+
+def _add_invalid_security(examples: Examples) -> None:
+    """Add rollups that cannot be secured as they ask, or by the executors that they have."""
+    examples.reject("An unknown security setting", _with_security(security="trusted"))
+    examples.reject(
+        "A secured rollup without a gas rate", _with_security(gas_per_second=0), rules="objects#genesis.12 W1.1"
+    )
+    examples.reject("A secured embedded rollup", _with_security(ALPHA), rules="objects#genesis.20 W1.1")
+    examples.reject("A secured geth rollup", _with_security(GETH), rules="objects#genesis.20 W1.1")
+    examples.reject(
+        "A validity rollup with the VM amm",
+        _with_security(security=Security.VALIDITY, vm="amm"),
+        rules="objects#genesis.21",
+    )
+    examples.reject(
+        "A validity rollup with a plug-in",
+        _with_security(security=Security.VALIDITY, plugin=PLUGIN),
+        rules="objects#genesis.21",
+    )
+    examples.reject(
+        "A validator's account with a seat of a secured rollup",
+        _with_security(executors=(SEAT_OF_VALIDATOR,)),
+        rules="objects#genesis.22 W1.1",
+    )
+    staked_by_executor = replace(_with_validator(account=EXECUTORS[0].public_key), rollups=_with_security().rollups)
+    examples.reject("A separate stake account with such a seat", staked_by_executor, rules="objects#genesis.22")
+    examples.reject(
+        "An executor's key of small order", _with_second_external(SMALL_ORDER_KEY), rules="objects#genesis.8"
+    )
+
+
+def _add_invalid_network_settings(examples: Examples) -> None:
+    """Add networks with a value beyond its limits, an unsuitable predecessor or wrong L1 addresses."""
+    examples.reject("A standard state with an amount", replace(GENESIS, ethereum_state=(("c/0", 1),)))
+    examples.reject("A name of 33 characters in 66 bytes", replace(GENESIS, name="é" * 33))
+    examples.reject("A challenge window of no time", _with_parameters(challenge_ms=0), rules="objects#genesis.14")
+    examples.reject("Another signature scheme", replace(GENESIS, scheme="ed25519-zip215"), rules="objects#genesis.13")
+    examples.reject("A state quota above 1 TiB", _with_rollup(ALPHA, state_quota=2**40 + 1), rules="objects#genesis.18")
+
+    too_early = replace(_continue(_with_l1()), time_ms=GENESIS.time_ms - 1)
+    examples.reject("A continuation that precedes its predecessor", too_early, rules="objects#genesis.19")
+    examples.reject(
+        "An upgrade within an epoch",
+        _make_upgrade(second_committee_size=1, is_closing=False),
+        rules="objects#genesis.24",
+    )
+    examples.reject(
+        "An upgrade whose second committee is too large for its batches",
+        _make_upgrade(second_committee_size=64),
+        rules="objects#genesis.15",
+    )
+    examples.reject(
+        "A later protocol version",
+        replace(GENESIS, protocol_version=GENESIS.protocol_version + 1),
+        rules="objects#genesis.23",
+    )
+
+    examples.reject("A lane advance of 17", _with_parameters(max_lane_advance=17), rules="objects#genesis.14")
+    examples.reject("A pace above twice the base timeout", _with_parameters(pace_ms=601), rules="objects#genesis.14")
+    many_lanes = replace(_with_powers(*[1] * 64), parameters=Parameters(max_batch_bytes=1 << 20))
+    examples.reject("A batch limit above a lane's share of memory", many_lanes, rules="objects#genesis.15")
+    examples.reject("A gas cap below 2^24", _with_parameters(evm_max_item_gas=2**24 - 1), rules="objects#genesis.14")
+    examples.reject("An epoch of 499 ms", _with_parameters(epoch_ms=499), rules="objects#genesis.14")
+
+    examples.reject(
+        "A genesis with an L1 and a validator without an L1 address",
+        _with_l1((*L1_ADDRESSES[:3], b"")),
+        rules="objects#genesis.16",
+    )
+    examples.reject(
+        "An L1 address that two validators share",
+        _with_l1((*L1_ADDRESSES[:3], L1_ADDRESSES[0])),
+        rules="objects#genesis.16",
+    )
+
+
+def _make_genesis_of_longer_lists() -> Genesis:
+    """Return a genesis whose lists have four elements, and so a first, a middle and a last pair."""
+
+    def make_state(prefix: str) -> tuple[tuple[str, bytes], ...]:
         return tuple((f"{prefix}/{number}", b"\1") for number in range(4))
 
-    keys = tuple(map(fill, range(1, 5)))
-    outer = GENESIS.get_rollup(external)
-    owned = replace(executors[0], account=fill(8))
-    plugin = replace(outer, vm="shop", plugin=Plugin("1.0", True), executors=(owned,), state=(("a", 1), ("b", b"a")))
-    founder = replace(continued.validators[0], account=fill(7))
-    small = replace(GENESIS, validators=(founder,), rollups=(plugin,), fee_balances=((fill(1), 5),))
-    resumed = samples.make_continuation(replace(small, rollups=GENESIS.rollups[:1], fee_balances=(), l1=continued.l1))
-    listed = replace(outer, id=4, executors=samples.list_executors("x", 4), state=name_entries("kv"))
-    large = replace(
-        with_l1(*addresses),
-        validators=tuple(replace(validator, account=keys[i]) for i, validator in enumerate(continued.validators)),
-        rollups=(
-            *(replace(GENESIS.get_rollup(samples.EVM), id=i, name=f"r{i}", chain_id=i) for i in (1, 2, 3)),
-            listed,
-        ),
-        fee_balances=tuple((key, 5) for key in keys),
-        allowed_validators=keys,
-        registration=RegistrationRules(keys, (1, 2, 3, 4)),
-        ethereum_state=name_entries("c"),
+    genesis = _with_l1()
+    accounts = tuple(map(fill, range(1, 5)))
+    validators = [replace(validator, account=accounts[index]) for index, validator in enumerate(genesis.validators)]
+    embedded = [replace(GENESIS.get_rollup(EVM), id=number, name=f"r{number}", chain_id=number) for number in (1, 2, 3)]
+    external = replace(
+        GENESIS.get_rollup(EXTERNAL), id=4, executors=samples.list_executors("x", 4), state=make_state("kv")
     )
-    roomy = rollup(samples.EVM, state_quota=1 << 40)
-    valid.append(("An EVM rollup with the largest state quota and no L1", "18", roomy))
-    valid.append(("An EVM rollup with that quota and an L1", "18", replace(with_l1(*addresses), rollups=roomy.rollups)))
+    return replace(
+        genesis,
+        validators=tuple(validators),
+        rollups=(*embedded, external),
+        fee_balances=tuple((account, 5) for account in accounts),
+        allowed_validators=accounts,
+        registration=RegistrationRules(accounts, call_groups=(1, 2, 3, 4)),
+        ethereum_state=make_state("c"),
+    )
+
+
+def _derive_genesis_constraints() -> Constraints:
+    """Return the variants of three samples that use the optional fields of a genesis."""
+    with_l1 = _with_l1()
+    founder = replace(with_l1.validators[0], account=fill(7))
+    shop = replace(
+        GENESIS.get_rollup(EXTERNAL),
+        vm="shop",
+        plugin=PLUGIN,
+        executors=(replace(EXECUTORS[0], account=fill(8)),),
+        state=(("a", 1), ("b", b"a")),
+    )
+    account = fill(1)
+    small = replace(
+        GENESIS,
+        validators=(founder,),
+        rollups=(shop,),
+        fee_balances=((account, 5),),
+        allowed_validators=(account,),
+        registration=RegistrationRules((account,), call_groups=(1,)),
+    )
+    continuation = samples.make_continuation(replace(with_l1, validators=(founder,), rollups=GENESIS.rollups[:1]))
     constraints = Constraints()
-    constraints.add(
-        "A genesis",
-        "objects#genesis",
-        replace(small, allowed_validators=keys[:1], registration=RegistrationRules(keys[:1], (1,))),
-    )
-    constraints.add("A continuation", "objects#genesis", resumed)
-    constraints.add_rules("A genesis of longer lists", "objects#genesis", large)
-    valid = valid + constraints.valid
-    invalid = invalid + constraints.invalid
-    cases = samples.list_validity_cases(
-        _describe_genesis, lambda genesis: {"genesis": to_wire(genesis)}, valid, invalid
-    )
-    return samples.expand_rules("objects#genesis", cases)
+    constraints.add("A genesis", "objects#genesis", small)
+    constraints.add("A continuation", "objects#genesis", continuation)
+    constraints.add_rules("A genesis of longer lists", "objects#genesis", _make_genesis_of_longer_lists())
+    return constraints
+
+
+def _list_genesis_cases() -> list[Case]:
+    examples = Examples(rules="objects#genesis")
+    _add_valid_features(examples)
+    _add_valid_limits(examples)
+    _add_invalid_lists(examples)
+    _add_invalid_identities(examples)
+    _add_invalid_vm_settings(examples)
+    _add_invalid_security(examples)
+    _add_invalid_network_settings(examples)
+    constraints = _derive_genesis_constraints()
+    examples.extend(constraints.valid, constraints.invalid)
+    return examples.to_cases(_describe_genesis, lambda genesis: {"genesis": to_wire(genesis)})
 
 
 @samples.report_validity
@@ -454,110 +729,178 @@ def _decode_message(given: Json) -> Json:
     return {"message": type(messages.decode_message(from_hex(given["bytes"]), given["stream"])).__name__}
 
 
-def _list_message_cases() -> list[Case]:
-    vote = Vote(VoteKind.NOTARIZE, 0, 2, HEADER.digest, SIGNATURE)
-    certificate = Certificate(VoteKind.FINALIZE, 0, 2, HEADER.digest, b"\5", (SIGNATURE,) * 2)
-    nullify = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, certificate)
-    have = messages.Have(((1, 1, BATCH.digest),), (0, 1, 0, 0), (0, 2))
-    equivocation = Equivocation(1, 0, 2, 7, (fill(1), SIGNATURE), (fill(2), SIGNATURE))
-    hello = messages.Hello(GENESIS.hash, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
-    l1_certificate = L1Certificate(BridgeState(fill(1), 2, 3, fill(4)), b"\1", (bytes(65),))
-    change = EpochChange(COMMITMENT, CHAIN.certificate, GENESIS.committee.validators, l1_certificate)
-    bodies = [
-        *(hello, have, Proposal(HEADER, (certificate,), SIGNATURE), vote, certificate, BATCH, CHAIN.certificate),
-        messages.GetBlockHeaders(HEADER.digest, 64),
+VOTE = Vote(VoteKind.NOTARIZE, epoch=0, view=2, digest=HEADER.digest, signature=SIGNATURE)
+FINALIZATION = Certificate(
+    VoteKind.FINALIZE, epoch=0, view=2, digest=HEADER.digest, signer_bitmap=b"\5", signatures=(SIGNATURE,) * 2
+)
+NULLIFY = replace(VOTE, kind=VoteKind.NULLIFY, view=3, digest=fill(0), is_resend=True, entry_certificate=FINALIZATION)
+HAVE = messages.Have(entries=((1, 1, BATCH.digest),), delivered=(0, 1, 0, 0), late=(0, 2))
+HELLO = messages.Hello(
+    genesis_hash=GENESIS.hash,
+    epoch=0,
+    view=3,
+    finalized_height=1,
+    finalized_view=2,
+    finalized_digest=HEADER.digest,
+    certificates=(FINALIZATION,),
+    votes=(NULLIFY,),
+    have=HAVE,
+)
+EQUIVOCATION = Equivocation(rule=1, epoch=0, signer=2, number=7, first=OFFENCE.first, second=OFFENCE.second)
+SIGNED_DIGEST = SignedDigest(
+    SignatureKind.NOTARIZE, epoch=0, signer=1, number=2, digest=HEADER.digest, signature=SIGNATURE
+)
+BRIDGE = BridgeState(ether_root=fill(1), ether_total=2, inbox_count=3, inbox_hash=fill(4))
+L1_CERTIFICATE = L1Certificate(BRIDGE, signer_bitmap=b"\1", signatures=(bytes(65),))
+EPOCH_CHANGE = EpochChange(COMMITMENT, CHAIN.certificate, GENESIS.committee.validators, L1_CERTIFICATE)
+GET_BATCHES = messages.GetBatches(lane=1, tip_digest=BATCH.digest, low=1, high=16)
+EMPTY_RESPONSE = messages.SyncResponse(blocks=(), commitment=None, oldest=1, newest=9)
+UNSIGNED_REPORT = messages.LinkReport(
+    epoch=0, author=1, unreachable_bitmap=b"\5", needs_reports=True, time_ms=9, view=2, positions=()
+)
+
+
+class _RawMessage(NamedTuple):
+    """Bytes, or an array of a message number and a body, on any stream."""
+
+    stream: str
+    content: object
+
+
+def _make_message_input(message: object) -> Json:
+    """Return the input for a raw message, or for a body under its own number on its own stream."""
+    if isinstance(message, _RawMessage):
+        return {"stream": message.stream, "bytes": to_wire(message.content)}
+    routes = {cls: (stream, number) for stream, table in messages.MESSAGES.items() for number, cls in table.items()}
+    stream, number = routes[type(message)]
+    return {"stream": stream, "bytes": to_wire((number, message))}
+
+
+def _list_message_bodies() -> list[object]:
+    """Return a valid body of each type."""
+    block = FinalizedBlock(HEADER, FINALIZATION, batches=(BATCH,))
+    manifest = messages.SnapshotManifest(HEADER, size=3, chunks=(fill(1),), chain=CHAIN)
+    return [
+        HELLO,
+        HAVE,
+        Proposal(HEADER, (FINALIZATION,), SIGNATURE),
+        VOTE,
+        FINALIZATION,
+        BATCH,
+        CHAIN.certificate,
+        messages.GetBlockHeaders(HEADER.digest, count=64),
         messages.BlockHeaders((HEADER, GENESIS.header)),
-        CommitmentVote(0, 5, COMMITMENT.digest, SIGNATURE),
-        messages.GetBatches(1, BATCH.digest, 1, 16),
-        messages.Batches(1, (BATCH,)),
-        messages.SyncRequest(1, 32),
-        messages.SyncResponse((FinalizedBlock(HEADER, certificate, (BATCH,)),), CHAIN.certificate, 1, 9, change),
-        messages.GetSnapshot(4),
-        messages.SnapshotOffer(1, 9, messages.SnapshotManifest(HEADER, 3, (fill(1),), CHAIN)),
-        messages.GetSnapshotChunk(5, 0),
-        messages.SnapshotChunk(5, 0, b"abc"),
-        messages.GetStateNodes(5, 1, ((b"\3", fill(1)),)),
-        messages.StateNodes(fill(2), (b"abc",)),
-        messages.EvidenceMessage(equivocation),
-        SignedDigest(2, 0, 1, 2, HEADER.digest, SIGNATURE),
-        messages.GetCertificates(1, 1),
-        messages.GetEpochChanges(3),
-        messages.EpochChanges((change,)),
-        L1Vote(0, bytes(65)),
-        RangeVote(0, 7, HEADER.digest, SIGNATURE),
-        messages.DecryptionShares(0, 5, bytes(97)),
-        messages.LinkReport(0, 1, b"\5", True, 9, 2, (1, 0, 3, 0), SIGNATURE),
+        CommitmentVote(epoch=0, height=5, digest=COMMITMENT.digest, signature=SIGNATURE),
+        GET_BATCHES,
+        messages.Batches(lane=1, batches=(BATCH,)),
+        messages.SyncRequest(from_height=1, count=32),
+        replace(EMPTY_RESPONSE, blocks=(block,), commitment=CHAIN.certificate, epoch_change=EPOCH_CHANGE),
+        messages.GetSnapshot(above=4),
+        messages.SnapshotOffer(oldest=1, newest=9, manifest=manifest),
+        messages.GetSnapshotChunk(height=5, index=0),
+        messages.SnapshotChunk(height=5, index=0, data=b"abc"),
+        messages.GetStateNodes(height=5, namespace=1, nodes=((b"\3", fill(1)),)),
+        messages.StateNodes(request=fill(2), preimages=(b"abc",)),
+        messages.EvidenceMessage(EQUIVOCATION),
+        SIGNED_DIGEST,
+        messages.GetCertificates(low=1, high=1),
+        messages.GetEpochChanges(first=3),
+        messages.EpochChanges((EPOCH_CHANGE,)),
+        L1Vote(epoch=0, signature=bytes(65)),
+        RangeVote(epoch=0, end_index=7, inbox_hash=HEADER.digest, signature=SIGNATURE),
+        messages.DecryptionShares(epoch=0, height=5, shares=bytes(97)),
+        replace(UNSIGNED_REPORT, positions=(1, 0, 3, 0), signature=SIGNATURE),
         messages.ForwardedProposal(HEADER, SIGNATURE),
     ]
-    routes = {cls: (stream, number) for stream, table in messages.MESSAGES.items() for number, cls in table.items()}
 
-    def send(body: object) -> tuple[str, object]:
-        stream, number = routes[type(body)]
-        return stream, (number, body)
 
-    def sync(*shares: ValidatorShares) -> tuple[str, object]:
-        return send(messages.SyncResponse((FinalizedBlock(HEADER, None, (), shares),), None, 1, 9, None))
+def _add_message_variants(examples: Examples) -> None:
+    """Add further forms of requests, responses and reports, both valid and invalid."""
 
+    def with_shares(*shares: ValidatorShares) -> messages.SyncResponse:
+        return replace(EMPTY_RESPONSE, blocks=(FinalizedBlock(HEADER, finalization=None, batches=(), shares=shares),))
+
+    def with_head(certificate: Certificate) -> messages.SyncResponse:
+        return replace(EMPTY_RESPONSE, head=messages.HeadProof(HEADER, certificate, changes=(EPOCH_CHANGE,)))
+
+    first_shares = messages.BlockShares(height=9, shares=(ValidatorShares(1, bytes(97)),))
+    signed_nullify = replace(SIGNED_DIGEST, kind=SignatureKind.NULLIFY, digest=fill(0))
+    examples.accept(
+        "A sync response with only the shares of a block",
+        replace(EMPTY_RESPONSE, first_shares=first_shares),
+        rules="H10",
+    )
+    examples.accept("A sync response with a head proof", with_head(FINALIZATION))
+    examples.accept("A block with shares of validator 127", with_shares(ValidatorShares(127, bytes(97))), rules="H10")
+    examples.accept("A request for one batch", replace(GET_BATCHES, low=1, high=1))
+    examples.accept("A signed nullify vote", signed_nullify)
+
+    examples.reject("A signed nullify vote with a block digest", replace(signed_nullify, digest=fill(1)))
+    examples.reject("A request for the batch at position 0", replace(GET_BATCHES, low=0, high=1))
+    examples.reject("A request for descending positions", replace(GET_BATCHES, low=2, high=1))
+    examples.reject("A request for descending views", messages.GetCertificates(low=2, high=1))
+    examples.reject("A head proof with a notarization", with_head(replace(FINALIZATION, kind=VoteKind.NOTARIZE)))
+    examples.reject("A head proof with another block's finalization", with_head(replace(FINALIZATION, digest=fill(1))))
+    examples.reject("A block with shares of validator 128", with_shares(ValidatorShares(128, bytes(97))))
+    examples.reject("A block with the shares of 129 validators", with_shares(*[ValidatorShares(0, b"")] * 129))
+    examples.reject(
+        "A link report whose bitmap ends with a zero byte", replace(UNSIGNED_REPORT, unreachable_bitmap=b"\5\0")
+    )
+
+
+def _add_invalid_framing(examples: Examples) -> None:
+    """Add messages with a wrong number, stream or length."""
+    examples.reject("The unknown number 19", _RawMessage("data", (19, ())))
+    examples.reject("A vote on the data stream", _RawMessage("data", (4, VOTE)))
+    examples.reject("A batch on the votes stream", _RawMessage("votes", (10, BATCH)))
+    examples.reject("A number that is not in its shortest form", _RawMessage("votes", b"\x92\xcc\x04" + encode(VOTE)))
+    examples.reject("A message with a trailing byte", _RawMessage("votes", encode((4, VOTE)) + b"\0"))
+    examples.reject("A request of more than 256 bytes", _RawMessage("data", (15, (4, bytes(256)))))
+
+
+def _add_invalid_bodies(examples: Examples) -> None:
+    """Add bodies with a field that exceeds its limit or contradicts another field."""
+    examples.reject("A Hello with 65 votes", replace(HELLO, votes=(VOTE,) * 65))
+    examples.reject("A Have with descending late lanes", replace(HAVE, late=(2, 0)))
+    proposal_kind: Any = SignatureKind.PROPOSAL
+    examples.reject("A vote of kind PROPOSAL", replace(VOTE, kind=proposal_kind))
+    examples.reject("A nullify vote with a block digest", replace(NULLIFY, digest=HEADER.digest))
+    examples.reject("A notarize vote with an entry certificate", replace(VOTE, entry_certificate=FINALIZATION))
+    examples.reject("A nullification with a block digest", replace(FINALIZATION, kind=VoteKind.NULLIFY))
+    examples.reject(
+        "Decryption shares of 28,907 bytes", messages.DecryptionShares(epoch=0, height=5, shares=bytes(28_907))
+    )
+    examples.reject("A request for 65 headers", messages.GetBlockHeaders(HEADER.digest, count=65))
+    examples.reject("A request for 17 batches", replace(GET_BATCHES, low=1, high=17))
+    examples.reject("A request for 33 blocks", messages.SyncRequest(from_height=1, count=33))
+    examples.reject("A request for the certificates of view 0", messages.GetCertificates(low=0, high=1))
+    examples.reject("A response with 33 epoch changes", messages.EpochChanges((EPOCH_CHANGE,) * 33))
+    examples.reject(
+        "An epoch change without validators", messages.EpochChanges((replace(EPOCH_CHANGE, next_validators=()),))
+    )
+    examples.reject("An L1 vote with a signature of 64 bytes", L1Vote(epoch=0, signature=SIGNATURE))
+    examples.reject("A signed digest of kind EXECUTOR", replace(SIGNED_DIGEST, kind=SignatureKind.EXECUTOR))
+    examples.reject(
+        "An equivocation with equal digests", messages.EvidenceMessage(replace(EQUIVOCATION, second=EQUIVOCATION.first))
+    )
+    examples.reject("A proposal with 65 certificates", Proposal(HEADER, (FINALIZATION,) * 65, SIGNATURE), rules="V2.2")
+
+
+def _list_message_cases() -> list[Case]:
     rule = "messages#peer-messages.1"
-    valid = [(f"The message {type(body).__name__} on its stream", rule, send(body)) for body in bodies]
-    only_shares = messages.SyncResponse((), None, 1, 9, None, messages.BlockShares(9, (ValidatorShares(1, bytes(97)),)))
-    valid.append(("A sync response with only the shares of a block", "H10", send(only_shares)))
-    finalization = replace(certificate, kind=VoteKind.FINALIZE, view=HEADER.view, digest=HEADER.digest)
-
-    def prove_head(proof: Certificate) -> tuple[str, object]:
-        return send(messages.SyncResponse((), None, 1, 9, head=messages.HeadProof(HEADER, proof, (change,))))
-
-    valid.append(("A sync response with a head proof", rule, prove_head(finalization)))
-    valid.append(("A block with shares of validator 127", "H10", sync(ValidatorShares(127, bytes(97)))))
-    valid.append(("A request for one batch", rule, send(messages.GetBatches(1, BATCH.digest, 1, 1))))
-    valid.append(("A signed nullify vote", rule, send(SignedDigest(3, 0, 1, 2, fill(0), SIGNATURE))))
-    violations = {
-        "A signed nullify vote with a block digest": send(SignedDigest(3, 0, 1, 2, fill(1), SIGNATURE)),
-        "A request for the batch at position 0": send(messages.GetBatches(1, BATCH.digest, 0, 1)),
-        "A request for descending positions": send(messages.GetBatches(1, BATCH.digest, 2, 1)),
-        "A request for descending views": send(messages.GetCertificates(2, 1)),
-        "A head proof with a notarization": prove_head(replace(finalization, kind=VoteKind.NOTARIZE)),
-        "A head proof with another block's finalization": prove_head(replace(finalization, digest=fill(1))),
-        "A block with shares of validator 128": sync(ValidatorShares(128, bytes(97))),
-        "A block with the shares of 129 validators": sync(*[ValidatorShares(0, b"")] * 129),
-        "A link report whose bitmap ends with a zero byte": send(messages.LinkReport(0, 1, b"\5\0", True, 9, 2, ())),
-        "The unknown number 19": ("data", (19, ())),
-        "A vote on the data stream": ("data", (4, vote)),
-        "A batch on the votes stream": ("votes", (10, BATCH)),
-        "A number that is not in its shortest form": ("votes", b"\x92\xcc\x04" + encode(vote)),
-        "A message with a trailing byte": ("votes", encode((4, vote)) + b"\0"),
-        "A request of more than 256 bytes": ("data", (15, (4, bytes(256)))),
-        "A Hello with 65 votes": send(replace(hello, votes=(vote,) * 65)),
-        "A Have with descending late lanes": send(replace(have, late=(2, 0))),
-        "A vote of kind PROPOSAL": ("votes", (4, (1, 0, 2, HEADER.digest, SIGNATURE, False, None))),
-        "A nullify vote with a block digest": send(replace(nullify, digest=HEADER.digest)),
-        "A notarize vote with an entry certificate": send(replace(vote, entry_certificate=certificate)),
-        "A nullification with a block digest": send(replace(certificate, kind=VoteKind.NULLIFY)),
-        "Decryption shares of 28,907 bytes": send(messages.DecryptionShares(0, 5, bytes(28_907))),
-        "A request for 65 headers": send(messages.GetBlockHeaders(HEADER.digest, 65)),
-        "A request for 17 batches": send(messages.GetBatches(1, BATCH.digest, 1, 17)),
-        "A request for 33 blocks": send(messages.SyncRequest(1, 33)),
-        "A request for the certificates of view 0": send(messages.GetCertificates(0, 1)),
-        "A response with 33 epoch changes": send(messages.EpochChanges((change,) * 33)),
-        "An epoch change without validators": send(messages.EpochChanges((replace(change, next_validators=()),))),
-        "An L1 vote with a signature of 64 bytes": send(L1Vote(0, SIGNATURE)),
-        "A signed digest of kind EXECUTOR": send(SignedDigest(7, 0, 1, 2, HEADER.digest, SIGNATURE)),
-        "An equivocation with equal digests": send(
-            messages.EvidenceMessage(replace(equivocation, second=equivocation.first))
-        ),
-    }
-    invalid = [(subject, rule, sent) for subject, sent in violations.items()]
-    invalid.append(("A proposal with 65 certificates", "V2.2", send(Proposal(HEADER, (certificate,) * 65, SIGNATURE))))
-
-    def give(sent: tuple[str, object]) -> Json:
-        return {"stream": sent[0], "bytes": to_wire(sent[1])}
-
-    constraints = Constraints(lambda body: _decode_message(give(send(body)))["valid"])
+    bodies = _list_message_bodies()
+    examples = Examples(rules=rule)
+    for body in bodies:
+        examples.accept(f"The message {type(body).__name__} on its stream", body)
+    _add_message_variants(examples)
+    _add_invalid_framing(examples)
+    _add_invalid_bodies(examples)
+    # A constraint is tested with the first body that has it, so this order keeps the file small.
+    constraints = Constraints(is_valid=lambda body: _decode_message(_make_message_input(body))["valid"])
     for body in sorted(bodies, key=lambda candidate: len(encode(candidate))):
         constraints.add(f"The message {type(body).__name__}", rule, body)
-    valid += [(subject, rules, send(body)) for subject, rules, body in constraints.valid]
-    invalid += [(subject, rules, send(body)) for subject, rules, body in constraints.invalid]
-    return samples.list_validity_cases(_decode_message, give, valid, invalid)
+    examples.extend(constraints.valid, constraints.invalid)
+    return examples.to_cases(_decode_message, _make_message_input)
 
 
 HANDLERS = [

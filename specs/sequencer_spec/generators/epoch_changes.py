@@ -11,6 +11,7 @@ from sequencer_spec.ethereum import get_address
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, list_certificate_rows
+from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.samples import fill, get_key, get_seed, to_wire
 from sequencer_spec.generators.variants import Constraints, list_tamperings, name_positions, put
 from sequencer_spec.hashing import ZERO_DIGEST
@@ -22,7 +23,7 @@ from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.l1 import BridgeState, L1Config, compute_l1_checkpoint_digest, sign_l1_digest
 
-BRIDGE = BridgeState(fill(0xE1), 5_000, 3, fill(0xE2))
+BRIDGE = BridgeState(ether_root=fill(0xE1), ether_total=5_000, inbox_count=3, inbox_hash=fill(0xE2))
 L1 = L1Config(31_337, b"\xcc" * 20)
 
 
@@ -60,7 +61,7 @@ class Network:
             self.genesis = samples.make_continuation(self.genesis, first_epoch, 10 * first_epoch + 2)
         first = self.genesis.committee.validators
         later = (
-            make_validator(4, 3),
+            make_validator(4, power=3),
             make_validator(5),
             first[len(first) // 2],
             make_validator(6),
@@ -77,10 +78,22 @@ class Network:
         """Return the end of an epoch, signed with the keys of its own committee unless `keys` names another."""
         committee = self.committees[epoch]
         following = self.committees[epoch + 1]
-        genesis_hash = self.genesis.hash
-        fields = (genesis_hash, epoch, 10 * (epoch + 1), fill(1), self.genesis.time_ms + 1, fill(2), committee.digest)
-        roots = (fill(3), fill(4), fill(5), fill(6))
-        commitment = replace(Commitment(*fields, *roots, following.digest, fill(7)), **changes)
+        closing = Commitment(
+            genesis_hash=self.genesis.hash,
+            epoch=epoch,
+            height=10 * (epoch + 1),
+            block_digest=fill(1),
+            time_ms=self.genesis.time_ms + 1,
+            parent=fill(2),
+            validators_hash=committee.digest,
+            batch_root=fill(3),
+            pending_root=fill(4),
+            outcome_root=fill(5),
+            exec_root=fill(6),
+            next_validators_hash=following.digest,
+            claims_root=fill(7),
+        )
+        commitment = replace(closing, **changes)
         certificate = self.certify(commitment, epoch, signers, keys or committee)
         change = EpochChange(commitment, certificate, following.validators)
         return change if self.genesis.l1 is None else self.sign_for_l1(change, signers)
@@ -119,90 +132,97 @@ def _follow(given: Json) -> Json:
 
 
 def _list_changes() -> list[Case]:
-    n = Network(None)
-    first = n.end(0)
-    second = n.end(1)
+    """Return histories of a network without an L1."""
+    network = Network(l1=None)
+    committees = network.committees
+    first = network.end(0)
+    second = network.end(1)
+    examples = Examples()
+    examples.accept("An empty list of changes", [], rules="E5.13")
+    examples.accept(
+        "A change that a new committee signs by its own powers",
+        [first, second, network.end(2, signers=(0, 1, 2))],
+        rules="E5.4 E5.5 E5.6 E5.7 E5.8 E5.13",
+    )
 
-    def certificate(**changes: Any) -> Json:
-        return n.give(replace(first, certificate=replace(first.certificate, **changes)))
+    examples.reject("A skipped epoch", [second], rules="E5.4")
+    examples.reject("A repeated epoch", [first, first], rules="E5.4")
+    change = network.end(0, validators_hash=committees[1].digest)
+    examples.reject("A commitment with another validators hash", [change], rules="E5.4")
 
-    valid = [
-        ("An empty list of changes", "13", n.give()),
-        (
-            "A change that a new committee signs by its own powers",
-            "4 5 6 7 8 13",
-            n.give(first, second, n.end(2, (0, 1, 2))),
-        ),
-    ]
-    invalid = [
-        ("A skipped epoch", "4", n.give(second)),
-        ("A repeated epoch", "4", n.give(first, first)),
-        ("A commitment with another validators hash", "4", n.give(n.end(validators_hash=n.committees[1].digest))),
-        ("A change with four of five signers but too little power", "6", n.give(first, second, n.end(2, (1, 2, 3, 4)))),
-        ("A change that the retired committee signs", "6", n.give(first, second, n.end(2, keys=n.committees[1]))),
-        ("A change that the next committee signs", "6", n.give(first, n.end(1, keys=n.committees[2]))),
-        (
-            "A certificate of another commitment",
-            "6",
-            n.give(replace(first, commitment=n.end(parent=fill(9)).commitment)),
-        ),
-        ("A certificate with another epoch", "6", certificate(epoch=1)),
-        ("A certificate with another height", "6", certificate(height=11)),
-        ("A next committee in another order", "7", n.give(replace(first, next_validators=first.next_validators[::-1]))),
-        ("A next validators hash for the wrong epoch", "7", n.give(n.end(next_validators_hash=n.committees[0].digest))),
-        ("An L1 certificate in a network without an L1", "8", n.give(n.sign_for_l1(first))),
-    ]
-    return samples.list_validity_cases(_follow, lambda given: given, valid, invalid)
+    change = network.end(2, signers=(1, 2, 3, 4))
+    examples.reject("A change with four of five signers but too little power", [first, second, change], rules="E5.6")
+    change = network.end(2, keys=committees[1])
+    examples.reject("A change that the retired committee signs", [first, second, change], rules="E5.6")
+    change = network.end(1, keys=committees[2])
+    examples.reject("A change that the next committee signs", [first, change], rules="E5.6")
+    change = replace(first, commitment=replace(first.commitment, parent=fill(9)))
+    examples.reject("A certificate of another commitment", [change], rules="E5.6")
+    change = replace(first, certificate=replace(first.certificate, epoch=1))
+    examples.reject("A certificate with another epoch", [change], rules="E5.6")
+    change = replace(first, certificate=replace(first.certificate, height=11))
+    examples.reject("A certificate with another height", [change], rules="E5.6")
+
+    change = replace(first, next_validators=first.next_validators[::-1])
+    examples.reject("A next committee in another order", [change], rules="E5.7")
+    change = network.end(0, next_validators_hash=committees[0].digest)
+    examples.reject("A next validators hash for the wrong epoch", [change], rules="E5.7")
+    examples.reject("An L1 certificate in a network without an L1", [network.sign_for_l1(first)], rules="E5.8")
+    return examples.to_cases(_follow, lambda changes: network.give(*changes))
 
 
 def _list_l1_changes() -> list[Case]:
-    n = Network(L1)
-    first = n.end(0)
-    original = first.l1_certificate
-    assert original is not None
-    signature, *others = original.signatures
-    malleated = (
-        signature[:32] + (SECPK1_N - int.from_bytes(signature[32:64])).to_bytes(32) + bytes([55 - signature[64]])
-    )
-
-    def l1(**changes: Any) -> Json:
-        return n.give(replace(first, l1_certificate=replace(original, **changes)))
-
+    """Return histories of a network with an L1, whose changes also need an L1 certificate."""
+    network = Network(L1)
     continuation = Network(L1, first_epoch=5)
-    valid = [
-        (
-            "The first checkpoints of a continuation",
-            "9 U3",
-            continuation.give(continuation.end(5), continuation.end(6)),
-        ),
-        ("A sequence of changes with L1 certificates", "8 9", n.give(first, n.end(1), n.end(2, (0, 2, 4)))),
-        ("An L1 certificate of another quorum than the commitment's", "9", n.give(n.sign_for_l1(first, (1, 2, 3)))),
-    ]
-    invalid = [
-        ("A change without its L1 certificate", "8", n.give(replace(first, l1_certificate=None))),
-        ("An L1 signature with a high s", "9", l1(signatures=(malleated, *others))),
-        (
-            "An L1 signature with v below 27",
-            "9",
-            l1(signatures=(signature[:64] + bytes([signature[64] - 27]), *others)),
-        ),
-        ("An L1 signature with r and s of zero", "9", l1(signatures=(bytes(64) + b"\x1b", *others))),
-    ]
-    return samples.list_validity_cases(_follow, lambda given: given, valid, invalid)
+    first = network.end(0)
+    certificate = first.l1_certificate
+    assert certificate is not None
+    signature, *other_signatures = certificate.signatures
+    r, s, v = signature[:32], int.from_bytes(signature[32:64]), signature[64]
+
+    def with_signature(*, r: bytes, s: int, v: int) -> Json:
+        signatures = (r + s.to_bytes(32) + bytes([v]), *other_signatures)
+        return network.give(replace(first, l1_certificate=replace(certificate, signatures=signatures)))
+
+    examples = Examples(rules="E5.9")
+    examples.accept(
+        "The first checkpoints of a continuation",
+        continuation.give(continuation.end(5), continuation.end(6)),
+        rules="E5.9 U3",
+    )
+    examples.accept(
+        "A sequence of changes with L1 certificates",
+        network.give(first, network.end(1), network.end(2, signers=(0, 2, 4))),
+        rules="E5.8 E5.9",
+    )
+    examples.accept(
+        "An L1 certificate of another quorum than the commitment's",
+        network.give(network.sign_for_l1(first, signers=(1, 2, 3))),
+    )
+    examples.reject(
+        "A change without its L1 certificate", network.give(replace(first, l1_certificate=None)), rules="E5.8"
+    )
+    examples.reject("An L1 signature with a high s", with_signature(r=r, s=SECPK1_N - s, v=28 if v == 27 else 27))
+    examples.reject("An L1 signature with v below 27", with_signature(r=r, s=s, v=v - 27))
+    examples.reject("An L1 signature with r and s of zero", with_signature(r=bytes(32), s=0, v=27))
+    return examples.to_cases(_follow)
 
 
 def _sign_commitment(draft: Draft) -> Json:
-    n = Network(None, powers=draft.powers)
-    change = n.end(0, ())
-    subject = (change.commitment.height, change.commitment.digest)
-    signatures = draft.sign(n.genesis.hash, 0, SignatureKind.COMMITMENT, *subject)
-    return n.give(replace(change, certificate=CommitmentCertificate(0, *subject, draft.bitmap, signatures)))
+    """Return a change with the draft as the certificate of its commitment."""
+    network = Network(l1=None, powers=draft.powers)
+    change = network.end(0, signers=())
+    closing = change.commitment
+    signatures = draft.sign(network.genesis.hash, 0, SignatureKind.COMMITMENT, closing.height, closing.digest)
+    certificate = CommitmentCertificate(closing.epoch, closing.height, closing.digest, draft.bitmap, signatures)
+    return network.give(replace(change, certificate=certificate))
 
 
 def _sign_checkpoint(draft: Draft) -> Json:
-    """The contract takes the place of the kind in what the signatures cover."""
-    n = Network(L1, powers=draft.powers)
-    change = n.end(0, range(len(draft.powers)))
+    """Return a change with the draft as its L1 certificate, whose signatures cover a contract in place of a kind."""
+    network = Network(L1, powers=draft.powers)
+    change = network.end(0, signers=range(len(draft.powers)))
     l1 = {
         "network": replace(L1, chain_id=1),
         "kind": replace(L1, contract=bytes(20)),
@@ -214,49 +234,67 @@ def _sign_checkpoint(draft: Draft) -> Json:
     }.get(draft.other, change.commitment)
     digest = compute_l1_checkpoint_digest(l1, commitment, BRIDGE, change.next_validators)
     signatures = tuple(sign_l1_digest(_get_l1_key(f"v{key}"), digest) for key in draft.signing_keys)
-    return n.give(replace(change, l1_certificate=L1Certificate(BRIDGE, draft.bitmap, signatures)))
+    return network.give(replace(change, l1_certificate=L1Certificate(BRIDGE, draft.bitmap, signatures)))
+
+
+def _add_faulty_histories(examples: Examples) -> None:
+    """Put each fault in the first, the middle and the last of three changes, and tamper with a single change."""
+    network = Network(L1)
+    history = tuple(network.end(epoch) for epoch in range(3))
+
+    def substitute(change: EpochChange) -> Json:
+        return network.give(*put(history, [change.commitment.epoch], change))
+
+    for epoch, position in name_positions(3).items():
+        subject = f"A history whose {position} change"
+        change = network.end(epoch, genesis_hash=fill(9))
+        examples.reject(f"{subject} belongs to another network", substitute(change), rules="E5.4")
+        change = network.end(epoch, claims_root=ZERO_DIGEST)
+        examples.reject(f"{subject} does not close its epoch", substitute(change), rules="E5.5")
+        change = network.sign_for_l1(network.end(epoch, signers=(0, 1)))
+        examples.reject(f"{subject} lacks a quorum", substitute(change), rules="E5.6")
+        change = network.end(epoch, next_validators_hash=fill(9))
+        examples.reject(f"{subject} names other next validators", substitute(change), rules="E5.7")
+        change = network.sign_for_l1(history[epoch], signers=(0, 1))
+        examples.reject(f"{subject} lacks a quorum for the L1", substitute(change), rules="E5.9")
+    tampered = list_tamperings("A change", "E5", history[0], "EpochChange.commitment", "EpochChange.certificate")
+    examples.extend(invalid=tampered, convert=network.give)
+
+
+def _add_elections(examples: Examples) -> None:
+    """Add properly signed histories whose next validators are at or beyond the limits of their fields."""
+    network = Network(l1=None, powers=(1,))
+
+    def elect(*validators: Validator) -> Json:
+        """Return a history that elects these validators for epoch 2, the first that the genesis does not define."""
+        following = make_committee(network.genesis.hash, 2, validators)
+        change = network.end(1, signers=(0,), next_validators_hash=following.digest)
+        return network.give(network.end(0, signers=(0,)), replace(change, next_validators=validators))
+
+    rule = "objects#validator"
+    members = tuple(map(make_validator, range(3)))
+    constraints = Constraints()
+    constraints.add("A next validator", rule, members[0])
+    examples.extend(constraints.valid, constraints.invalid, convert=elect)
+    examples.reject("An empty next committee", elect(), rules=rule)
+    for index, position in name_positions(3).items():
+        elected = put(members, [index], replace(members[index], power=0))
+        examples.reject(f"A next committee whose {position} member has no power", elect(*elected), rules=rule)
 
 
 def _list_derived_changes() -> list[Case]:
-    n = Network(L1)
-    single = Network(None, powers=(1,))
-    valid, invalid = list_certificate_rows("A change with a certificate", "6", "6", _sign_commitment)
-    signed, unsigned = list_certificate_rows("A change with an L1 certificate", "9", "9", _sign_checkpoint)
-    valid = valid + signed
-    invalid = invalid + unsigned
-    changes = tuple(map(n.end, range(3)))
-
-    for epoch, position in name_positions(3).items():
-        good = changes[epoch]
-        for text, rule, change in (
-            ("belongs to another network", "4", n.end(epoch, genesis_hash=fill(9))),
-            ("does not close its epoch", "5", n.end(epoch, claims_root=ZERO_DIGEST)),
-            ("lacks a quorum", "6", n.sign_for_l1(n.end(epoch, (0, 1)))),
-            ("names other next validators", "7", n.end(epoch, next_validators_hash=fill(9))),
-            ("lacks a quorum for the L1", "9", n.sign_for_l1(good, (0, 1))),
-        ):
-            invalid.append((f"A history whose {position} change {text}", rule, n.give(*put(changes, [epoch], change))))
-    tampered = list_tamperings("A change", "E5", changes[0], "EpochChange.commitment", "EpochChange.certificate")
-    invalid += [(subject, rules, n.give(change)) for subject, rules, change in tampered]
-
-    def elect(*validators: Validator) -> Json:
-        """Return a history that properly elects these validators for epoch 2, the first after the genesis's."""
-        following = make_committee(single.genesis.hash, 2, validators)
-        change = single.end(1, (0,), next_validators_hash=following.digest)
-        return single.give(single.end(0, (0,)), replace(change, next_validators=validators))
-
-    members = tuple(map(make_validator, range(3)))
-    constraints = Constraints()
-    constraints.add("A next validator", "objects#validator", members[0])
-    valid += [(subject, rules, elect(members)) for subject, rules, members in constraints.valid]
-    invalid += [(subject, rules, elect(members)) for subject, rules, members in constraints.invalid]
-    invalid.append(("An empty next committee", "objects#validator", elect()))
-    for i, position in name_positions(3).items():
-        powerless = put(members, [i], replace(members[i], power=0))
-        invalid.append(
-            (f"A next committee whose {position} member has no power", "objects#validator", elect(*powerless))
-        )
-    return samples.list_validity_cases(_follow, lambda given: given, valid, invalid)
+    examples = Examples()
+    signed, unsigned = list_certificate_rows(
+        "A change with a certificate", quorum_rules="E5.6", signature_rules="E5.6", build=_sign_commitment
+    )
+    examples.extend(signed, unsigned)
+    signed, unsigned = list_certificate_rows(
+        "A change with an L1 certificate", quorum_rules="E5.9", signature_rules="E5.9", build=_sign_checkpoint
+    )
+    examples.extend(signed, unsigned)
+    _add_faulty_histories(examples)
+    _add_elections(examples)
+    return examples.to_cases(_follow)
 
 
 def _make_base(given: Json) -> Json:
@@ -266,7 +304,17 @@ def _make_base(given: Json) -> Json:
 
 def _list_bases() -> list[Case]:
     cut = tuple(Tip(position, fill(position)) for position in range(1, 5))
-    closing = to_wire(BlockHeader(2, 57, 140, 55, fill(0x11), 1_700_000_000_000, FLAG_CLOSING, cut))
+    header = BlockHeader(
+        epoch=2,
+        view=57,
+        height=140,
+        parent_view=55,
+        parent_digest=fill(0x11),
+        time_ms=1_700_000_000_000,
+        flags=FLAG_CLOSING,
+        cut=cut,
+    )
+    closing = to_wire(header)
     return [
         Case(f"A committee of {lanes} starts with as many empty lanes", "E5.12", {"closing": closing, "lanes": lanes})
         for lanes in (1, 4, 5)
@@ -280,7 +328,7 @@ HANDLERS = [
         Input: {genesis, changes}, each encoded. Output: {valid: false} if any change is invalid, or else
         {valid: true, epoch (a JSON number), validators_hash, seed} of the committee that follows the last one.""",
         _follow,
-        lambda: samples.expand_rules("E5", [*_list_changes(), *_list_l1_changes(), *_list_derived_changes()]),
+        lambda: [*_list_changes(), *_list_l1_changes(), *_list_derived_changes()],
     ),
     Handler(
         "base_header",

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import fields, replace
+from functools import partial
 from itertools import count, islice
 from typing import Any, TypeAlias
 
@@ -15,8 +16,9 @@ from sequencer_spec.evm_calls import encode_system_transaction
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows
+from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.samples import ALPHA, BETA, DATA, EXTERNAL, GENESIS, TRANSFER, fill, make_leg, to_wire
-from sequencer_spec.generators.variants import Constraints, Rows, list_tamperings, name_positions, put
+from sequencer_spec.generators.variants import Constraints, list_tamperings, name_positions, put
 from sequencer_spec.generators.verdict_lists import list_certificates
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.merkle import MerklePath, compute_root
@@ -47,6 +49,7 @@ from sequencer_spec.types.attestation import (
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
+    VerdictList,
 )
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.commitment import (
@@ -55,27 +58,39 @@ from sequencer_spec.types.commitment import (
     EnvelopeLeaf,
     ExecutionEntry,
     LegLeaf,
+    NamespaceEntry,
     compute_batch_root,
     list_namespace_entries,
 )
 from sequencer_spec.types.committee import make_committee
 from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.item import compute_item_id, get_item_kind, list_leaves, list_legs
+from sequencer_spec.types.item import (
+    SYSTEM_ITEM_KIND,
+    EvmBundle,
+    SignedBundle,
+    compute_item_id,
+    get_item_kind,
+    list_leaves,
+    list_legs,
+)
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.steps import Applied, Void
 
 Leaves: TypeAlias = Mapping[int, Sequence[bytes]]
 
 EMPTY_ROOT = compute_root([])
+SINGLE_PATH = MerklePath(index=0, count=1, siblings=())
+"""The path of the only element of a list."""
 TERMS = EvmTerms(1_800_000_000)
 TRANSACTIONS = samples.bind(TERMS, samples.make_transaction(), samples.make_transaction("bob", chain_id=902))
 SWAP, TIMED_OUT, SYSTEM, DELIVERY, EVM_BUNDLE, GARBAGE = range(6)
+"""The indices of `ITEMS`."""
 ITEMS = [
     encode(samples.sign_bundle(samples.make_bundle(make_leg(), make_leg(BETA, signer=samples.BOB), make_leg()))),
     encode(samples.sign_bundle(samples.make_bundle(make_leg(EXTERNAL), sequence=1, decide_within=6))),
     encode(samples.sign_bundle(samples.make_bundle(make_leg(0, Operation("pay", (samples.BOB, 9))), sequence=2))),
     TRANSFER.item_bytes,
-    encode((7, TERMS, [transaction.raw for transaction in TRANSACTIONS])),
+    encode((EvmBundle.KIND, TERMS, [transaction.raw for transaction in TRANSACTIONS])),
     b"garbage",
 ]
 """The block at height 5. The rollups 4 and 7 have no legs in it."""
@@ -84,12 +99,26 @@ IDS = [compute_item_id(*checked) for checked in CHECKED]
 LEAVES = list_leaves(CHECKED)
 COMMITS = sorted(OutcomeLeaf(IDS[index], Status.COMMIT, "", 1_000) for index in (SWAP, SYSTEM, DELIVERY, EVM_BUNDLE))
 TIMEOUT = OutcomeLeaf(IDS[TIMED_OUT], Status.ABORT, "TIMEOUT:gamma", 1_000)
+FALSE_COMMIT = replace(TIMEOUT, status=Status.COMMIT, reason="")
 STATE: dict[str, int | bytes] = {"kv/color": b"blue", **{f"kv/{number}": number + 1 for number in range(20)}}
 
 
 def _make_commitment(**changes: Any) -> Commitment:
-    names = (GENESIS.hash, 0, 5, fill(0x22), GENESIS.time_ms + 5_000, fill(0x21), GENESIS.committee.digest)
-    return replace(Commitment(*names, EMPTY_ROOT, EMPTY_ROOT, EMPTY_ROOT, fill(0x88)), **changes)
+    """Return the commitment of an empty block at height 5, with the changes."""
+    empty = Commitment(
+        genesis_hash=GENESIS.hash,
+        epoch=0,
+        height=5,
+        block_digest=fill(0x22),
+        time_ms=GENESIS.time_ms + 5_000,
+        parent=fill(0x21),
+        validators_hash=GENESIS.committee.digest,
+        batch_root=EMPTY_ROOT,
+        pending_root=EMPTY_ROOT,
+        outcome_root=EMPTY_ROOT,
+        exec_root=fill(0x88),
+    )
+    return replace(empty, **changes)
 
 
 def _extend(commitments: list[Commitment], added: int = 1, **changes: Any) -> list[Commitment]:
@@ -102,6 +131,7 @@ def _extend(commitments: list[Commitment], added: int = 1, **changes: Any) -> li
 
 
 def _certify(commitments: list[Commitment], kind: int = SignatureKind.COMMITMENT, **options: Any) -> CertifiedChain:
+    """Sign the last commitment. The options are those of `sign_quorum`, and a false `height` for the certificate."""
     height = options.pop("height", commitments[-1].height)
     digest = commitments[-1].digest
     signatures = samples.sign_quorum(kind, height, digest, **options)
@@ -118,30 +148,38 @@ def _link(first: Commitment, faulty: int | None = None, **changes: Any) -> list[
     return commitments
 
 
-def list_chain_rows(good: Any, genesis: Genesis = GENESIS, *, is_complete: bool = False) -> tuple[Rows, Rows]:
-    """Return a file with longer chains, which are signed although they have a fault at one position.
+def add_longer_chains(examples: Examples, good: Any, genesis: Genesis = GENESIS, *, is_complete: bool = False) -> None:
+    """Add the valid file `good` with chains of four, which are signed even if they have a fault at one position.
 
     Every format gets the false parents. With `is_complete`, it gets the faults of every other rule too.
     """
     first = good.chain.commitments[0]
-    rule = "objects#proof-files"
 
     def build(faulty: int | None = None, **changes: Any) -> Any:
-        return replace(good, chain=_certify(_link(first, faulty, **changes), genesis=genesis))
+        commitments = _link(first, faulty, **changes)
+        return replace(good, chain=_certify(commitments, genesis=genesis))
 
-    invalid: Rows = []
-    for i, position in name_positions(3).items():
-        invalid.append(
-            (f"A chain whose {position} link names another parent", f"{rule}.4", build(i + 1, parent=fill(1)))
-        )
-        for text, height in (("skips", first.height + i + 2), ("repeats", first.height + i)) if is_complete else ():
-            invalid.append((f"A chain whose {position} link {text} a height", f"{rule}.3", build(i + 1, height=height)))
-    others = {"genesis_hash": fill(1), "validators_hash": fill(1), "epoch": 1} if is_complete else {}
-    for i, position in name_positions(4).items():
-        for field, value in others.items():
-            subject = f"A chain whose {position} commitment has another {field}"
-            invalid.append((subject, f"{rule}.2", build(i, **{field: value})))
-    return [("A file with a chain of four commitments", f"{rule}.3 {rule}.4", build())], invalid
+    examples.accept(
+        "A file with a chain of four commitments", build(), rules="objects#proof-files.3 objects#proof-files.4"
+    )
+    for parent, position in name_positions(3).items():
+        child = parent + 1
+        parent_height = first.height + parent
+        subject = f"A chain whose {position} link"
+        examples.reject(f"{subject} names another parent", build(child, parent=fill(1)), rules="objects#proof-files.4")
+        if is_complete:
+            examples.reject(
+                f"{subject} skips a height", build(child, height=parent_height + 2), rules="objects#proof-files.3"
+            )
+            examples.reject(
+                f"{subject} repeats a height", build(child, height=parent_height), rules="objects#proof-files.3"
+            )
+    if is_complete:
+        false_fields = {"genesis_hash": fill(1), "validators_hash": fill(1), "epoch": 1}
+        for index, position in name_positions(4).items():
+            for field, value in false_fields.items():
+                subject = f"A chain whose {position} commitment has another {field}"
+                examples.reject(subject, build(index, **{field: value}), rules="objects#proof-files.2")
 
 
 def _compute_root(elements: Iterable[object]) -> bytes:
@@ -167,225 +205,378 @@ def _locate(namespace: int, leaf: object, leaves: Leaves = LEAVES) -> Position:
     return Position(namespace, path, _prove_entry(namespace, leaves).path)
 
 
+def _certify_leaves(leaves: Leaves) -> CertifiedChain:
+    """Return the chain of one block that has these leaves, whether or not any items could produce them."""
+    return _certify([_make_commitment(batch_root=compute_batch_root(leaves))])
+
+
 def _prove_inclusion(index: int) -> InclusionProof:
-    kind = get_item_kind(CHECKED[index][1])
+    """Return a valid inclusion proof for one of `ITEMS`."""
+    _, item = CHECKED[index]
+    kind = get_item_kind(item)
     item_id = IDS[index]
-    legs = list_legs(CHECKED[index][1])
-    located = [(leg, _locate(rollup, LegLeaf(item_id, i, len(legs), leg))) for i, (rollup, leg) in enumerate(legs)]
-    return InclusionProof(CHAIN, kind, item_id, _locate(0, EnvelopeLeaf(kind, item_id)), tuple(located))
+    legs = list_legs(item)
+    located = []
+    for leg_index, (rollup, digest) in enumerate(legs):
+        leaf = LegLeaf(item_id, leg_index, len(legs), digest)
+        located.append((digest, _locate(rollup, leaf)))
+    envelope = _locate(0, EnvelopeLeaf(kind, item_id))
+    return InclusionProof(CHAIN, kind, item_id, envelope, legs=tuple(located))
 
 
-def _prove_kind(kind: int) -> InclusionProof:
-    """Return the proof of an envelope that is alone in its block."""
-    leaves = {0: [encode(envelope := EnvelopeLeaf(kind, fill(1)))]}
-    chain = _certify([_make_commitment(batch_root=compute_batch_root(leaves))])
-    return InclusionProof(chain, kind, fill(1), _locate(0, envelope, leaves), ())
-
-
-def prove_layout(kind: int, envelope_namespace: int, *leg_namespaces: int) -> InclusionProof:
-    """Return a proof from a certified block with any layout. The item's id is `fill(1)`, and each leg's `fill(2)`."""
-    envelope = EnvelopeLeaf(kind, fill(1))
-    legs = [(key, LegLeaf(fill(1), i, len(leg_namespaces), fill(2))) for i, key in enumerate(leg_namespaces)]
+def prove_layout(
+    *, kind: int = SignedBundle.KIND, envelope_namespace: int = 0, leg_namespaces: Sequence[int] = ()
+) -> InclusionProof:
+    """Return the proof of an item that is alone in a certified block, with its leaves in any namespaces."""
+    item_id = fill(1)
+    leg_digest = fill(2)
+    envelope = EnvelopeLeaf(kind, item_id)
     leaves = {envelope_namespace: [encode(envelope)]}
-    for namespace, leg in legs:
-        leaves.setdefault(namespace, []).append(encode(leg))
-    chain = _certify([_make_commitment(batch_root=compute_batch_root(leaves))])
-    located = tuple((fill(2), _locate(namespace, leg, leaves)) for namespace, leg in legs)
-    return InclusionProof(chain, kind, fill(1), _locate(envelope_namespace, envelope, leaves), located)
-
-
-def prove_outcome(index: int, decided_after: int = 0) -> Receipt:
-    """Return a valid receipt for one of `ITEMS`."""
-    outcomes = [TIMEOUT] if decided_after else COMMITS
-    proof = _prove_inclusion(index)
-    (outcome,) = (leaf for leaf in outcomes if leaf.bundle_id == IDS[index])
-    chain = _certify(_extend([FIRST], decided_after, outcome_root=_compute_root(outcomes)))
-    return Receipt(
-        chain, decided_after, proof.kind, outcome, _build_path(outcomes, outcome), proof.envelope, proof.legs
+    namespace_by_leaf = {}
+    for leg_index, namespace in enumerate(leg_namespaces):
+        leaf = LegLeaf(item_id, leg_index, len(leg_namespaces), leg_digest)
+        leaves.setdefault(namespace, []).append(encode(leaf))
+        namespace_by_leaf[leaf] = namespace
+    return InclusionProof(
+        chain=_certify_leaves(leaves),
+        kind=kind,
+        item_id=item_id,
+        envelope=_locate(envelope_namespace, envelope, leaves),
+        legs=tuple((leg_digest, _locate(namespace, leaf, leaves)) for leaf, namespace in namespace_by_leaf.items()),
     )
 
 
-def _give(file: object, genesis: Genesis = GENESIS) -> Json:
+def prove_outcome(index: int, decided_after: int = 0) -> Receipt:
+    """Return a valid receipt for one of `ITEMS`. Only `TIMED_OUT` is decided after its own block."""
+    outcomes = [TIMEOUT] if decided_after else COMMITS
+    inclusion = _prove_inclusion(index)
+    (outcome,) = (leaf for leaf in outcomes if leaf.bundle_id == IDS[index])
+    commitments = _extend([FIRST], decided_after, outcome_root=_compute_root(outcomes))
+    return Receipt(
+        chain=_certify(commitments),
+        decided_after=decided_after,
+        kind=inclusion.kind,
+        outcome=outcome,
+        outcome_path=_build_path(outcomes, outcome),
+        envelope=inclusion.envelope,
+        legs=inclusion.legs,
+    )
+
+
+def _make_input(file: object, genesis: Genesis = GENESIS) -> Json:
     return {"genesis": to_wire(genesis), "file": to_wire(file)}
 
 
-_UNLESS_CHAIN = tuple(f"Receipt.{field.name}" for field in fields(Receipt)[1:])
+def _sign_receipt(draft: Draft, epoch: int = 0) -> Json:
+    """Return the input for a receipt that has the draft's certificate, on a network with the draft's committee."""
+    genesis = draft.set_committee(samples.SMALL_GENESIS)
+    committee = make_committee(genesis.hash, epoch, genesis.committee.validators)
+    commitment = replace(FIRST, genesis_hash=genesis.hash, epoch=epoch, validators_hash=committee.digest)
+    signatures = draft.sign(genesis.hash, epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest)
+    certificate = CommitmentCertificate(epoch, commitment.height, commitment.digest, draft.bitmap, signatures)
+    receipt = replace(prove_outcome(SYSTEM), chain=CertifiedChain((commitment,), certificate))
+    return _make_input(receipt, genesis)
 
 
-def _list_receipts() -> tuple[Rows, Rows]:
+def _list_receipts() -> Examples:
+    """Return the examples of receipts, which also test the rules for chains that all formats share."""
     good = prove_outcome(SWAP)
-    late = prove_outcome(TIMED_OUT, 6)
-    system = prove_outcome(SYSTEM)
-    commit = OutcomeLeaf(IDS[TIMED_OUT], Status.COMMIT, "", 1_000)
+    late = prove_outcome(TIMED_OUT, decided_after=6)
+    signed, unsigned = list_certificate_rows(
+        "A receipt with a certificate",
+        quorum_rules="objects#proof-files.6",
+        signature_rules="objects#proof-files.7",
+        build=_sign_receipt,
+    )
+    examples = Examples()
+    examples.extend(valid=signed)
+    _add_valid_receipts(examples, good, late)
+    _add_receipts_without_position(examples, good, late)
+    _add_malformed_receipts(examples, good)
+    _add_uncertified_receipts(examples, good)
+    _add_false_positions(examples, good, late)
+    _add_false_outcomes(examples, good, late)
+    examples.reject(
+        "A receipt of epoch 2, whose committee is unknown",
+        _sign_receipt(Draft(), epoch=2),
+        rules="objects#proof-files.2",
+    )
+    _add_false_commits(examples, good, late)
+    examples.extend(invalid=unsigned)
+    all_but_chain = [f"Receipt.{field.name}" for field in fields(Receipt) if field.name != "chain"]
+    examples.extend(invalid=list_tamperings("A receipt", "objects#proof-files", prove_outcome(SYSTEM), *all_but_chain))
+    return examples
 
-    def chain(commitments: list[Commitment], **options: Any) -> Receipt:
-        return replace(good, chain=_certify(commitments, **options))
 
-    def sign(draft: Draft, epoch: int = 0) -> Json:
-        genesis = draft.set_committee(samples.SMALL_GENESIS)
-        committee = make_committee(genesis.hash, epoch, genesis.committee.validators)
-        commitment = replace(FIRST, genesis_hash=genesis.hash, epoch=epoch, validators_hash=committee.digest)
-        subject = (commitment.height, commitment.digest)
-        signatures = draft.sign(genesis.hash, epoch, SignatureKind.COMMITMENT, *subject)
-        certificate = CommitmentCertificate(epoch, *subject, draft.bitmap, signatures)
-        return _give(replace(system, chain=CertifiedChain((commitment,), certificate)), genesis)
+def _add_valid_receipts(examples: Examples, good: Receipt, late: Receipt) -> None:
+    """Add a receipt for each kind of item and each shape of chain."""
+    examples.accept("A receipt of epoch 1", _sign_receipt(Draft(), epoch=1), rules="objects#proof-files.2")
+    examples.accept(
+        "A receipt of a committed bundle with three legs",
+        good,
+        rules="objects#proof-files.1 objects#proof-files.8 objects#proof-files.11 "
+        "objects#proof-files.12 objects#proof-files.14",
+    )
+    examples.accept(
+        "A receipt of a bundle that timed out six heights later",
+        late,
+        rules="objects#proof-files.3 objects#proof-files.4 objects#proof-files.14",
+    )
+    examples.accept(
+        "A receipt that a later height's certificate covers",
+        replace(good, chain=_certify(_extend([FIRST], added=2))),
+        rules="objects#proof-files.3 objects#proof-files.4 objects#proof-files.5",
+    )
+    examples.accept("A receipt of a system item without legs", prove_outcome(SYSTEM), rules="objects#proof-files.10")
+    examples.accept(
+        "A receipt of a delivery", prove_outcome(DELIVERY), rules="objects#proof-files.9 objects#proof-files.11"
+    )
+    examples.accept(
+        "A receipt of an Ethereum bundle",
+        prove_outcome(EVM_BUNDLE),
+        rules="objects#proof-files.9 objects#proof-files.11",
+    )
 
-    def decide(outcome: OutcomeLeaf) -> Receipt:
-        proof = chain([replace(FIRST, outcome_root=_compute_root([outcome]))])
-        return replace(proof, outcome=outcome, outcome_path=MerklePath(0, 1, ()))
 
-    def forge(index: int) -> Receipt:
-        """Replace the decision under a genuine certificate, which breaks only the link after it."""
-        genuine = _certify(_link(replace(FIRST, outcome_root=_compute_root([TIMEOUT]))))
-        false = [*_link(replace(FIRST, outcome_root=_compute_root([commit])))[: index + 1]]
-        commitments = (*false, *genuine.commitments[index + 1 :])
-        return replace(late, chain=replace(genuine, commitments=commitments), decided_after=index, outcome=commit)
-
+def _add_receipts_without_position(examples: Examples, good: Receipt, late: Receipt) -> None:
+    """Add receipts that prove an outcome, but not where the item was ordered."""
     bare = replace(good, kind=0, envelope=None, legs=())
-    signed, unsigned = list_certificate_rows("A receipt with a certificate", "6", "7", sign)
-    return [
-        *signed,
-        ("A receipt of epoch 1", "2", sign(Draft(), 1)),
-        ("A receipt of a committed bundle with three legs", "1 8 11 12 14", good),
-        ("A receipt of a bundle that timed out six heights later", "3 4 14", late),
-        ("A receipt that a later height's certificate covers", "3 4 5", chain(_extend([FIRST], 2))),
-        ("A receipt of a system item without legs", "10", prove_outcome(SYSTEM)),
-        ("A receipt of a delivery", "9 11", prove_outcome(DELIVERY)),
-        ("A receipt of an Ethereum bundle", "9 11", prove_outcome(EVM_BUNDLE)),
-        ("A receipt without a position", "12 14", bare),
-    ], [
-        ("A receipt with legs but no position", "12", replace(bare, legs=good.legs)),
-        ("A receipt with a kind but no position", "12", replace(bare, kind=good.kind)),
-        ("A receipt without a position that starts early", "12", replace(late, kind=0, envelope=None, legs=())),
-        ("A false outcome without a position", "14", replace(bare, outcome=commit)),
-        ("An uncertified outcome without a position", "5", replace(bare, chain=_certify([FIRST], height=6))),
-        ("A receipt with a trailing byte", "1", encode(good) + b"\0"),
-        ("A receipt with a longer array header than necessary", "1", b"\xdc\0\x08" + encode(good)[1:]),
-        ("A receipt with another format string", "1", ("ssq-receipt-1", *to_array(good)[1:])),
-        ("A receipt without commitments", "1", replace(good, chain=replace(CHAIN, commitments=()))),
-        ("A certificate that names another height", "5", chain([FIRST], height=6)),
-        ("A certificate of epoch 1", "5", chain([FIRST], epoch=1)),
-        (
-            "An uncertified commitment",
-            "5",
-            replace(good, chain=replace(CHAIN, commitments=(replace(FIRST, time_ms=1),))),
-        ),
-        ("A certificate of FINALIZE signatures", "7", chain([FIRST], kind=SignatureKind.FINALIZE)),
-        ("A receipt that omits the last leg", "11 12", replace(good, legs=good.legs[:2])),
-        ("A receipt that omits all legs", "9 12", replace(good, legs=())),
-        ("A receipt that passes a bundle off as a system item", "8 12", replace(good, kind=6, legs=())),
-        ("A receipt with another item's position", "12", replace(good, envelope=late.envelope, legs=late.legs)),
-        ("A receipt of a decision after 257 heights", "13", prove_outcome(TIMED_OUT, 257)),
-        (
-            "An abort that is changed to a commit",
-            "14",
-            replace(late, outcome=OutcomeLeaf(IDS[1], Status.COMMIT, "", 1_000)),
-        ),
-        ("An abort with another fee", "14", replace(late, outcome=replace(TIMEOUT, fee=999))),
-        ("An abort with another reason", "14", replace(late, outcome=replace(TIMEOUT, reason="CONTENDED"))),
-        ("A receipt that claims an earlier decision", "14", replace(late, decided_after=5)),
-        ("A receipt whose chain ends before the decision", "14", replace(good, decided_after=1)),
-        ("A receipt of epoch 2, whose committee is unknown", "2", sign(Draft(), 2)),
-        (
-            "A certified COMMIT with a reason",
-            "1",
-            decide(OutcomeLeaf(IDS[SWAP], Status.COMMIT, "TIMEOUT:gamma", 1_000)),
-        ),
-        *(
-            (f"An abort that is forged into a commit before the {position} link", "4", forge(i))
-            for i, position in name_positions(3).items()
-        ),
-        *unsigned,
-        *list_tamperings("A receipt", "objects#proof-files", system, *_UNLESS_CHAIN),
-    ]
+    examples.accept("A receipt without a position", bare, rules="objects#proof-files.12 objects#proof-files.14")
+    examples.reject(
+        "A receipt with legs but no position", replace(bare, legs=good.legs), rules="objects#proof-files.12"
+    )
+    examples.reject(
+        "A receipt with a kind but no position", replace(bare, kind=good.kind), rules="objects#proof-files.12"
+    )
+    examples.reject(
+        "A receipt without a position that starts early",
+        replace(late, kind=0, envelope=None, legs=()),
+        rules="objects#proof-files.12",
+    )
+    examples.reject(
+        "A false outcome without a position", replace(bare, outcome=FALSE_COMMIT), rules="objects#proof-files.14"
+    )
+    examples.reject(
+        "An uncertified outcome without a position",
+        replace(bare, chain=_certify([FIRST], height=6)),
+        rules="objects#proof-files.5",
+    )
 
 
-def _list_inclusions() -> tuple[Rows, Rows]:
-    good = _prove_inclusion(SWAP)
-    first, second, third = good.legs
-    return [
-        ("The inclusion of a bundle with two legs on one rollup", "8 9 11", good),
-        ("The inclusion of an Ethereum bundle", "9 11", _prove_inclusion(EVM_BUNDLE)),
-        ("The inclusion of a malformed item with kind 0", "8 10", _prove_inclusion(GARBAGE)),
-        ("The inclusion of an assertion, which has the highest kind", "8 10", _prove_kind(10)),
-    ], [
-        ("A certified envelope of kind 11", "1", _prove_kind(11)),
-        ("The inclusion of another item id", "8", replace(_prove_inclusion(GARBAGE), item_id=fill(1))),
-        ("An envelope outside namespace 0", "8", prove_layout(1, BETA, ALPHA)),
-        ("A delivery without legs", "9", replace(_prove_inclusion(DELIVERY), legs=())),
-        ("An Ethereum bundle without legs", "9", replace(_prove_inclusion(EVM_BUNDLE), legs=())),
-        ("An executor certificate with a leg", "10", prove_layout(2, 0, ALPHA)),
-        *(
-            (f"A {position} leg in namespace 0", "11", prove_layout(1, 0, *put((ALPHA,) * 3, [i], 0)))
-            for i, position in name_positions(3).items()
-        ),
-        ("A proof with reordered legs", "11", replace(good, legs=(third, second, first))),
-        (
-            "A leg on another rollup",
-            "11",
-            replace(good, legs=((first[0], replace(first[1], namespace=2)), second, third)),
-        ),
-    ]
+def _add_malformed_receipts(examples: Examples, good: Receipt) -> None:
+    """Add files that do not decode as receipts."""
+    rule = "objects#proof-files.1"
+    examples.reject("A receipt with a trailing byte", encode(good) + b"\0", rules=rule)
+    examples.reject("A receipt with a longer array header than necessary", b"\xdc\0\x08" + encode(good)[1:], rules=rule)
+    examples.reject("A receipt with another format string", ("ssq-receipt-1", *to_array(good)[1:]), rules=rule)
+    examples.reject("A receipt without commitments", replace(good, chain=replace(CHAIN, commitments=())), rules=rule)
 
 
-def _list_lists() -> tuple[Rows, Rows]:
-    good, envelopes = (ListProof(CHAIN, key, tuple(LEAVES[key]), _prove_entry(key).path) for key in (ALPHA, 0))
-    empty = _certify([_make_commitment(batch_root=_compute_root([(ALPHA, 0, EMPTY_ROOT)]))])
-
-    def list_envelope_at(index: int) -> ListProof:
-        leaves = put(good.leaves, [index], envelopes.leaves[0])
-        chain = _certify([_make_commitment(batch_root=compute_batch_root({ALPHA: leaves}))])
-        return ListProof(chain, ALPHA, leaves, MerklePath(0, 1, ()))
-
-    return [("The list of a rollup's legs", "15 16", good), ("The list of all envelopes", "15 16", envelopes)], [
-        ("An empty list under a certified root", "15", ListProof(empty, ALPHA, (), MerklePath(0, 1, ()))),
-        *(
-            (f"A certified list of legs whose {position} leaf is an envelope", "1", list_envelope_at(i))
-            for i, position in name_positions(len(good.leaves)).items()
-        ),
-        ("A list without its last leaf", "16", replace(good, leaves=good.leaves[:-1])),
-        ("A list in reverse order", "16", replace(good, leaves=good.leaves[::-1])),
-        ("A list that is attributed to another rollup", "16", replace(good, namespace=BETA)),
-        ("A list without a quorum", "6", replace(good, chain=_certify([FIRST], signers=(0, 1)))),
-    ]
+def _add_uncertified_receipts(examples: Examples, good: Receipt) -> None:
+    """Add receipts for which a quorum has signed something other than their commitment."""
+    chain = _certify([FIRST], height=6)
+    examples.reject(
+        "A certificate that names another height", replace(good, chain=chain), rules="objects#proof-files.5"
+    )
+    chain = _certify([FIRST], epoch=1)
+    examples.reject("A certificate of epoch 1", replace(good, chain=chain), rules="objects#proof-files.5")
+    chain = replace(CHAIN, commitments=(replace(FIRST, time_ms=1),))
+    examples.reject("An uncertified commitment", replace(good, chain=chain), rules="objects#proof-files.5")
+    chain = _certify([FIRST], kind=SignatureKind.FINALIZE)
+    examples.reject("A certificate of FINALIZE signatures", replace(good, chain=chain), rules="objects#proof-files.7")
 
 
-def _list_absences() -> tuple[Rows, Rows]:
-    def gap(before: int | None, after: int | None) -> AbsenceProof:
-        return AbsenceProof(
-            CHAIN, *(None if neighbour is None else _prove_entry(neighbour) for neighbour in (before, after))
+def _add_false_positions(examples: Examples, good: Receipt, late: Receipt) -> None:
+    """Add receipts with a true outcome but a false envelope or false legs."""
+    examples.reject(
+        "A receipt that omits the last leg",
+        replace(good, legs=good.legs[:2]),
+        rules="objects#proof-files.11 objects#proof-files.12",
+    )
+    examples.reject(
+        "A receipt that omits all legs", replace(good, legs=()), rules="objects#proof-files.9 objects#proof-files.12"
+    )
+    examples.reject(
+        "A receipt that passes a bundle off as a system item",
+        replace(good, kind=SYSTEM_ITEM_KIND, legs=()),
+        rules="objects#proof-files.8 objects#proof-files.12",
+    )
+    examples.reject(
+        "A receipt with another item's position",
+        replace(good, envelope=late.envelope, legs=late.legs),
+        rules="objects#proof-files.12",
+    )
+
+
+def _add_false_outcomes(examples: Examples, good: Receipt, late: Receipt) -> None:
+    """Add receipts whose outcome is too late, or is not in the block that they name."""
+    examples.reject(
+        "A receipt of a decision after 257 heights",
+        prove_outcome(TIMED_OUT, decided_after=257),
+        rules="objects#proof-files.13",
+    )
+    rule = "objects#proof-files.14"
+    examples.reject("An abort that is changed to a commit", replace(late, outcome=FALSE_COMMIT), rules=rule)
+    examples.reject("An abort with another fee", replace(late, outcome=replace(TIMEOUT, fee=999)), rules=rule)
+    examples.reject(
+        "An abort with another reason", replace(late, outcome=replace(TIMEOUT, reason="CONTENDED")), rules=rule
+    )
+    examples.reject("A receipt that claims an earlier decision", replace(late, decided_after=5), rules=rule)
+    examples.reject("A receipt whose chain ends before the decision", replace(good, decided_after=1), rules=rule)
+
+
+def _add_false_commits(examples: Examples, good: Receipt, late: Receipt) -> None:
+    """Add invalid commits that do lead to the outcome root of their commitment."""
+    outcome = OutcomeLeaf(IDS[SWAP], Status.COMMIT, reason="TIMEOUT:gamma", fee=1_000)
+    chain = _certify([replace(FIRST, outcome_root=_compute_root([outcome]))])
+    receipt = replace(good, chain=chain, outcome=outcome, outcome_path=SINGLE_PATH)
+    examples.reject("A certified COMMIT with a reason", receipt, rules="objects#proof-files.1")
+
+    # A forged start with a genuine end and certificate breaks only the link between them.
+    genuine = _link(replace(FIRST, outcome_root=_compute_root([TIMEOUT])))
+    forged = _link(replace(FIRST, outcome_root=_compute_root([FALSE_COMMIT])))
+    for index, position in name_positions(3).items():
+        chain = _certify(forged[: index + 1] + genuine[index + 1 :])
+        receipt = replace(late, chain=chain, decided_after=index, outcome=FALSE_COMMIT)
+        examples.reject(
+            f"An abort that is forged into a commit before the {position} link", receipt, rules="objects#proof-files.4"
         )
 
-    later = {namespace: leaves for namespace, leaves in LEAVES.items() if namespace >= 3}
-    later_chain = _certify([_make_commitment(batch_root=compute_batch_root(later))])
-    return [
-        ("A gap between consecutive entries", "17 18 22", gap(3, 5)),
-        ("A gap before the first entry", "17 19", AbsenceProof(later_chain, None, _prove_entry(3, later))),
-        ("A gap after the last entry", "17 20", gap(6, None)),
-        (
-            "The absence of all namespaces from an empty block",
-            "21",
-            AbsenceProof(_certify([_make_commitment()]), None, None),
-        ),
-    ], [
-        (
-            "A gap that is widened by renaming an entry",
-            "17",
-            replace(gap(3, 5), before=replace(_prove_entry(3), namespace=2)),
-        ),
-        ("A gap that hides an entry", "18", gap(2, 5)),
-        ("A gap before an entry that is not the first", "19", gap(None, 2)),
-        ("A gap that hides only the first entry", "19", AbsenceProof(later_chain, None, _prove_entry(5, later))),
-        ("A gap after an entry that is not the last", "20", gap(5, None)),
-        ("A claim that a block with items is empty", "21", gap(None, None)),
-        ("A gap that contains no rollup", "22", gap(1, 2)),
-        ("A gap without a quorum", "6", replace(gap(3, 5), chain=_certify([FIRST], signers=(0, 1)))),
-    ]
+
+def _list_inclusions() -> Examples:
+    """Return proofs that an item and all its legs are in a block."""
+    good = _prove_inclusion(SWAP)
+    ethereum = _prove_inclusion(EVM_BUNDLE)
+    garbage = _prove_inclusion(GARBAGE)
+    examples = Examples()
+    examples.accept(
+        "The inclusion of a bundle with two legs on one rollup",
+        good,
+        rules="objects#proof-files.8 objects#proof-files.9 objects#proof-files.11",
+    )
+    examples.accept(
+        "The inclusion of an Ethereum bundle", ethereum, rules="objects#proof-files.9 objects#proof-files.11"
+    )
+    examples.accept(
+        "The inclusion of a malformed item with kind 0", garbage, rules="objects#proof-files.8 objects#proof-files.10"
+    )
+    examples.accept(
+        "The inclusion of an assertion, which has the highest kind",
+        prove_layout(kind=Assertion.KIND),
+        rules="objects#proof-files.8 objects#proof-files.10",
+    )
+
+    examples.reject("A certified envelope of kind 11", prove_layout(kind=11), rules="objects#proof-files.1")
+    examples.reject(
+        "The inclusion of another item id", replace(garbage, item_id=fill(1)), rules="objects#proof-files.8"
+    )
+    examples.reject(
+        "An envelope outside namespace 0",
+        prove_layout(envelope_namespace=BETA, leg_namespaces=[ALPHA]),
+        rules="objects#proof-files.8",
+    )
+    examples.reject(
+        "A delivery without legs", replace(_prove_inclusion(DELIVERY), legs=()), rules="objects#proof-files.9"
+    )
+    examples.reject("An Ethereum bundle without legs", replace(ethereum, legs=()), rules="objects#proof-files.9")
+    examples.reject(
+        "An executor certificate with a leg",
+        prove_layout(kind=VerdictList.KIND, leg_namespaces=[ALPHA]),
+        rules="objects#proof-files.10",
+    )
+
+    for index, position in name_positions(3).items():
+        proof = prove_layout(leg_namespaces=put((ALPHA,) * 3, [index], 0))
+        examples.reject(f"A {position} leg in namespace 0", proof, rules="objects#proof-files.11")
+    examples.reject("A proof with reordered legs", replace(good, legs=good.legs[::-1]), rules="objects#proof-files.11")
+    leg_digest, leg_position = good.legs[0]
+    moved_leg = (leg_digest, replace(leg_position, namespace=BETA))
+    examples.reject(
+        "A leg on another rollup", replace(good, legs=(moved_leg, *good.legs[1:])), rules="objects#proof-files.11"
+    )
+    return examples
+
+
+def _list_lists() -> Examples:
+    """Return proofs of all the leaves that a namespace has in a block."""
+
+    def prove(namespace: int) -> ListProof:
+        return ListProof(CHAIN, namespace, tuple(LEAVES[namespace]), _prove_entry(namespace).path)
+
+    good = prove(ALPHA)
+    envelopes = prove(namespace=0)
+    examples = Examples(rules="objects#proof-files.16")
+    examples.accept("The list of a rollup's legs", good, rules="objects#proof-files.15 objects#proof-files.16")
+    examples.accept("The list of all envelopes", envelopes, rules="objects#proof-files.15 objects#proof-files.16")
+
+    empty_entry = NamespaceEntry(ALPHA, length=0, root=EMPTY_ROOT)
+    chain = _certify([_make_commitment(batch_root=_compute_root([empty_entry]))])
+    proof = ListProof(chain, ALPHA, leaves=(), entry_path=SINGLE_PATH)
+    examples.reject("An empty list under a certified root", proof, rules="objects#proof-files.15")
+    for index, position in name_positions(len(good.leaves)).items():
+        leaves = put(good.leaves, [index], envelopes.leaves[0])
+        proof = ListProof(_certify_leaves({ALPHA: leaves}), ALPHA, leaves, SINGLE_PATH)
+        examples.reject(
+            f"A certified list of legs whose {position} leaf is an envelope", proof, rules="objects#proof-files.1"
+        )
+    examples.reject("A list without its last leaf", replace(good, leaves=good.leaves[:-1]))
+    examples.reject("A list in reverse order", replace(good, leaves=good.leaves[::-1]))
+    examples.reject("A list that is attributed to another rollup", replace(good, namespace=BETA))
+    examples.reject(
+        "A list without a quorum", replace(good, chain=_certify([FIRST], signers=(0, 1))), rules="objects#proof-files.6"
+    )
+    return examples
+
+
+def _list_absences() -> Examples:
+    """Return proofs that the namespaces between two entries have no leaves. `LEAVES` has 0, 1, 2, 3, 5 and 6."""
+
+    def gap(*, before: int | None = None, after: int | None = None, leaves: Leaves = LEAVES) -> AbsenceProof:
+        return AbsenceProof(
+            chain=CHAIN if leaves is LEAVES else _certify_leaves(leaves),
+            before=None if before is None else _prove_entry(before, leaves),
+            after=None if after is None else _prove_entry(after, leaves),
+        )
+
+    good = gap(before=3, after=5)
+    from_three = {namespace: leaves for namespace, leaves in LEAVES.items() if namespace >= 3}
+    examples = Examples()
+    examples.accept(
+        "A gap between consecutive entries",
+        good,
+        rules="objects#proof-files.17 objects#proof-files.18 objects#proof-files.22",
+    )
+    examples.accept(
+        "A gap before the first entry",
+        gap(after=3, leaves=from_three),
+        rules="objects#proof-files.17 objects#proof-files.19",
+    )
+    examples.accept("A gap after the last entry", gap(before=6), rules="objects#proof-files.17 objects#proof-files.20")
+    examples.accept("The absence of all namespaces from an empty block", gap(leaves={}), rules="objects#proof-files.21")
+
+    renamed = replace(_prove_entry(3), namespace=2)
+    examples.reject(
+        "A gap that is widened by renaming an entry", replace(good, before=renamed), rules="objects#proof-files.17"
+    )
+    examples.reject("A gap that hides an entry", gap(before=2, after=5), rules="objects#proof-files.18")
+    examples.reject("A gap before an entry that is not the first", gap(after=2), rules="objects#proof-files.19")
+    examples.reject(
+        "A gap that hides only the first entry", gap(after=5, leaves=from_three), rules="objects#proof-files.19"
+    )
+    examples.reject("A gap after an entry that is not the last", gap(before=5), rules="objects#proof-files.20")
+    examples.reject("A claim that a block with items is empty", gap(), rules="objects#proof-files.21")
+    examples.reject("A gap that contains no rollup", gap(before=1, after=2), rules="objects#proof-files.22")
+    examples.reject(
+        "A gap without a quorum", replace(good, chain=_certify([FIRST], signers=(0, 1))), rules="objects#proof-files.6"
+    )
+    return examples
 
 
 def _commit_to(entry: ExecutionEntry) -> tuple[Commitment, MerklePath]:
     """Return a commitment whose exec root includes the entry, and the entry's path."""
-    entries = [entry if key == entry.namespace else (key, 5, fill(0), EMPTY_ROOT, EMPTY_ROOT) for key in range(8)]
+    # A verifier sees only the hashes of the other entries, so their contents are arbitrary.
+    entries: list[object] = [(namespace, 5, fill(0), EMPTY_ROOT, EMPTY_ROOT) for namespace in range(8)]
+    entries[entry.namespace] = entry
     return _make_commitment(exec_root=_compute_root(entries)), _build_path(entries, entry)
 
 
@@ -395,152 +586,269 @@ def _make_deep_state() -> dict[str, int | bytes]:
     def count_shared_digits(key: str) -> int:
         return next((depth for depth in range(3) if get_digit(key, depth) != get_digit("kv/0", depth)), 3)
 
-    def find(digits: int, number: int) -> Iterable[str]:
-        return islice((key for key in map("kv/{}".format, count()) if count_shared_digits(key) == digits), number)
+    def find_keys(number: int, *, shared_digits: int) -> list[str]:
+        candidates = (f"kv/{suffix}" for suffix in count())
+        matching = (key for key in candidates if count_shared_digits(key) == shared_digits)
+        return list(islice(matching, number))
 
-    return dict.fromkeys([*find(0, 4), *find(1, 4), *find(2, 6), *find(3, 3)], 7)
+    siblings = find_keys(4, shared_digits=0) + find_keys(4, shared_digits=1) + find_keys(6, shared_digits=2)
+    bucket = find_keys(3, shared_digits=3)
+    return dict.fromkeys(siblings + bucket, 7)
 
 
-def _list_states() -> tuple[Rows, Rows]:
-    commitment, path = _commit_to(ExecutionEntry(ALPHA, 4, compute_state_root(STATE), fill(1)))
+def _prove_state(key: str, state: Mapping[str, int | bytes] = STATE, **changes: Any) -> StateProof:
+    """Certify `state` as that of alpha, and prove one key. The changes then falsify the key proof."""
+    entry = ExecutionEntry(ALPHA, resolved_height=4, state_root=compute_state_root(state), receipt_root=fill(1))
+    commitment, path = _commit_to(entry)
+    proof = KeyProof(
+        namespace=ALPHA,
+        key=key,
+        value=state.get(key),
+        tree=TreeProof.build(state, key),
+        resolved_height=entry.resolved_height,
+        receipt_root=entry.receipt_root,
+        entry_path=path,
+    )
+    return StateProof(_certify([commitment]), replace(proof, **changes))
 
-    def prove(key: str, state: Mapping[str, int | bytes] = STATE, **changes: Any) -> StateProof:
-        proof = KeyProof(ALPHA, key, state.get(key), TreeProof.build(state, key), 4, fill(1), path)
-        return StateProof(_certify([commitment]), replace(proof, **changes))
 
-    deep = _make_deep_state()
-    deep_commitment, deep_path = _commit_to(ExecutionEntry(ALPHA, 4, compute_state_root(deep), fill(1)))
-    nested = replace(prove("kv/0", deep, entry_path=deep_path), chain=_certify([deep_commitment]))
-    return [
-        ("A proof through three branches", "23 24", nested),
-        ("A proof of an amount", "23 24", prove("kv/3")),
-        ("A proof of bytes", "23 24", prove("kv/color")),
-        ("A proof that a key is absent", "23 24", prove("kv/none")),
-    ], [
-        ("A value that differs from the bucket's", "23", prove("kv/3", value=9)),
-        ("A claim that a listed key is absent", "23", prove("kv/3", value=None)),
-        ("A value from another state", "24", prove("kv/3", {**STATE, "kv/3": 9})),
-        (
-            "An absence that uses another key's bucket",
-            "24",
-            prove("kv/3", value=None, tree=TreeProof.build(STATE, "kv/0")),
-        ),
-        ("A value that is attributed to another rollup", "24", prove("kv/3", namespace=BETA)),
-        ("A proof with a later resolved height", "24", prove("kv/3", resolved_height=5)),
-        ("A state without a quorum", "6", replace(prove("kv/3"), chain=_certify([commitment], signers=(0, 1)))),
+def _list_states() -> Examples:
+    """Return proofs of the value or the absence of a state key."""
+    bucket_rule = "objects#proof-files.23"
+    root_rule = "objects#proof-files.24"
+    good = _prove_state("kv/3")
+    examples = Examples(rules=f"{bucket_rule} {root_rule}")
+    examples.accept("A proof through three branches", _prove_state("kv/0", _make_deep_state()))
+    examples.accept("A proof of an amount", good)
+    examples.accept("A proof of bytes", _prove_state("kv/color"))
+    examples.accept("A proof that a key is absent", _prove_state("kv/none"))
+
+    examples.reject("A value that differs from the bucket's", _prove_state("kv/3", value=9), rules=bucket_rule)
+    examples.reject("A claim that a listed key is absent", _prove_state("kv/3", value=None), rules=bucket_rule)
+    of_other_state = _prove_state("kv/3", {**STATE, "kv/3": 9})
+    examples.reject("A value from another state", replace(of_other_state, chain=good.chain), rules=root_rule)
+    of_other_bucket = _prove_state("kv/3", value=None, tree=TreeProof.build(STATE, "kv/0"))
+    examples.reject("An absence that uses another key's bucket", of_other_bucket, rules=root_rule)
+    examples.reject(
+        "A value that is attributed to another rollup", _prove_state("kv/3", namespace=BETA), rules=root_rule
+    )
+    examples.reject("A proof with a later resolved height", _prove_state("kv/3", resolved_height=5), rules=root_rule)
+    chain = _certify(list(good.chain.commitments), signers=(0, 1))
+    examples.reject("A state without a quorum", replace(good, chain=chain), rules="objects#proof-files.6")
+    return examples
+
+
+def _make_evm_receipt(*logs: object) -> bytes:
+    """Return the receipt of a successful transaction of type 2, with no gas and an empty bloom filter."""
+    return b"\x02" + bytes(rlp.encode([1, 0, bytes(256), logs]))
+
+
+def _seal(transaction: bytes, *, index: int = 0) -> CommittedEvmBlock:
+    """Return a block that ends with the transaction at this index. The transaction emits one log."""
+    # Only the hashes of the earlier transactions and receipts matter, so they have 2 to 31 bytes.
+    fillers = [bytes([2, number]).ljust(number % 32, b"\0") for number in range(index)]
+    log = [bytes(20), [fill(1)], b"data"]
+    transactions = (*fillers, transaction)
+    receipts = (*fillers, _make_evm_receipt(log))
+    header = Header(transactions_root=compute_trie_root(transactions), receipts_root=compute_trie_root(receipts))
+    return CommittedEvmBlock(rlp.encode(header), transactions, receipts)
+
+
+def _prove_effects(*blocks: CommittedEvmBlock) -> EffectsProof:
+    """Prove the effects of the first of `TRANSACTIONS`, given a block of chain 901 and possibly one of chain 902."""
+    entries = [
+        ExecutionEntry(namespace, resolved_height=5, state_root=fill(0), receipt_root=EMPTY_ROOT)
+        for namespace in range(8)
     ]
+    for rollup, block in zip((samples.EVM, samples.OTHER_EVM), blocks, strict=False):
+        entries[rollup] = entries[rollup]._replace(receipt_root=keccak(block.header))
+    chain = _certify([_make_commitment(exec_root=_compute_root(entries))])
+    return EffectsProof(chain, TRANSACTIONS[0].hash, tuple(entries), blocks)
 
 
-def _list_effects() -> tuple[Rows, Rows]:
-    def make_receipt(*logs: object) -> bytes:
-        return b"\x02" + bytes(rlp.encode([1, 0, bytes(256), logs]))
+def _make_input_with_external_evm(proof: EffectsProof) -> Json:
+    """Move the proof to a network whose last rollup is an external EVM rollup that has sealed a block."""
+    external = replace(GENESIS.rollups[-1], vm="evm")
+    genesis = replace(GENESIS, rollups=(*GENESIS.rollups[:-1], external))
+    entries = (*proof.entries[:-1], proof.entries[-1]._replace(receipt_root=fill(3)))
+    commitment = _make_commitment(genesis_hash=genesis.hash, exec_root=_compute_root(entries))
+    chain = _certify([commitment], genesis=genesis)
+    return _make_input(replace(proof, chain=chain, entries=entries), genesis)
 
-    def seal(raw: bytes, others: int = 0) -> CommittedEvmBlock:
-        """The other transactions precede `raw`. Only their hashes matter, so they have 2 to 31 bytes."""
-        transactions = (*(bytes([2, number]).ljust(number % 32, b"\0") for number in range(others)), raw)
-        receipts = (*transactions[:-1], make_receipt([bytes(20), [fill(1)], b"data"]))
-        header = Header(transactions_root=compute_trie_root(transactions), receipts_root=compute_trie_root(receipts))
-        return CommittedEvmBlock(rlp.encode(header), transactions, receipts)
 
-    def prove(*blocks: CommittedEvmBlock) -> EffectsProof:
-        rollups = (rollup.id for rollup in GENESIS.rollups if rollup.chain_id in (901, 902))
-        roots = {key: keccak(block.header) for key, block in zip(rollups, blocks, strict=False)}
-        entries = tuple(ExecutionEntry(key, 5, fill(0), roots.get(key, EMPTY_ROOT)) for key in range(8))
-        return EffectsProof(_certify([_make_commitment(exec_root=_compute_root(entries))]), digest, entries, blocks)
+def _list_effects() -> Examples:
+    """Return proofs of what a transaction on chain 901 has done there and on chain 902."""
+    transaction, unrelated = TRANSACTIONS
+    system_transaction = encode_system_transaction(902, 901, transaction.hash)
+    source = _seal(transaction.raw)
+    remote = _seal(system_transaction)
+    good = _prove_effects(source, remote)
 
-    def forge(**changes: Any) -> EffectsProof:
+    def forge_remote(**changes: Any) -> EffectsProof:
         return replace(good, blocks=(source, replace(remote, **changes)))
 
-    digest = keccak(TRANSACTIONS[0].raw)
-    system = encode_system_transaction(902, 901, digest)
-    source = seal(TRANSACTIONS[0].raw)
-    remote = seal(system)
-    good = prove(source, remote)
-    outer = replace(GENESIS, rollups=(*GENESIS.rollups[:-1], replace(GENESIS.rollups[-1], vm="evm")))
-    entries = put(good.entries, [-1], good.entries[-1]._replace(receipt_root=fill(3)))
-    beside = _make_commitment(genesis_hash=outer.hash, exec_root=_compute_root(entries))
-    beside_outer = _give(replace(good, chain=_certify([beside], genesis=outer), entries=entries), outer)
-    return [
-        ("A transaction that changed another chain", "27 28 29 30", prove(seal(TRANSACTIONS[0].raw, 2), remote)),
-        ("A transaction that is alone in its blocks", "27 28 29 30", good),
-        (
-            "A transaction at index 130, whose key in the trie has two bytes",
-            "29",
-            prove(seal(TRANSACTIONS[0].raw, 130)),
-        ),
-        ("A transaction beside an external EVM rollup, whose block the file omits", "28", beside_outer),
-        ("A transaction at whose height the other chain sealed no block", "28", prove(source)),
-        ("A transaction that did not change the other chain's block", "30", prove(source, seal(TRANSACTIONS[1].raw))),
-    ], [
-        ("Effects whose entries hide a block", "27", replace(prove(source), chain=good.chain)),
-        ("Effects that omit the other chain's block", "28", replace(good, blocks=(source,))),
-        ("Effects whose blocks are swapped", "28", replace(good, blocks=(remote, source))),
-        ("Effects that omit a log", "29", forge(receipts=(make_receipt(),))),
-        ("Effects that replace the system transaction", "29", forge(transactions=(TRANSACTIONS[1].raw,))),
-        ("Effects with an empty transaction", "29", forge(transactions=(system, b""))),
-        ("Effects of an absent transaction", "30", replace(good, transaction_hash=fill(7))),
-        ("Effects of a system transaction", "30", replace(good, transaction_hash=keccak(system))),
-    ]
+    examples = Examples(
+        rules="objects#proof-files.27 objects#proof-files.28 objects#proof-files.29 objects#proof-files.30"
+    )
+    examples.accept("A transaction that changed another chain", _prove_effects(_seal(transaction.raw, index=2), remote))
+    examples.accept("A transaction that is alone in its blocks", good)
+    examples.accept(
+        "A transaction at index 130, whose key in the trie has two bytes",
+        _prove_effects(_seal(transaction.raw, index=130)),
+        rules="objects#proof-files.29",
+    )
+    examples.accept(
+        "A transaction beside an external EVM rollup, whose block the file omits",
+        _make_input_with_external_evm(good),
+        rules="objects#proof-files.28",
+    )
+    examples.accept(
+        "A transaction at whose height the other chain sealed no block",
+        _prove_effects(source),
+        rules="objects#proof-files.28",
+    )
+    examples.accept(
+        "A transaction that did not change the other chain's block",
+        _prove_effects(source, _seal(unrelated.raw)),
+        rules="objects#proof-files.30",
+    )
+
+    examples.reject(
+        "Effects whose entries hide a block",
+        replace(_prove_effects(source), chain=good.chain),
+        rules="objects#proof-files.27",
+    )
+    examples.reject(
+        "Effects that omit the other chain's block", replace(good, blocks=(source,)), rules="objects#proof-files.28"
+    )
+    examples.reject(
+        "Effects whose blocks are swapped", replace(good, blocks=(remote, source)), rules="objects#proof-files.28"
+    )
+    examples.reject(
+        "Effects that omit a log", forge_remote(receipts=(_make_evm_receipt(),)), rules="objects#proof-files.29"
+    )
+    examples.reject(
+        "Effects that replace the system transaction",
+        forge_remote(transactions=(unrelated.raw,)),
+        rules="objects#proof-files.29",
+    )
+    examples.reject(
+        "Effects with an empty transaction",
+        forge_remote(transactions=(system_transaction, b"")),
+        rules="objects#proof-files.29",
+    )
+    examples.reject(
+        "Effects of an absent transaction", replace(good, transaction_hash=fill(7)), rules="objects#proof-files.30"
+    )
+    examples.reject(
+        "Effects of a system transaction",
+        replace(good, transaction_hash=keccak(system_transaction)),
+        rules="objects#proof-files.30",
+    )
+    return examples
 
 
-def _list_certificates() -> tuple[Rows, Rows]:
-    verdict = BundleVerdict(EXTERNAL, fill(1), Verdict.YES, "", ((0, "amount", 5),), fill(2))
+def make_certificate_file(certificate: ExecutorCertificate) -> CertificateFile:
+    """Return the proof file that contains the certificate."""
+    bitmap = encode_signers(certificate.signers)
+    return CertificateFile(certificate.attestation, bitmap, certificate.differences, certificate.signatures)
 
-    def sign(attestation: Any, signers: tuple[int, ...] = (0, 2)) -> CertificateFile:
-        if isinstance(attestation, BundleVerdict):
-            attestation = samples.make_list(attestation)
-        return make_file(samples.certify(attestation, signers))
 
-    def make_file(certificate: ExecutorCertificate) -> CertificateFile:
-        bitmap = encode_signers(certificate.signers)
-        return CertificateFile(certificate.attestation, bitmap, certificate.differences, certificate.signatures)
+def _attest(attestation: Any, signers: tuple[int, ...] = (0, 2)) -> CertificateFile:
+    """Return a file that executors of gamma have signed. A verdict is first put into a list of its own."""
+    if isinstance(attestation, BundleVerdict):
+        attestation = samples.make_list(attestation)
+    return make_certificate_file(samples.certify(attestation, signers))
+
+
+def _list_signature_examples() -> Examples:
+    """Return certificate files that differ in who has signed what."""
 
     def build(draft: Draft) -> Json:
         genesis, certificate = certify_as_executors(draft)
-        return _give(CertificateFile(certificate.attestation, draft.bitmap, (), certificate.signatures), genesis)
+        file = CertificateFile(certificate.attestation, draft.bitmap, differences=(), signatures=certificate.signatures)
+        return _make_input(file, genesis)
 
-    constraints = Constraints()
-    assertion = Assertion(EXTERNAL, 9, 0, fill(1), (Applied(fill(2), TRANSFER), Void(fill(3))))
-    constraints.add_rules("A signed YES", "1", replace(verdict, outputs=((0, "a", 5), (0, "b", 5))))
-    root = RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2))
-    constraints.add_rules("A signed root", "1", root)
-    constraints.add("A signed assertion", "1", assertion)
-    refusal = replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]")
-    by_leg = ((2, "b", 5), (10, "a", 5))
-    signed, unsigned = list_certificate_rows("A heartbeat", "25", "26", build, of_executors=True)
+    signed, unsigned = list_certificate_rows(
+        "A heartbeat",
+        quorum_rules="objects#proof-files.25",
+        signature_rules="objects#proof-files.26",
+        build=build,
+        of_executors=True,
+    )
+    examples = Examples(rules="objects#proof-files.1 objects#proof-files.26")
+    examples.extend(signed, unsigned)
     for reason, certificates in list_certificates().items():
-        rows = unsigned if reason else signed
-        rows.extend((subject, "1 26", make_file(certificate)) for subject, certificate in certificates)
-    return [
-        ("A verdict by two of three executors", "25 26", sign(verdict)),
-        ("A YES with outputs of leg 2 and then leg 10", "25 26", sign(replace(verdict, outputs=by_leg))),
-        *signed,
-        ("An assertion by two of three executors", "25 26", sign(assertion)),
-        ("A NO by two of three executors", "25 26", sign(replace(refusal, outputs=()))),
-        ("A heartbeat by all executors", "25 26", sign(HeartbeatAttestation(EXTERNAL, 9), (0, 1, 2))),
-        ("A root by two of three executors", "25 26", sign(root)),
-        ("A root that is resolved up to its own height", "25 26", sign(replace(root, resolved_height=root.height))),
-    ], [
-        ("A verdict by one of three executors", "25", sign(verdict, (1,))),
-        ("A verdict with a signer beyond the executors", "25", sign(verdict, (0, 3))),
-        ("A signed NO with outputs", "1", sign(refusal)),
-        ("A YES with outputs of leg 10 and then leg 2", "1", sign(replace(verdict, outputs=by_leg[::-1]))),
-        *((subject, rules, sign(attestation)) for subject, rules, attestation in constraints.invalid),
-        ("A verdict for an embedded rollup", "25", sign(replace(verdict, rollup=ALPHA))),
-        (
-            "A verdict whose output has changed",
-            "26",
-            replace(sign(verdict), attestation=samples.make_list(replace(verdict, outputs=()))),
-        ),
-        *unsigned,
-    ]
+        add = examples.reject if reason else examples.accept
+        for subject, certificate in certificates.items():
+            add(subject, make_certificate_file(certificate))
+    return examples
+
+
+def _list_certificates() -> Examples:
+    """Return certificate files with each kind of attestation."""
+    format_rule = "objects#proof-files.1"
+    signers_rule = "objects#proof-files.25"
+    signatures_rule = "objects#proof-files.26"
+    yes = BundleVerdict(
+        rollup=EXTERNAL,
+        bundle_id=fill(1),
+        verdict=Verdict.YES,
+        reason="",
+        outputs=((0, "amount", 5),),
+        assumption=fill(2),
+    )
+    no = replace(yes, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())
+    root = RootAttestation(EXTERNAL, height=9, resolved_height=8, state_root=fill(1), receipt_root=fill(2))
+    results = (Applied(fill(2), TRANSFER), Void(fill(3)))
+    assertion = Assertion(EXTERNAL, height=9, segment=0, start_root=fill(1), results=results)
+    sorted_outputs = ((2, "b", 5), (10, "a", 5))
+    signature_examples = _list_signature_examples()
+
+    examples = Examples(rules=f"{signers_rule} {signatures_rule}")
+    examples.accept("A verdict by two of three executors", _attest(yes))
+    examples.accept("A YES with outputs of leg 2 and then leg 10", _attest(replace(yes, outputs=sorted_outputs)))
+    examples.extend(valid=signature_examples.valid)
+    examples.accept("An assertion by two of three executors", _attest(assertion))
+    examples.accept("A NO by two of three executors", _attest(no))
+    examples.accept(
+        "A heartbeat by all executors", _attest(HeartbeatAttestation(EXTERNAL, height=9), signers=(0, 1, 2))
+    )
+    examples.accept("A root by two of three executors", _attest(root))
+    examples.accept("A root that is resolved up to its own height", _attest(replace(root, resolved_height=root.height)))
+
+    examples.reject("A verdict by one of three executors", _attest(yes, signers=(1,)), rules=signers_rule)
+    examples.reject("A verdict with a signer beyond the executors", _attest(yes, signers=(0, 3)), rules=signers_rule)
+    examples.reject("A signed NO with outputs", _attest(replace(no, outputs=yes.outputs)), rules=format_rule)
+    unsorted = replace(yes, outputs=sorted_outputs[::-1])
+    examples.reject("A YES with outputs of leg 10 and then leg 2", _attest(unsorted), rules=format_rule)
+    constraints = Constraints()
+    constraints.add_rules("A signed YES", format_rule, replace(yes, outputs=((0, "a", 5), (0, "b", 5))))
+    constraints.add_rules("A signed root", format_rule, root)
+    constraints.add("A signed assertion", format_rule, assertion)
+    examples.extend(invalid=constraints.invalid, convert=_attest)
+    examples.reject("A verdict for an embedded rollup", _attest(replace(yes, rollup=ALPHA)), rules=signers_rule)
+    changed = samples.make_list(replace(yes, outputs=()))
+    examples.reject(
+        "A verdict whose output has changed", replace(_attest(yes), attestation=changed), rules=signatures_rule
+    )
+    examples.extend(invalid=signature_examples.invalid)
+    return examples
 
 
 def get_sample_file(layout: Any) -> Any:
     """Return the first valid file of a format."""
-    listers = (_list_inclusions, _list_lists, _list_absences, _list_effects, _list_certificates)
-    files = (file for list_rows in listers for _, _, file in list_rows()[0])
-    return prove_outcome(SWAP) if layout is Receipt else next(file for file in files if isinstance(file, layout))
+    if layout is Receipt:
+        return prove_outcome(SWAP)
+    listers = {
+        InclusionProof: _list_inclusions,
+        ListProof: _list_lists,
+        AbsenceProof: _list_absences,
+        EffectsProof: _list_effects,
+        CertificateFile: _list_certificates,
+    }
+    examples = listers[layout]()
+    return examples.valid[0].value
 
 
 def _describe_inclusion(proof: InclusionProof | Receipt, _: Genesis) -> Json:
@@ -574,11 +882,11 @@ def _make_handler(
     layout: Any,
     facts: str,
     describe: Callable[[Any, Genesis], Json],
-    list_rows: Callable[[], tuple[Rows, Rows]],
+    list_examples: Callable[[], Examples],
 ) -> Handler:
-    """Return the handler of one file format. The rules of a row are numbers within the section "Proof files".
+    """Return the handler of one file format. `describe` returns what a valid file proves, and `facts` documents that.
 
-    The value of a row is a file or a whole input. The first valid file is also tampered with and given longer chains.
+    An example is a file or a whole input. The first valid file is also tampered with and given longer chains.
     """
 
     @samples.report_validity
@@ -589,15 +897,12 @@ def _make_handler(
         return {**height, **describe(proof, genesis)}
 
     def list_cases() -> list[Case]:
-        valid, invalid = list_rows()
-        good = next(file for _, _, file in valid if isinstance(file, layout))
-        invalid += list_tamperings("A file", "objects#proof-files", good, f"{layout.__name__}.chain")
+        examples = list_examples()
+        good = next(example.value for example in examples.valid if isinstance(example.value, layout))
+        examples.extend(invalid=list_tamperings("A file", "objects#proof-files", good, f"{layout.__name__}.chain"))
         if layout is not CertificateFile:
-            linked, unlinked = list_chain_rows(good, is_complete=layout is Receipt)
-            valid = valid + linked
-            invalid = invalid + unlinked
-        cases = samples.list_validity_cases(run, lambda row: row if type(row) is dict else _give(row), valid, invalid)
-        return samples.expand_rules("objects#proof-files", cases)
+            add_longer_chains(examples, good, is_complete=layout is Receipt)
+        return examples.to_cases(run, lambda value: value if isinstance(value, dict) else _make_input(value))
 
     description = f"""Verify a file of the format {layout.KIND} (objects.md, "Proof files").
         {"" if layout is CertificateFile else samples.KNOWN_EPOCHS}
@@ -617,53 +922,77 @@ def _verify_data(given: Json) -> Json:
     return {"published": published}
 
 
+def _list_leg_receipts(bundle_id: bytes, status: Status, leg_indices: Iterable[int]) -> list[object]:
+    """Return the leaves of a receipt root for legs without outputs."""
+    return [(bundle_id, index, status, ()) for index in leg_indices]
+
+
+def _prove_data(*bundles: Any, receipts: Iterable[object], rollup: int = DATA, **changes: Any) -> Json:
+    """Return the input for a proof that lists `bundles`, in a block that has `receipts`. Changes falsify the entry."""
+    entry = ExecutionEntry(DATA, resolved_height=5, state_root=fill(0), receipt_root=_compute_root(receipts))
+    commitment, path = _commit_to(entry)
+    return {
+        "network_id": to_hex(GENESIS.network_id),
+        "rollup": rollup,
+        "commitment": to_wire(replace(commitment, genesis_hash=fill(1))),
+        "proof": to_wire(DataProof(entry._replace(**changes), path, bundles)),
+    }
+
+
 def _list_data_cases() -> list[Case]:
-    leg = make_leg(DATA, operations=(), entries=(b"first", b"second"))
-    bundle = samples.make_bundle(make_leg(), leg)
-    committed = replace(CommittedBundle(*to_array(bundle)[1:]), legs=(make_leg().digest, leg))
-    aborted = AbortedBundle(fill(9), (0, 2))
-    receipts = [(fill(9), 0, Status.ABORT, ()), (fill(9), 2, Status.ABORT, ()), (bundle.id, 1, Status.COMMIT, ())]
+    """Return proofs of the entries that a block has published on a data rollup."""
+    entry_rule = "objects#data-proofs.1"
+    id_rule = "objects#data-proofs.2"
+    root_rule = "objects#data-proofs.3"
+    transfer = make_leg()
+    post = make_leg(DATA, operations=(), entries=(b"first", b"second"))
+    bundle = samples.make_bundle(transfer, post)
+    committed = replace(CommittedBundle(*to_array(bundle)[1:]), legs=(transfer.digest, post))
+    aborted = AbortedBundle(fill(9), leg_indices=(0, 2))
+    commit_receipts = _list_leg_receipts(bundle.id, Status.COMMIT, leg_indices=[1])
+    abort_receipts = _list_leg_receipts(aborted.id, Status.ABORT, aborted.leg_indices)
+    prove = partial(_prove_data, receipts=abort_receipts + commit_receipts)
 
-    def prove(*bundles: Any, root: bytes = _compute_root(receipts), rollup: int = DATA, **changes: Any) -> Json:
-        entry = ExecutionEntry(DATA, 5, fill(0), root)
-        commitment, path = _commit_to(entry)
-        proof = DataProof(entry._replace(**changes), path, bundles)
-        given = {"network_id": to_hex(GENESIS.network_id), "rollup": rollup}
-        return given | {"commitment": to_wire(replace(commitment, genesis_hash=fill(1))), "proof": to_wire(proof)}
+    examples = Examples(rules=root_rule)
+    examples.accept(
+        "A proof of one aborted and one committed bundle",
+        prove(aborted, committed),
+        rules=f"{entry_rule} {id_rule} {root_rule}",
+    )
+    examples.accept("A proof that nothing was published", prove(receipts=[]))
+    examples.reject("A proof for another rollup", prove(aborted, committed, rollup=ALPHA), rules=entry_rule)
+    examples.reject("A proof with a forged empty receipt root", prove(receipt_root=EMPTY_ROOT), rules=entry_rule)
+    shortened = replace(committed, legs=(transfer.digest, replace(post, entries=(b"first",))))
+    examples.reject("A proof that drops an entry", prove(aborted, shortened), rules=id_rule)
+    examples.reject("A proof with another payer", prove(aborted, replace(committed, payer=samples.BOB)), rules=id_rule)
+    examples.reject("A proof that omits a bundle", prove(aborted))
+    examples.reject("A proof with reordered bundles", prove(committed, aborted))
+    examples.reject(
+        "A proof that reports a commit as an abort", prove(aborted, AbortedBundle(bundle.id, leg_indices=(1,)))
+    )
+    hidden = replace(committed, legs=(transfer.digest, post.digest))
+    examples.reject("A proof that hides a leg as a digest", prove(aborted, hidden))
 
-    entry, ids, root = (f"objects#data-proofs.{number}" for number in (1, 2, 3))
-    forged = replace(committed, legs=(make_leg().digest, replace(leg, entries=(b"first",))))
-    valid = [
-        ("A proof of one aborted and one committed bundle", f"{entry} {ids} {root}", prove(aborted, committed)),
-        ("A proof that nothing was published", root, prove(root=EMPTY_ROOT)),
+    first = AbortedBundle(fill(7), leg_indices=(0, 1, 2))
+    last = AbortedBundle(fill(8), leg_indices=(0, 1, 2))
+    receipts = [
+        *_list_leg_receipts(first.id, Status.ABORT, first.leg_indices),
+        *commit_receipts,
+        *_list_leg_receipts(last.id, Status.ABORT, last.leg_indices),
     ]
-    invalid = [
-        ("A proof for another rollup", entry, prove(aborted, committed, rollup=ALPHA)),
-        ("A proof with a forged empty receipt root", entry, prove(receipt_root=EMPTY_ROOT)),
-        ("A proof that drops an entry", ids, prove(aborted, forged)),
-        ("A proof with another payer", ids, prove(aborted, replace(committed, payer=samples.BOB))),
-        ("A proof that omits a bundle", root, prove(aborted)),
-        ("A proof with reordered bundles", root, prove(committed, aborted)),
-        ("A proof that reports a commit as an abort", root, prove(aborted, AbortedBundle(bundle.id, (1,)))),
-        (
-            "A proof that hides a leg as a digest",
-            root,
-            prove(aborted, replace(committed, legs=(make_leg().digest, leg.digest))),
-        ),
-    ]
-    aborts = [AbortedBundle(fill(number), (0, 1, 2)) for number in (7, 8)]
-    first, last = ([(aborted.id, index, Status.ABORT, ()) for index in aborted.leg_indices] for aborted in aborts)
-    three = prove(aborts[0], committed, aborts[1], root=_compute_root([*first, receipts[-1], *last]))
-    valid.append(("A proof of three bundles", root, three))
-    posts = samples.make_bundle(leg, replace(leg, entries=()), replace(leg, entries=(b"third",)))
-    posted = _compute_root((posts.id, index, Status.COMMIT, ()) for index in range(3))
-    several = prove(CommittedBundle(*to_array(posts)[1:]), root=posted)
-    valid.append(("A proof of a bundle with three legs, of which one has no entries,", f"{root} A23.1", several))
-    for subject, rules, proof in list_tamperings(
-        "A proof", "objects#data-proofs", decode(from_hex(three["proof"]), DataProof)
-    ):
-        invalid.append((subject, rules, three | {"proof": to_wire(proof)}))
-    return samples.list_validity_cases(_verify_data, lambda given: given, valid, invalid)
+    three_bundles = prove(first, committed, last, receipts=receipts)
+    examples.accept("A proof of three bundles", three_bundles)
+    tampered = list_tamperings("A proof", "objects#data-proofs", decode(from_hex(three_bundles["proof"]), DataProof))
+    examples.extend(invalid=tampered, convert=lambda proof: three_bundles | {"proof": to_wire(proof)})
+
+    posts = samples.make_bundle(post, replace(post, entries=()), replace(post, entries=(b"third",)))
+    receipts = _list_leg_receipts(posts.id, Status.COMMIT, leg_indices=range(3))
+    examples.accept(
+        "A proof of a bundle with three legs, of which one has no entries,",
+        prove(CommittedBundle(*to_array(posts)[1:]), receipts=receipts),
+        rules=f"{root_rule} A23.1",
+    )
+    return examples.to_cases(_verify_data)
 
 
 _POSITION = """height (decimal), item_id, index (the item's position in the block), and legs, a list of

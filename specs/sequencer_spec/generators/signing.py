@@ -11,6 +11,7 @@ from sequencer_spec.ethereum import EvmCondition, EvmTerms, Transaction, compute
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, list_certificate_rows
+from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.samples import ALICE, BOB, CAROL, GENESIS, fill, make_bundle, make_leg, to_wire
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, get_public_key, sign, verify
 from sequencer_spec.types import bundle as types
@@ -144,13 +145,15 @@ def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule:
         return {"genesis": to_wire(genesis), "certificate": to_wire(certificate)}
 
     def list_cases() -> list[Case]:
-        valid, invalid = list_certificate_rows("A certificate", f"{rule} G1", f"{rule} G2", build)
-        invalid += [
-            ("A certificate of epoch 1", f"{rule} G2", build(Draft(), epoch=1)),
-            ("A certificate that names epoch 1 but is signed for 0", f"{rule} G2", build(Draft(other="epoch"), 1)),
-            ("A certificate of NOTARIZE votes", f"{rule} G2", build(Draft(), signed_kind=SignatureKind.NOTARIZE)),
-        ]
-        return samples.list_validity_cases(run, lambda given: given, valid, invalid)
+        signed, unsigned = list_certificate_rows(
+            "A certificate", quorum_rules=f"{rule} G1", signature_rules=f"{rule} G2", build=build
+        )
+        examples = Examples(rules=f"{rule} G2")
+        examples.extend(signed, unsigned)
+        examples.reject("A certificate of epoch 1", build(Draft(), epoch=1))
+        examples.reject("A certificate that names epoch 1 but is signed for 0", build(Draft(other="epoch"), epoch=1))
+        examples.reject("A certificate of NOTARIZE votes", build(Draft(), signed_kind=SignatureKind.NOTARIZE))
+        return examples.to_cases(run)
 
     description = f"""Decode a {layout.__name__} (objects.md) and verify it for epoch 0.
         A certificate of any other epoch is invalid here, even one of epoch 1, whose committee has the same members.
@@ -192,59 +195,56 @@ def _multiply_base(scalar: int) -> bytes:
     return crypto_scalarmult_ed25519_base_noclamp(scalar.to_bytes(32, "little"))
 
 
-def _sign_with(key: bytes, secret: int, point: bytes, nonce: int, remainder: int = 0) -> tuple[bytes, bytes, bytes]:
-    """Sign with arbitrary points A and R. The message is chosen so that the challenge has this remainder modulo 8."""
+SECRET = 12_345
+NONCE = 67_890
+KEY = _multiply_base(SECRET)
+NONCE_POINT = _multiply_base(NONCE)
+
+
+def _sign_with(
+    *, key: bytes = KEY, secret: int = SECRET, point: bytes = NONCE_POINT, nonce: int = NONCE, remainder: int = 0
+) -> dict[str, bytes]:
+    """Sign with any `key` as A and any `point` as R. The message gives the challenge this remainder modulo 8."""
     for number in count():
         message = str(number).encode()
         challenge = int.from_bytes(sha512(point + key + message).digest(), "little") % GROUP_ORDER
         if challenge % 8 == remainder:
             break
-    return key, message, point + ((nonce + challenge * secret) % GROUP_ORDER).to_bytes(32, "little")
+    scalar = (nonce + challenge * secret) % GROUP_ORDER
+    return {"public_key": key, "message": message, "signature": point + scalar.to_bytes(32, "little")}
 
 
 def _list_signature_cases() -> list[Case]:
-    secret = 12_345
-    nonce = 67_890
-    rule = "objects#signatures.1 G3.1"
-    key = _multiply_base(secret)
-    point = _multiply_base(nonce)
-    mixed_key, mixed_point = (crypto_core_ed25519_add(addend, ORDER_8_POINT) for addend in (key, point))
-    _, message, signature = _sign_with(key, secret, point, nonce)
-    unreduced = point + (int.from_bytes(signature[32:], "little") + GROUP_ORDER).to_bytes(32, "little")
-    valid = [
-        ("An ordinary signature", rule, (key, message, signature)),
-        ("A signature of the empty message", rule, (get_public_key(fill(1)), b"", sign(fill(1), b""))),
-        (
-            "A mixed-order key that satisfies the cofactorless equation",
-            rule,
-            _sign_with(mixed_key, secret, point, nonce),
-        ),
-        ("A mixed-order key and R whose torsion cancels", rule, _sign_with(mixed_key, secret, mixed_point, nonce, 7)),
-    ]
-    invalid = [
-        ("A signature of another message", rule, (key, b"other", signature)),
-        ("A signature with S + L", rule, (key, message, unreduced)),
-        (
-            "A mixed-order key that satisfies only the cofactored equation",
-            rule,
-            _sign_with(mixed_key, secret, point, nonce, 1),
-        ),
-        (
-            "A mixed-order R that satisfies only the cofactored equation",
-            rule,
-            _sign_with(key, secret, mixed_point, nonce),
-        ),
-        ("The identity as the key", rule, _sign_with(IDENTITY, 0, point, nonce)),
-        ("A key of order 8", rule, _sign_with(ORDER_8_POINT, 0, point, nonce)),
-        ("A non-canonical key", rule, _sign_with(NON_CANONICAL_IDENTITY, 0, point, nonce)),
-        ("The identity as R", f"{rule} objects#signatures.2", _sign_with(key, secret, IDENTITY, 0)),
-        ("An R of order 8", rule, _sign_with(mixed_key, secret, ORDER_8_POINT, 0, 7)),
-        ("A non-canonical R", rule, _sign_with(key, secret, NON_CANONICAL_IDENTITY, 0)),
-    ]
-    names = ("public_key", "message", "signature")
-    return samples.list_validity_cases(
-        _verify_signature, lambda values: dict(zip(names, map(to_hex, values), strict=True)), valid, invalid
+    """Return signatures on which implementations of Ed25519 can disagree."""
+    rules = "objects#signatures.1 G3.1"
+    mixed_key = crypto_core_ed25519_add(KEY, ORDER_8_POINT)
+    mixed_point = crypto_core_ed25519_add(NONCE_POINT, ORDER_8_POINT)
+    good = _sign_with()
+    examples = Examples(rules=rules)
+    examples.accept("An ordinary signature", good)
+    examples.accept(
+        "A signature of the empty message",
+        {"public_key": get_public_key(fill(1)), "message": b"", "signature": sign(fill(1), b"")},
     )
+    examples.accept("A mixed-order key that satisfies the cofactorless equation", _sign_with(key=mixed_key))
+    examples.accept(
+        "A mixed-order key and R whose torsion cancels", _sign_with(key=mixed_key, point=mixed_point, remainder=7)
+    )
+
+    examples.reject("A signature of another message", good | {"message": b"other"})
+    unreduced = int.from_bytes(good["signature"][32:], "little") + GROUP_ORDER
+    examples.reject("A signature with S + L", good | {"signature": NONCE_POINT + unreduced.to_bytes(32, "little")})
+    examples.reject(
+        "A mixed-order key that satisfies only the cofactored equation", _sign_with(key=mixed_key, remainder=1)
+    )
+    examples.reject("A mixed-order R that satisfies only the cofactored equation", _sign_with(point=mixed_point))
+    examples.reject("The identity as the key", _sign_with(key=IDENTITY, secret=0))
+    examples.reject("A key of order 8", _sign_with(key=ORDER_8_POINT, secret=0))
+    examples.reject("A non-canonical key", _sign_with(key=NON_CANONICAL_IDENTITY, secret=0))
+    examples.reject("The identity as R", _sign_with(point=IDENTITY, nonce=0), rules=f"{rules} objects#signatures.2")
+    examples.reject("An R of order 8", _sign_with(key=mixed_key, point=ORDER_8_POINT, nonce=0, remainder=7))
+    examples.reject("A non-canonical R", _sign_with(point=NON_CANONICAL_IDENTITY, nonce=0))
+    return examples.to_cases(_verify_signature, lambda parts: {name: to_hex(part) for name, part in parts.items()})
 
 
 HANDLERS = [

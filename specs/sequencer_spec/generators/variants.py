@@ -11,12 +11,10 @@ import types
 import typing
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from sequencer_spec.encoding import U64_MAX, InvalidError, Pattern, Range, decode, encode
-
-Rows: TypeAlias = list[tuple[str, str, Any]]
-"""The subject, the rules and the value of each case."""
+from sequencer_spec.generators.examples import Example
 
 MAX_LENGTH = 1_100
 MAX_VARIANT_BYTES = 8_000
@@ -148,7 +146,7 @@ def _is_new(seen: set[object], *keys: object) -> bool:
     return is_new
 
 
-def list_tamperings(subject: str, rules: str, sample: Any, *skipped: str) -> Rows:
+def list_tamperings(subject: str, rules: str, sample: Any, *skipped: str) -> list[Example]:
     """Return variants of a sample of which every byte is authenticated, without signing or hashing anything again.
 
     Each field is changed once. Each list is changed and shortened at its three positions, emptied and extended. The
@@ -156,7 +154,7 @@ def list_tamperings(subject: str, rules: str, sample: Any, *skipped: str) -> Row
     """
     sample = decode(encode(sample), type(sample))
     seen = set[object]()
-    rows = []
+    examples = []
     sites = list(_walk(sample, type(sample)))
     kept = [site.path for site in sites if site.field in skipped]
     for site in sites:
@@ -174,8 +172,8 @@ def list_tamperings(subject: str, rules: str, sample: Any, *skipped: str) -> Row
                 edits.append((f"empty {site.name}", ()))
             if _is_new(seen, (site.field, "extended")):
                 edits.append((f"the last of {site.name} repeated", site.value + site.value[-1:]))
-        rows += [(f"{subject} with {text}", rules, put(sample, site.path, new)) for text, new in edits]
-    return rows
+        examples += [Example(f"{subject} with {text}", rules, put(sample, site.path, new)) for text, new in edits]
+    return examples
 
 
 def _resize(value: Any, size: int) -> Any:
@@ -284,12 +282,12 @@ def _find_broken_rule(value: Any, path: tuple[int, ...]) -> tuple[str, str] | No
 
 
 class Constraints:
-    """Collects the rows that test the constraints of types. A constraint that several samples share is tested once."""
+    """Collects examples for the constraints of types. A constraint that several samples share is tested once."""
 
     def __init__(self, is_valid: Callable[[Any], bool] | None = None) -> None:
         """`is_valid` tells whether the handler accepts a value. By default it accepts whatever decodes."""
-        self.valid: Rows = []
-        self.invalid: Rows = []
+        self.valid: list[Example] = []
+        self.invalid: list[Example] = []
         self._is_valid = is_valid
         self._seen: set[object] = set()
 
@@ -323,14 +321,15 @@ class Constraints:
                     longest = put(sample, site.path, resized)
                     is_reachable = is_valid(longest)
                     if is_reachable:
-                        self.valid.append((f"{subject} with {site.name} of {size:,} elements", rules, longest))
+                        self.valid.append(Example(f"{subject} with {site.name} of {size:,} elements", rules, longest))
             for text, new in _list_violations(site, self._seen):
                 # A list that is invalid even at its limit would be refused by an implementation without that limit.
                 if is_reachable or len(new) < len(site.value):
-                    self.invalid.append((f"{subject} with {site.name} {text}", rules, put(sample, site.path, new)))
+                    violating = put(sample, site.path, new)
+                    self.invalid.append(Example(f"{subject} with {site.name} {text}", rules, violating))
         for side, value in extremes.items():
             if value != sample:
-                self.valid.append((f"{subject} with fields at their {side} limits", rules, value))
+                self.valid.append(Example(f"{subject} with fields at their {side} limits", rules, value))
 
     def add_rules(self, subject: str, rules: str, sample: Any) -> None:
         """Search for edits of one site that break a rule of a `validate` method, at each position of a list."""
@@ -343,4 +342,4 @@ class Constraints:
                 changed = put(sample, site.path, new)
                 broken = _find_broken_rule(changed, site.path)
                 if broken and _is_new(self._seen, broken, (broken, position) if position else broken):
-                    self.invalid.append((f"{subject} with {text} (rule: {broken[1]})", rules, changed))
+                    self.invalid.append(Example(f"{subject} with {text} (rule: {broken[1]})", rules, changed))

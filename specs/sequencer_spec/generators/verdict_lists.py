@@ -12,49 +12,47 @@ from sequencer_spec.types.attestation import (
     HeartbeatAttestation,
     ListDifference,
     Verdict,
+    VerdictList,
     combine_votes,
 )
 
 
-def list_certificates() -> dict[str, list[tuple[str, ExecutorCertificate]]]:
+def list_certificates() -> dict[str, dict[str, ExecutorCertificate]]:
     """Return named certificates by the reason for which they are rejected, which is empty for the valid ones."""
     verdicts = [BundleVerdict(EXTERNAL, fill(byte), Verdict.YES, "", (), fill(2)) for byte in range(129)]
     first, second, third = verdicts[:3]
-    lists = {0: make_list(first, second), 2: replace(make_list(third, first), revision=3)}
-    mixed = combine_votes(
-        ExecutorVote(signed, seat, *certify(signed, (seat,)).signatures) for seat, signed in lists.items()
-    )
-    equal = certify(make_list(first, second))
-    no_differences = (ListDifference(0, ()),) * 2
-    return {
-        "": [
-            ("The common verdict of two different lists", mixed),
-            ("A list in another order than it was signed in", replace(equal, attestation=make_list(second, first))),
-            ("A list with empty differences", replace(equal, differences=no_differences)),
-            ("Revision 3 of a list", certify(lists[2])),
-            ("One verdict of a list of 128", certify(make_list(*verdicts[:128])).select([first.bundle_id])),
-        ],
-        "MALFORMED": [
-            ("One verdict of a list of 129", certify(make_list(*verdicts)).select([first.bundle_id])),
-            ("A list with two verdicts on one bundle", certify(make_list(first, replace(first, assumption=fill(3))))),
-            ("A list with a verdict of another rollup", certify(make_list(first, replace(second, rollup=1)))),
-            ("A list with fewer differences than signers", replace(equal, differences=no_differences[:1])),
-            ("A list with more differences than signers", replace(equal, differences=no_differences * 2)),
-            (
-                "A list with a revision and differences",
-                replace(mixed, attestation=replace(make_list(first), revision=1)),
-            ),
-            (
-                "A heartbeat with differences",
-                replace(certify(HeartbeatAttestation(EXTERNAL, 9)), differences=no_differences),
-            ),
-        ],
-        "BAD_SIGNATURE": [
-            ("A list with swapped differences", replace(mixed, differences=mixed.differences[::-1])),
-            ("A common verdict without the differences", replace(mixed, differences=())),
-            (
-                "A verdict that only one signer has listed",
-                replace(mixed, attestation=lists[0], differences=(no_differences[0], mixed.differences[1])),
-            ),
-        ],
+    original = make_list(first, second)
+    revised = replace(make_list(third, first), revision=3)
+    mixed = combine_votes([_vote(original, seat=0), _vote(revised, seat=2)])
+    equal = certify(original)
+    heartbeat = certify(HeartbeatAttestation(EXTERNAL, height=9))
+    no_difference = ListDifference(revision=0, omitted=())
+    valid = {
+        "The common verdict of two different lists": mixed,
+        "A list in another order than it was signed in": replace(equal, attestation=make_list(second, first)),
+        "A list with empty differences": replace(equal, differences=(no_difference,) * 2),
+        "Revision 3 of a list": certify(revised),
+        "One verdict of a list of 128": certify(make_list(*verdicts[:128])).select([first.bundle_id]),
     }
+    malformed = {
+        "One verdict of a list of 129": certify(make_list(*verdicts)).select([first.bundle_id]),
+        "A list with two verdicts on one bundle": certify(make_list(first, replace(first, assumption=fill(3)))),
+        "A list with a verdict of another rollup": certify(make_list(first, replace(second, rollup=1))),
+        "A list with fewer differences than signers": replace(equal, differences=(no_difference,)),
+        "A list with more differences than signers": replace(equal, differences=(no_difference,) * 4),
+        "A list with a revision and differences": replace(mixed, attestation=replace(make_list(first), revision=1)),
+        "A heartbeat with differences": replace(heartbeat, differences=(no_difference,) * 2),
+    }
+    forged = {
+        "A list with swapped differences": replace(mixed, differences=mixed.differences[::-1]),
+        "A common verdict without the differences": replace(mixed, differences=()),
+        "A verdict that only one signer has listed": replace(
+            mixed, attestation=original, differences=(no_difference, mixed.differences[1])
+        ),
+    }
+    return {"": valid, "MALFORMED": malformed, "BAD_SIGNATURE": forged}
+
+
+def _vote(verdicts: VerdictList, seat: int) -> ExecutorVote:
+    (signature,) = certify(verdicts, signers=(seat,)).signatures
+    return ExecutorVote(verdicts, seat, signature)

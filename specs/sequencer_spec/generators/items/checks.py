@@ -18,6 +18,7 @@ from sequencer_spec.ethereum import (
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows
+from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.samples import (
     ALPHA,
     BETA,
@@ -258,14 +259,18 @@ def _list_certificate_cases() -> list[Case]:
         return {"valid": _check(given)["reason"] is None}
 
     rule = "objects#attestations.1"
-    valid, invalid = list_certificate_rows("A heartbeat", rule, rule, build, of_executors=True)
+    signed, unsigned = list_certificate_rows(
+        "A heartbeat", quorum_rules=rule, signature_rules=rule, build=build, of_executors=True
+    )
+    examples = Examples(rules="objects#verdictlist.1 objects#verdictlist.2")
+    examples.extend(signed, unsigned)
     for reason, certificates in list_certificates().items():
-        for subject, certificate in certificates:
-            given = {"genesis": to_wire(samples.GENESIS), "item": to_hex(certificate.item_bytes)}
+        add = examples.reject if reason else examples.accept
+        for subject, certificate in certificates.items():
+            given = {"genesis": to_wire(GENESIS), "item": to_hex(certificate.item_bytes)}
             assert (_check(given)["reason"] or "") == reason, subject
-            rows = invalid if reason else valid
-            rows.append((subject, "objects#verdictlist.1 objects#verdictlist.2", given))
-    return samples.list_validity_cases(run, lambda given: given, valid, invalid)
+            add(subject, given)
+    return examples.to_cases(run)
 
 
 def _list_position_cases() -> list[Case]:

@@ -1,0 +1,55 @@
+"""Collect the valid and the invalid inputs of a handler that verifies something."""
+
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple
+
+from sequencer_spec.generators.case import Case, Json
+from sequencer_spec.generators.samples import list_validity_cases
+
+
+class Example(NamedTuple):
+    """A value from which a case is made."""
+
+    subject: str
+    """The start of the case's name, which "is valid" or "is invalid" completes."""
+    rules: str
+    """The ids of the requirements that the case tests, separated by spaces."""
+    value: Any
+
+
+def _unchanged(value: Any) -> Any:
+    return value
+
+
+class Examples:
+    """The examples of one handler. Those that name no rules of their own test `rules`."""
+
+    def __init__(self, rules: str = "") -> None:
+        self.valid: list[Example] = []
+        self.invalid: list[Example] = []
+        self._default_rules = rules
+
+    def accept(self, subject: str, value: Any, *, rules: str = "") -> None:
+        """Add a value that the handler must report as valid."""
+        self.valid.append(Example(subject, rules or self._default_rules, value))
+
+    def reject(self, subject: str, value: Any, *, rules: str = "") -> None:
+        """Add a value that the handler must report as invalid."""
+        self.invalid.append(Example(subject, rules or self._default_rules, value))
+
+    def extend(
+        self,
+        valid: Iterable[Example] = (),
+        invalid: Iterable[Example] = (),
+        *,
+        convert: Callable[[Any], Any] = _unchanged,
+    ) -> None:
+        """Add examples that were derived elsewhere, after applying `convert` to their values."""
+        for example in valid:
+            self.accept(example.subject, convert(example.value), rules=example.rules)
+        for example in invalid:
+            self.reject(example.subject, convert(example.value), rules=example.rules)
+
+    def to_cases(self, run: Callable[[Json], Json], make_input: Callable[[Any], Json] = _unchanged) -> list[Case]:
+        """Return the valid and then the invalid cases. Raise `AssertionError` if the handler `run` contradicts one."""
+        return list_validity_cases(run, make_input, self.valid, self.invalid)
