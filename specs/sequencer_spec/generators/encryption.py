@@ -9,7 +9,8 @@ from sequencer_spec import pvss
 from sequencer_spec.encoding import U32_MAX, InvalidError
 from sequencer_spec.ethereum import CURVE_ORDER as Q
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
-from sequencer_spec.generators.samples import fill, get_decryption_key, get_encryption_key, list_validity_cases
+from sequencer_spec.generators.examples import Examples
+from sequencer_spec.generators.samples import fill, get_decryption_key, get_encryption_key
 from sequencer_spec.hashing import ZERO_DIGEST, Tag
 from sequencer_spec.types.committee import Committee, Validator
 from sequencer_spec.types.encryption import allocate_shares
@@ -48,13 +49,13 @@ def _run_encryption(given: Json) -> Json:
 
 
 def _list_encryption_cases() -> Iterator[Case]:
-    for name, holders, threshold, message in (
-        ("Three of four shares decrypt, and one key holds two", HOLDERS, 3, MESSAGE),
-        ("A single share decrypts an empty message", (0,), 1, b""),
-    ):
+    def case(name: str, *, holders: Sequence[int], threshold: int, message: bytes) -> Case:
         given = _describe(recipients=pvss.Recipients(tuple(map(get_encryption_key, holders)), threshold))
         keys = [to_hex(get_decryption_key(holder)) for holder in holders]
-        yield Case(name, "H1 H2", given | {"message": to_hex(message), "seed": to_hex(SEED), "secret_keys": keys})
+        return Case(name, "H1 H2", given | {"message": to_hex(message), "seed": to_hex(SEED), "secret_keys": keys})
+
+    yield case("Three of four shares decrypt, and one key holds two", holders=HOLDERS, threshold=3, message=MESSAGE)
+    yield case("A single share decrypts an empty message", holders=[0], threshold=1, message=b"")
 
 
 def _run_verification(given: Json) -> Json:
@@ -70,6 +71,7 @@ def _patch(data: bytes, start: int, part: bytes) -> bytes:
 
 
 def _deal(p: Sequence[int], body: bytes = b"", r: Sequence[int] = (7, 8, 9)) -> bytes:
+    """Return the ciphertext for the polynomials that H1 calls p and r, given by their coefficients."""
     return pvss.deal(p, r, body, LABEL, RECIPIENTS)
 
 
@@ -119,8 +121,12 @@ def _list_verification_cases() -> list[Case]:
         "A ciphertext that ends within z": make(VALID[: BODY_START - 1]),
         "A ciphertext that is only a digest": make(VALID[:32]),
     }
-    rows = ([(name, "H1.1", given) for name, given in group.items()] for group in (valid, invalid))
-    return list_validity_cases(_run_verification, lambda given: given, *rows)
+    examples = Examples(rules="H1.1")
+    for subject, given in valid.items():
+        examples.accept(subject, given)
+    for subject, given in invalid.items():
+        examples.reject(subject, given)
+    return examples.to_cases(_run_verification)
 
 
 def _run_decryption(given: Json) -> Json:
@@ -137,58 +143,96 @@ def _release(data: bytes, *indices: int, label: bytes = LABEL) -> dict[int, byte
     return {index: pvss.create_share(ciphertext, index, get_decryption_key(HOLDERS[index])) for index in indices}
 
 
-def _prove(share: bytes, x: int, k: int = 11) -> bytes:
-    """Return a proof for share 0 of `VALID` that follows the protocol with these values."""
-    statement = pvss.make_statement(pvss.verify_ciphertext(VALID, LABEL, RECIPIENTS), 0, share)
-    c = pvss.hash_to_scalar(Tag.PVSS_SHARE, statement, pvss.combine((k, pvss.G)), pvss.combine((k, share)))
-    return share + c.to_bytes(32) + ((k + c * x) % Q).to_bytes(32)
+def _prove(point: bytes, *, secret_key: int) -> bytes:
+    """Return share 0 of `VALID` with any point, and with a proof that follows the protocol for any key."""
+    nonce = 11
+    statement = pvss.make_statement(pvss.verify_ciphertext(VALID, LABEL, RECIPIENTS), 0, point)
+    challenge = pvss.hash_to_scalar(
+        Tag.PVSS_SHARE, statement, pvss.combine((nonce, pvss.G)), pvss.combine((nonce, point))
+    )
+    response = (nonce + challenge * secret_key) % Q
+    return point + challenge.to_bytes(32) + response.to_bytes(32)
+
+
+def _make_decryption_case(
+    name: str,
+    *,
+    rules: str,
+    shares: Mapping[int, bytes],
+    ciphertext: bytes = VALID,
+    are_valid: bool = True,
+    has_message: bool = True,
+) -> Case:
+    """Return a case, after checking whether its shares are valid and whether they give `MESSAGE`."""
+    listed = [{"index": index, "share": to_hex(share)} for index, share in shares.items()]
+    given = _describe() | {"ciphertext": to_hex(ciphertext), "shares": listed}
+    found = _run_decryption(given)
+    expected = (are_valid, to_hex(MESSAGE) if has_message else None)
+    assert (all(found["valid"]), found["message"]) == expected, f"the specification contradicts the case: {name}"
+    return Case(name, rules, given, is_negative=not has_message)
 
 
 def _list_decryption_cases() -> Iterator[Case]:
-    def make(name: str, rules: str, data: bytes, shares: Mapping[int, bytes], valid: bool, opens: bool) -> Case:
-        listed = [{"index": index, "share": to_hex(share)} for index, share in shares.items()]
-        given = _describe() | {"ciphertext": to_hex(data), "shares": listed}
-        found = _run_decryption(given)
-        expected = (valid, to_hex(MESSAGE) if opens else None)
-        assert (all(found["valid"]), found["message"]) == expected, f"the specification contradicts the case: {name}"
-        return Case(name, rules, given, not opens)
-
+    """Yield valid shares of ciphertexts with and without a message, and then invalid shares."""
     for indices in ((0, 1, 2), (3, 1, 0), (1, 2, 3), (0, 1, 2, 3)):
-        yield make(f"The shares {indices} decrypt", "H2.1 H2.2", VALID, _release(VALID, *indices), True, True)
-    good = _release(VALID, 0, 1, 2)
-    x = int.from_bytes(get_decryption_key(0))
-    other_nonce = good | {0: _prove(good[0][:33], x)}
-    yield make("A proof with another nonce is valid", "H2.1 H2.2", VALID, other_nonce, True, True)
-    for subject, data in (
-        ("p(0) = 0", _deal((0, 2, 3), bytes(24))),
-        ("a body under another key", _deal((1, 2, 3), pvss.encrypt_body(MESSAGE, LABEL, pvss.combine((2, pvss.G))))),
-        ("a body under the key of another label", _deal((1, 2, 3), pvss.encrypt_body(MESSAGE, fill(2), pvss.G))),
-        ("a body of 15 bytes", _deal((1, 2, 3), bytes(15))),
-    ):
-        yield make(f"A ciphertext with {subject} has no message", "H2.3", data, _release(data, 0, 1, 3), True, False)
+        shares = _release(VALID, *indices)
+        yield _make_decryption_case(f"The shares {indices} decrypt", rules="H2.1 H2.2", shares=shares)
+    shares = _release(VALID, 0, 1, 2)
+    shares[0] = _prove(shares[0][:33], secret_key=int.from_bytes(get_decryption_key(0)))
+    yield _make_decryption_case("A proof with another nonce is valid", rules="H2.1 H2.2", shares=shares)
+    without_message = {
+        "p(0) = 0": _deal((0, 2, 3), bytes(24)),
+        "a body under another key": _deal((1, 2, 3), pvss.encrypt_body(MESSAGE, LABEL, pvss.combine((2, pvss.G)))),
+        "a body under the key of another label": _deal((1, 2, 3), pvss.encrypt_body(MESSAGE, fill(2), pvss.G)),
+        "a body of 15 bytes": _deal((1, 2, 3), bytes(15)),
+    }
+    for fault, ciphertext in without_message.items():
+        yield _make_decryption_case(
+            f"A ciphertext with {fault} has no message",
+            rules="H2.3",
+            ciphertext=ciphertext,
+            shares=_release(ciphertext, 0, 1, 3),
+            has_message=False,
+        )
+    yield from _list_invalid_shares()
+
+
+def _list_invalid_shares() -> Iterator[Case]:
+    """Yield single shares with a false point, challenge or response."""
+
+    def case(subject: str, *, share: bytes, index: int = 0, ciphertext: bytes = VALID) -> Case:
+        return _make_decryption_case(
+            f"{subject} is invalid",
+            rules="H2.1",
+            ciphertext=ciphertext,
+            shares={index: share},
+            are_valid=False,
+            has_message=False,
+        )
+
     # The same polynomial under another label gives the same points, so only the proofs differ.
-    first = _deal((1, 2, 3))
+    other_ciphertext = _deal((1, 2, 3))
     relabelled = pvss.deal((1, 2, 3), (7, 8, 9), b"", fill(2), RECIPIENTS)
-    shares = _release(relabelled, 0, label=fill(2))
-    yield make("A share that was proven under another label is invalid", "H2.1", first, shares, False, False)
-    point = good[0][:33]
-    c = good[0][33:65]
+    share = _release(relabelled, 0, label=fill(2))[0]
+    yield case("A share that was proven under another label", share=share, ciphertext=other_ciphertext)
+
+    secret_key = int.from_bytes(get_decryption_key(0))
+    good = _release(VALID, 0)[0]
+    point, challenge, response = good[:33], good[33:65], good[65:]
+    yield case("Another point with a proof by the share's key", share=_prove(pvss.G, secret_key=secret_key))
     halved = pvss.combine((pow(2, -1, Q), VALID[32:65]))
-    for subject, index, share in (
-        ("Another point with a proof by the share's key", 0, _prove(pvss.G, x)),
-        ("A point that another key decrypted and proved", 0, _prove(halved, 2)),
-        ("A negated point", 0, bytes([point[0] ^ 1]) + good[0][1:]),
-        ("The share of another index of the same key", 1, good[2]),
-        ("The share of another ciphertext", 0, _release(first, 0)[0]),
-        ("A point that is not on the curve", 0, OFF_CURVE + good[0][33:]),
-        ("A challenge of zero", 0, _patch(good[0], 33, bytes(32))),
-        ("A response of zero", 0, point + c + bytes(32)),
-        ("A response of q", 0, point + c + Q.to_bytes(32)),
-        ("A proof whose commitments are at infinity", 0, point + c + (int.from_bytes(c) * x % Q).to_bytes(32)),
-        ("A share of 96 bytes", 0, good[0][:-1]),
-        ("A share of 98 bytes", 0, good[0] + b"\0"),
-    ):
-        yield make(f"{subject} is invalid", "H2.1", VALID, {index: share}, False, False)
+    yield case("A point that another key decrypted and proved", share=_prove(halved, secret_key=2))
+    yield case("A negated point", share=bytes([point[0] ^ 1]) + good[1:])
+    yield case("The share of another index of the same key", share=_release(VALID, 2)[2], index=1)
+    yield case("The share of another ciphertext", share=_release(other_ciphertext, 0)[0])
+    yield case("A point that is not on the curve", share=OFF_CURVE + challenge + response)
+    yield case("A challenge of zero", share=point + bytes(32) + response)
+    yield case("A response of zero", share=point + challenge + bytes(32))
+    yield case("A response of q", share=point + challenge + Q.to_bytes(32))
+    without_nonce = int.from_bytes(challenge) * secret_key % Q
+    yield case("A proof whose commitments are at infinity", share=point + challenge + without_nonce.to_bytes(32))
+    yield case("A share of 96 bytes", share=good[:-1])
+    yield case("A share of 98 bytes", share=good + b"\0")
 
 
 def _run_allocation(given: Json) -> Json:
@@ -206,23 +250,25 @@ def _run_allocation(given: Json) -> Json:
 
 def _list_allocation_cases() -> Iterator[Case]:
     keys = [to_hex(get_encryption_key(index)) for index in range(3)]
-    for name, powers in (
-        ("A single validator holds the only share", [5]),
-        ("Three equal validators are all needed", [1, 1, 1]),
-        ("Four equal validators have one share each", [1, 1, 1, 1]),
-        ("The largest powers are rounded exactly", [U32_MAX] * 3 + [U32_MAX - 1]),
-        ("The scale grows until the faulty validators hold less than half", [4, 1, 1, 1]),
-        ("Validators with little power get no share", [100, 90, 80, 1, 2, 3]),
-        ("A fraction of exactly two thirds is rounded up", [2, 2, 4, 4]),
-        ("The bound counts part of a validator that is too large to be faulty", [10, 10]),
-        ("128 equal validators have one share each", [2] * 128),
-        ("128 validators have skewed powers", [1 + 99 // (1 + index) for index in range(128)]),
-        ("128 validators have two powers", [2] * 100 + [9] * 28),
-    ):
-        yield Case(name, "H3.2", {"powers": powers, "keys": keys})
-    for subject, key in (("no key", b""), ("a key off the curve", OFF_CURVE), ("a short key", pvss.G[:32])):
+
+    def case(name: str, *, powers: list[int]) -> Case:
+        return Case(name, "H3.2", {"powers": powers, "keys": keys})
+
+    yield case("A single validator holds the only share", powers=[5])
+    yield case("Three equal validators are all needed", powers=[1, 1, 1])
+    yield case("Four equal validators have one share each", powers=[1, 1, 1, 1])
+    yield case("The largest powers are rounded exactly", powers=[U32_MAX] * 3 + [U32_MAX - 1])
+    yield case("The scale grows until the faulty validators hold less than half", powers=[4, 1, 1, 1])
+    yield case("Validators with little power get no share", powers=[100, 90, 80, 1, 2, 3])
+    yield case("A fraction of exactly two thirds is rounded up", powers=[2, 2, 4, 4])
+    yield case("The bound counts part of a validator that is too large to be faulty", powers=[10, 10])
+    yield case("128 equal validators have one share each", powers=[2] * 128)
+    yield case("128 validators have skewed powers", powers=[1 + 99 // (1 + index) for index in range(128)])
+    yield case("128 validators have two powers", powers=[2] * 100 + [9] * 28)
+    unusable_keys = {"no key": b"", "a key off the curve": OFF_CURVE, "a short key": pvss.G[:32]}
+    for subject, key in unusable_keys.items():
         given = {"powers": [100, 100, 100, 1], "keys": [*keys, to_hex(key)]}
-        yield Case(f"A committee in which a validator has {subject} has no recipients", "H3.1", given, True)
+        yield Case(f"A committee in which a validator has {subject} has no recipients", "H3.1", given, is_negative=True)
 
 
 _RECIPIENTS = "`keys` has the public key of each share, `threshold` is t, and `label` has 32 bytes."

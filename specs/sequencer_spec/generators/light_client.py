@@ -1,6 +1,6 @@
 """Vectors for the light client (E8-E10)."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -8,9 +8,10 @@ from sequencer_spec.encoding import decode
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.epoch_changes import Network
+from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.proofs import FIRST, SYSTEM, prove_outcome
 from sequencer_spec.generators.samples import fill, to_wire
-from sequencer_spec.generators.variants import name_positions, put
+from sequencer_spec.generators.variants import name_positions
 from sequencer_spec.light_client import DEVELOPMENT_TIME_MS, LightClient
 from sequencer_spec.proofs import CertifiedChain, Receipt, verify_file
 from sequencer_spec.types.commitment import Commitment
@@ -19,6 +20,8 @@ from sequencer_spec.types.epoch_change import EpochChange
 START_MS = 1_800_000_000_000
 EPOCH_MS = samples.GENESIS.parameters.epoch_ms
 PERIOD_MS = samples.GENESIS.parameters.unbonding_ms * 2 // 3
+"""The trusting period."""
+GENESIS_EXPIRY_MS = START_MS + EPOCH_MS + PERIOD_MS
 
 
 @samples.report_validity
@@ -62,124 +65,189 @@ class History(Network):
         return self.give(*changes) | {"trust": start, "now_ms": str(now_ms), "receipt": to_wire(receipt)}
 
 
+def _add_valid_receipts(examples: Examples, history: History) -> None:
+    """Add receipts of known committees that the client still trusts."""
+    changes = history.changes
+    first, second, third = changes
+    old = history.commit(epoch=1, height=15)
+    new = history.commit(epoch=3, height=35)
+    examples.accept("A receipt of epoch 1 without any change", history.ask([], old), rules="E8.2")
+    examples.accept("A receipt of a new committee", history.ask(changes, new), rules="E8.1 E8.2")
+    examples.accept("A receipt of a committee that has retired", history.ask(changes, old), rules="E8.2 E8.3")
+    parent = history.commit(epoch=2, height=30)
+    child = history.commit(epoch=3, height=31, parent=parent.digest)
+    examples.accept(
+        "A receipt whose chain starts in the previous epoch", history.ask(changes, parent, child), rules="E8.2"
+    )
+
+    given = history.ask(changes, new, now_ms=GENESIS_EXPIRY_MS - 1)
+    examples.accept("A history just before the genesis expires", given, rules="E9.1")
+    given = history.ask([third], new, trust=third, now_ms=third.commitment.time_ms + EPOCH_MS + PERIOD_MS - 1)
+    examples.accept("A receipt just before its committee expires", given, rules="E9.1")
+    closing = history.end(
+        1, time_ms=second.commitment.time_ms, batch_root=FIRST.batch_root, outcome_root=FIRST.outcome_root
+    )
+    examples.accept("A receipt of a closing block", history.ask([first, closing], closing.commitment), rules="E8.3")
+
+    without_expiry = {
+        "An old network with closed staking": History(START_MS - 2 * PERIOD_MS, has_open_staking=False),
+        "An old development network": History(DEVELOPMENT_TIME_MS),
+    }
+    for subject, network in without_expiry.items():
+        examples.accept(subject, network.ask(network.changes, network.commit(epoch=3, height=35)), rules="E9.1")
+    examples.accept(
+        "A history after a trusted epoch", history.ask([second, third], new, trust=second), rules="E10.1 E10.2"
+    )
+
+
+def _add_inconsistent_receipts(examples: Examples, history: History) -> None:
+    """Add histories with a gap, and receipts whose committees or heights do not fit the history."""
+    changes = history.changes
+    first, second, third = changes
+    old = history.commit(epoch=1, height=15)
+    new = history.commit(epoch=3, height=35)
+    examples.reject("A history that skips an epoch", history.ask([first, third], new), rules="E8.1")
+    examples.reject("A receipt of an unknown epoch", history.ask([first, second], new), rules="E8.2")
+    examples.reject(
+        "A receipt that the retired committee signs for a later epoch", history.ask(changes, new, keys=1), rules="E8.2"
+    )
+
+    child = history.commit(epoch=2, height=36, parent=new.digest)
+    examples.reject("A chain that starts in a later epoch", history.ask(changes, new, child), rules="E8.2")
+    parent = history.commit(epoch=2, height=30)
+    child = history.commit(epoch=3, height=31, parent=parent.digest)
+    forged = replace(parent, parent=fill(9))
+    examples.reject("A chain with a false earlier commitment", history.ask(changes, forged, child), rules="E8.2")
+    parent = replace(old, validators_hash=fill(9))
+    child = history.commit(epoch=1, height=16, parent=parent.digest)
+    examples.reject(
+        "A chain that starts with another committee of its epoch", history.ask(changes, parent, child), rules="E8.2"
+    )
+
+    rival = history.commit(epoch=1, height=20)
+    examples.reject("A receipt that contradicts a closing block", history.ask(changes, rival), rules="E12.1")
+    examples.reject(
+        "A receipt that contradicts the trusted block", history.ask([second], rival, trust=second), rules="E12.1"
+    )
+    examples.reject("A history that starts with the second epoch", history.ask([second], old), rules="E8.1")
+    too_high = history.commit(epoch=1, height=21)
+    examples.reject("A receipt above its epoch's closing block", history.ask(changes, too_high), rules="E8.3")
+    too_low = history.commit(epoch=3, height=30)
+    examples.reject("A receipt at the previous epoch's closing height", history.ask(changes, too_low), rules="E8.3")
+
+
+def _add_untrusted_receipts(examples: Examples, history: History) -> None:
+    """Add receipts of expired committees, and histories that do not start from what the client trusts."""
+    first, second, third = history.changes
+    old = history.commit(epoch=1, height=15)
+    new = history.commit(epoch=3, height=35)
+    expiry_ms = third.commitment.time_ms + EPOCH_MS + PERIOD_MS
+    late_end = history.end(2, time_ms=START_MS + 2 * PERIOD_MS)
+    given = history.ask(history.changes, new, now_ms=GENESIS_EXPIRY_MS)
+    examples.reject("A history once the genesis has expired", given, rules="E9.1")
+    given = history.ask([third], new, trust=third, now_ms=expiry_ms)
+    examples.reject("A receipt once its committee has expired", given, rules="E9.1")
+    given = history.ask([second, late_end], new, trust=second, now_ms=late_end.commitment.time_ms)
+    examples.reject("A history in which unbonded keys claim a recent time", given, rules="E9.1")
+    given = history.ask([third], old, trust=third, now_ms=expiry_ms - 1)
+    examples.reject("A receipt by unbonded keys", given, rules="E9.1")
+
+    examples.reject("Another end of the trusted epoch", history.ask([late_end], new, trust=third), rules="E10.1")
+    forged = replace(third, next_validators=first.next_validators)
+    examples.reject(
+        "A trusted epoch with other next validators", history.ask([forged], old, trust=third), rules="E10.2"
+    )
+    other_network = History(DEVELOPMENT_TIME_MS)
+    given = other_network.ask([first], other_network.commit(epoch=1, height=15), trust=first)
+    examples.reject("A trusted epoch with a forged genesis", given, rules="E10.3")
+    foreign = history.commit(epoch=2, height=30, genesis_hash=fill(9))
+    given = history.ask(history.changes, foreign, history.commit(epoch=3, height=31, parent=foreign.digest))
+    examples.reject("A chain that starts in an earlier epoch of another network", given, rules="E8.2")
+    unclosed = history.end(2, claims_root=fill(0))
+    given = history.ask([unclosed], new, trust=unclosed)
+    examples.reject("A trusted commitment that does not close its epoch", given, rules="E10.1")
+
+
+def _add_expiry_examples(examples: Examples, history: History) -> None:
+    """Add both sides of the expiry of an epoch whose end is estimated, and of one whose end is known."""
+
+    def add_pair(subject: str, given: Json, *, epoch_end_ms: int) -> None:
+        in_time = given | {"now_ms": str(epoch_end_ms + PERIOD_MS - 1)}
+        examples.accept(f"{subject}, just before the end of its trusting period,", in_time, rules="E9.1")
+        too_late = given | {"now_ms": str(epoch_end_ms + PERIOD_MS)}
+        examples.reject(f"{subject}, at the end of its trusting period,", too_late, rules="E9.1")
+
+    given = history.ask([], history.commit(epoch=1, height=15))
+    add_pair("A receipt of epoch 1, whose start is unknown", given, epoch_end_ms=START_MS + 2 * EPOCH_MS)
+    first = history.changes[0]
+    given = history.ask([first], history.commit(epoch=0, height=5), trust=first)
+    add_pair("A receipt of an epoch that ended late", given, epoch_end_ms=first.commitment.time_ms)
+
+
+def _add_continuation_examples(examples: Examples, predecessor: History) -> None:
+    """Add receipts for the client of a network that continues another from epoch 1."""
+    continuation = History(START_MS, first_epoch=1)
+    commitment = continuation.commit(epoch=1, height=15)
+    given = continuation.ask([], continuation.commit(epoch=2, height=25))
+    examples.accept("A receipt of a continuation's second epoch without any change", given, rules="E8.2 U3")
+    given = continuation.ask(continuation.changes, continuation.commit(epoch=4, height=45))
+    examples.accept("A receipt of a continuation's later committee", given, rules="E8.1 U3")
+    given = continuation.ask([], commitment, now_ms=GENESIS_EXPIRY_MS - 1)
+    examples.accept("A receipt just before a continuation expires", given, rules="E9.1")
+
+    given = continuation.ask([], commitment, now_ms=GENESIS_EXPIRY_MS)
+    examples.reject("A receipt once a continuation has expired", given, rules="E9.1")
+    given = predecessor.ask([], predecessor.commit(epoch=1, height=15)) | {"genesis": to_wire(continuation.genesis)}
+    examples.reject("A predecessor's receipt in its continuation", given, rules="E8.2 U3")
+    earlier_committee = replace(continuation.committees[1], epoch=0)
+    given = continuation.ask([], replace(commitment, epoch=0, validators_hash=earlier_committee.digest), keys=1)
+    examples.reject("A receipt of an epoch before a continuation's first", given, rules="E8.2 U3")
+    trusted = predecessor.changes[1]
+    given = continuation.ask([trusted], commitment, trust=trusted)
+    examples.reject("A predecessor's trusted epoch in its continuation", given, rules="E10.3")
+
+
 def _list_cases() -> list[Case]:
-    h = History(START_MS)
-    closed = History(START_MS - 2 * PERIOD_MS, has_open_staking=False)
-    seeded = History(DEVELOPMENT_TIME_MS)
-    first, second, third = changes = h.changes
-    old = h.commit(1, 15)
-    new = h.commit(3, 35)
-    earlier = h.commit(2, 30)
-    crossing = (earlier, h.commit(3, 31, parent=earlier.digest))
-    genesis_expiry = START_MS + EPOCH_MS + PERIOD_MS
-    expiry = third.commitment.time_ms + EPOCH_MS + PERIOD_MS
-    late_start = h.end(2, time_ms=START_MS + 2 * PERIOD_MS)
-    other_members = replace(third, next_validators=first.next_validators)
-    foreign = h.commit(2, 30, genesis_hash=fill(9))
-    unclosed = h.end(2, claims_root=fill(0))
-    closing = h.end(1, time_ms=second.commitment.time_ms, batch_root=FIRST.batch_root, outcome_root=FIRST.outcome_root)
-    stranger = replace(old, validators_hash=fill(9))
-    naturalized = h.commit(3, 31, parent=foreign.digest)
-    valid = [
-        ("A receipt of epoch 1 without any change", "E8.2", h.ask([], old)),
-        ("A receipt of a new committee", "E8.1 E8.2", h.ask(changes, new)),
-        ("A receipt of a committee that has retired", "E8.2 E8.3", h.ask(changes, old)),
-        ("A receipt whose chain starts in the previous epoch", "E8.2", h.ask(changes, *crossing)),
-        ("A history just before the genesis expires", "E9.1", h.ask(changes, new, now_ms=genesis_expiry - 1)),
-        ("A receipt just before its committee expires", "E9.1", h.ask([third], new, trust=third, now_ms=expiry - 1)),
-        ("A receipt of a closing block", "E8.3", h.ask([first, closing], closing.commitment)),
-        ("An old network with closed staking", "E9.1", closed.ask(closed.changes, closed.commit(3, 35))),
-        ("An old development network", "E9.1", seeded.ask(seeded.changes, seeded.commit(3, 35))),
-        ("A history after a trusted epoch", "E10.1 E10.2", h.ask([second, third], new, trust=second)),
-    ]
-    invalid = [
-        ("A history that skips an epoch", "E8.1", h.ask([first, third], new)),
-        ("A receipt of an unknown epoch", "E8.2", h.ask([first, second], new)),
-        ("A receipt that the retired committee signs for a later epoch", "E8.2", h.ask(changes, new, keys=1)),
-        ("A chain that starts in a later epoch", "E8.2", h.ask(changes, new, h.commit(2, 36, parent=new.digest))),
-        (
-            "A chain with a false earlier commitment",
-            "E8.2",
-            h.ask(changes, replace(earlier, parent=fill(9)), crossing[1]),
-        ),
-        (
-            "A chain that starts with another committee of its epoch",
-            "E8.2",
-            h.ask(changes, stranger, h.commit(1, 16, parent=stranger.digest)),
-        ),
-        ("A receipt that contradicts a closing block", "E12.1", h.ask(changes, h.commit(1, 20))),
-        ("A receipt that contradicts the trusted block", "E12.1", h.ask([second], h.commit(1, 20), trust=second)),
-        ("A history that starts with the second epoch", "E8.1", h.ask([second], old)),
-        ("A receipt above its epoch's closing block", "E8.3", h.ask(changes, h.commit(1, 21))),
-        ("A receipt at the previous epoch's closing height", "E8.3", h.ask(changes, h.commit(3, 30))),
-        ("A history once the genesis has expired", "E9.1", h.ask(changes, new, now_ms=genesis_expiry)),
-        ("A receipt once its committee has expired", "E9.1", h.ask([third], new, trust=third, now_ms=expiry)),
-        (
-            "A history in which unbonded keys claim a recent time",
-            "E9.1",
-            h.ask([second, late_start], new, trust=second, now_ms=START_MS + 2 * PERIOD_MS),
-        ),
-        ("A receipt by unbonded keys", "E9.1", h.ask([third], old, trust=third, now_ms=expiry - 1)),
-        ("Another end of the trusted epoch", "E10.1", h.ask([late_start], new, trust=third)),
-        ("A trusted epoch with other next validators", "E10.2", h.ask([other_members], old, trust=third)),
-        ("A trusted epoch with a forged genesis", "E10.3", seeded.ask([first], seeded.commit(1, 15), trust=first)),
-        ("A chain that starts in an earlier epoch of another network", "E8.2", h.ask(changes, foreign, naturalized)),
-        ("A trusted commitment that does not close its epoch", "E10.1", h.ask([unclosed], new, trust=unclosed)),
-    ]
-    for subject, end_ms, known, commitment in (
-        ("A receipt of epoch 1, whose start is unknown,", START_MS + 2 * EPOCH_MS, None, old),
-        ("A receipt of an epoch that ended late,", first.commitment.time_ms, first, h.commit(0, 5)),
-    ):
-        for rows, text, offset in ((valid, "just before", -1), (invalid, "at", 0)):
-            given = h.ask([known] if known else [], commitment, trust=known, now_ms=end_ms + PERIOD_MS + offset)
-            rows.append((f"{subject} {text} the end of its trusting period,", "E9.1", given))
-    c = History(START_MS, first_epoch=1)
-    resumed = c.commit(1, 15)
-    valid += [
-        ("A receipt of a continuation's second epoch without any change", "E8.2 U3", c.ask([], c.commit(2, 25))),
-        ("A receipt of a continuation's later committee", "E8.1 U3", c.ask(c.changes, c.commit(4, 45))),
-        ("A receipt just before a continuation expires", "E9.1", c.ask([], resumed, now_ms=genesis_expiry - 1)),
-    ]
-    unknown = replace(resumed, epoch=0, validators_hash=replace(c.committees[1], epoch=0).digest)
-    invalid += [
-        ("A receipt once a continuation has expired", "E9.1", c.ask([], resumed, now_ms=genesis_expiry)),
-        ("A predecessor's receipt in its continuation", "E8.2 U3", h.ask([], old) | c.give()),
-        ("A receipt of an epoch before a continuation's first", "E8.2 U3", c.ask([], unknown, keys=1)),
-        ("A predecessor's trusted epoch in its continuation", "E10.3", c.ask([second], resumed, trust=second)),
-    ]
+    history = History(START_MS)
+    examples = Examples()
+    _add_valid_receipts(examples, history)
+    _add_inconsistent_receipts(examples, history)
+    _add_untrusted_receipts(examples, history)
+    _add_expiry_examples(examples, history)
+    _add_continuation_examples(examples, history)
     for epoch, position in name_positions(3).items():
-        weak = h.end(epoch, (0, 1), time_ms=changes[epoch].commitment.time_ms)
-        history = put(tuple(changes), [epoch], weak)
-        invalid.append((f"A history whose {position} change lacks a quorum", "E8.1", h.ask(history, new)))
-    return samples.list_validity_cases(_verify, lambda given: given, valid, invalid)
+        changes = list(history.changes)
+        changes[epoch] = history.end(epoch, signers=(0, 1), time_ms=changes[epoch].commitment.time_ms)
+        given = history.ask(changes, history.commit(epoch=3, height=35))
+        examples.reject(f"A history whose {position} change lacks a quorum", given, rules="E8.1")
+    return examples.to_cases(_verify)
 
 
 @samples.report_validity
 def _compare_ends(given: Json) -> Json:
     digests = set()
     for encoded, now_ms in given["ends"]:
-        LightClient(samples.read_genesis(given), now_ms).apply(change := decode(from_hex(encoded), EpochChange))
+        change = decode(from_hex(encoded), EpochChange)
+        light = LightClient(samples.read_genesis(given), now_ms)
+        light.apply(change)
         digests.add(change.commitment.digest)
     return {"fork": len(digests) > 1}
 
 
-def _list_ends() -> list[Case]:
-    h = History(START_MS)
-    first = h.changes[0]
-    rival = h.end(0, time_ms=START_MS + EPOCH_MS)
-    return [
-        Case(
-            name,
-            "E12.1",
-            {"genesis": to_wire(h.genesis), "ends": [[to_wire(first), START_MS], [to_wire(end), now_ms]]},
-            end is rival,
-        )
-        for name, end, now_ms in (
-            ("The same end twice is no fork", first, START_MS),
-            ("Two different ends are a fork", rival, START_MS),
-            ("An end that unbonded keys have signed is invalid and no fork", rival, START_MS + 2 * PERIOD_MS),
-        )
-    ]
+def _list_ends() -> Iterator[Case]:
+    history = History(START_MS)
+    first = history.changes[0]
+    rival = history.end(0, time_ms=START_MS + EPOCH_MS)
+
+    def case(name: str, *, second: EpochChange, now_ms: int = START_MS) -> Case:
+        ends = [[to_wire(first), START_MS], [to_wire(second), now_ms]]
+        return Case(name, "E12.1", {"genesis": to_wire(history.genesis), "ends": ends}, is_negative=second != first)
+
+    yield case("The same end twice is no fork", second=first)
+    yield case("Two different ends are a fork", second=rival)
+    yield case(
+        "An end that unbonded keys have signed is invalid and no fork", second=rival, now_ms=START_MS + 2 * PERIOD_MS
+    )
 
 
 HANDLERS = [

@@ -8,7 +8,8 @@ from sequencer_spec.draws.fixed import list_drawn_cases
 from sequencer_spec.draws.functions import draw_merkle_list
 from sequencer_spec.encoding import U64_MAX, decode, require
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
-from sequencer_spec.generators.samples import fill, list_validity_cases, report_validity, to_wire
+from sequencer_spec.generators.examples import Examples
+from sequencer_spec.generators.samples import fill, report_validity, to_wire
 from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.state_tree import TreeProof, compute_state_root, get_digit
@@ -45,26 +46,21 @@ def _follow_path(given: Json) -> Json:
 
 
 def _list_path_cases() -> list[Case]:
-    rule = "objects#merkle-lists.1"
     elements = [b"a", b"b", b"c", b"d", b"e"]
     middle = MerklePath.build(elements, 2)
     last = MerklePath.build(elements, 4)
-    valid = [
-        ("The path of an only element", rule, MerklePath(0, 1, ())),
-        ("A path with siblings on both sides", rule, middle),
-        ("A path that skips two unpaired levels", rule, last),
-        ("A path with 40 siblings and an index beyond 32 bits", rule, MerklePath(2**39 + 5, 2**40, (fill(1),) * 40)),
-    ]
-    invalid = [
-        ("A path into an empty list", rule, MerklePath(0, 0, ())),
-        ("A path whose index equals its count", rule, MerklePath(1, 1, ())),
-        ("A path with a missing sibling", rule, replace(middle, siblings=middle.siblings[:-1])),
-        ("A path with a sibling left over", rule, replace(last, siblings=last.siblings * 2)),
-        ("A path with 41 siblings", rule, MerklePath(0, 2**41, (fill(1),) * 41)),
-    ]
-    return list_validity_cases(
-        _follow_path, lambda path: {"element": to_hex(b"c"), "path": to_wire(path)}, valid, invalid
-    )
+    examples = Examples(rules="objects#merkle-lists.1")
+    examples.accept("The path of an only element", MerklePath(index=0, count=1, siblings=()))
+    examples.accept("A path with siblings on both sides", middle)
+    examples.accept("A path that skips two unpaired levels", last)
+    longest = MerklePath(index=2**39 + 5, count=2**40, siblings=(fill(1),) * 40)
+    examples.accept("A path with 40 siblings and an index beyond 32 bits", longest)
+    examples.reject("A path into an empty list", MerklePath(index=0, count=0, siblings=()))
+    examples.reject("A path whose index equals its count", MerklePath(index=1, count=1, siblings=()))
+    examples.reject("A path with a missing sibling", replace(middle, siblings=middle.siblings[:-1]))
+    examples.reject("A path with a sibling left over", replace(last, siblings=last.siblings * 2))
+    examples.reject("A path with 41 siblings", MerklePath(index=0, count=2**41, siblings=(fill(1),) * 41))
+    return examples.to_cases(_follow_path, lambda path: {"element": to_hex(b"c"), "path": to_wire(path)})
 
 
 def _to_json(value: int | bytes | None) -> Json:
@@ -102,49 +98,57 @@ def _follow_tree_proof(given: Json) -> Json:
     return {"root": to_hex(proof.compute_root(given["key"])), "value": _to_json(proof.get_value(given["key"]))}
 
 
+def _make_bucket(*entries: tuple[str, int | bytes], depth: int = 0) -> TreeProof:
+    """Return the proof of a bucket below `depth` branches that have no other children."""
+    return TreeProof(entries, levels=((0, ()),) * depth)
+
+
 def _list_tree_proof_cases() -> list[Case]:
-    rule = "objects#state-tree.1"
+    """Return proofs for the key `kv/0`. A level is the bitmap and the digests of a branch's other children."""
     good = TreeProof.build(_make_state(9), "kv/0")
-    nine = tuple(_make_state(9).items())
+    entries = tuple(_make_state(9).items())
     ((bitmap, digests),) = good.levels
-    own = 1 << get_digit("kv/0", 0)
-    valid = [
-        ("A proof of a present key", rule, good),
-        ("A proof of absence that ends in an empty subtree", rule, replace(good, entries=())),
-        ("A proof of absence from the empty state", rule, TreeProof((), ())),
-        ("A bucket of eight entries at depth 0", rule, TreeProof(nine[:8], ())),
-        ("A bucket of nine entries at depth 64", rule, TreeProof(nine, ((0, ()),) * 64)),
-    ]
-    invalid = [
-        ("A bucket with descending keys", rule, TreeProof((("kv/1", 1), ("kv/0", 1)), ())),
-        ("A bucket with a repeated key", rule, TreeProof((("kv/0", 1), ("kv/0", 2)), ())),
-        ("A bucket of nine entries at depth 63", rule, TreeProof(nine, ((0, ()),) * 63)),
-        ("A bitmap that includes the key's own child", rule, TreeProof((), ((bitmap | own, (*digests, fill(1))),))),
-        ("A level with a missing digest", rule, replace(good, levels=((bitmap, digests[1:]),))),
-        ("A level with a zero digest", rule, replace(good, levels=((bitmap, (fill(0), *digests[1:])),))),
-        ("A proof with 65 levels", rule, TreeProof((), ((0, ()),) * 65)),
-        ("A bucket that stores the amount zero", "objects#encoding", TreeProof((("kv/0", 0),), ())),
-    ]
-    four = tuple(_make_state(4).items())
-    empty_levels = ((0, ()),) * 3
-    for i, position in name_positions(3).items():
-        own = 1 << get_digit("kv/0", i)
-        other = 2 if own == 1 else 1
-        for text, level in {
-            "includes the key's own child": (own, (fill(1),)),
-            "lacks a digest": (other, ()),
-            "has a surplus digest": (other, (fill(1), fill(2))),
-            "has a zero digest": (other, (fill(0),)),
-        }.items():
-            invalid.append(
-                (f"A proof whose {position} level {text}", rule, TreeProof((), put(empty_levels, [i], level)))
-            )
-        invalid.append(
-            (f"A bucket whose {position} pair has one key", rule, TreeProof(put(four, [i + 1], four[i]), ()))
+    examples = Examples(rules="objects#state-tree.1")
+    examples.accept("A proof of a present key", good)
+    examples.accept("A proof of absence that ends in an empty subtree", replace(good, entries=()))
+    examples.accept("A proof of absence from the empty state", _make_bucket())
+    examples.accept("A bucket of eight entries at depth 0", _make_bucket(*entries[:8]))
+    examples.accept("A bucket of nine entries at depth 64", _make_bucket(*entries, depth=64))
+
+    examples.reject("A bucket with descending keys", _make_bucket(("kv/1", 1), ("kv/0", 1)))
+    examples.reject("A bucket with a repeated key", _make_bucket(("kv/0", 1), ("kv/0", 2)))
+    examples.reject("A bucket of nine entries at depth 63", _make_bucket(*entries, depth=63))
+    own_bit = 1 << get_digit("kv/0", 0)
+    level = (bitmap | own_bit, (*digests, fill(1)))
+    examples.reject("A bitmap that includes the key's own child", TreeProof(entries=(), levels=(level,)))
+    examples.reject("A level with a missing digest", replace(good, levels=((bitmap, digests[1:]),)))
+    examples.reject("A level with a zero digest", replace(good, levels=((bitmap, (fill(0), *digests[1:])),)))
+    examples.reject("A proof with 65 levels", _make_bucket(depth=65))
+    examples.reject("A bucket that stores the amount zero", _make_bucket(("kv/0", 0)), rules="objects#encoding")
+    _add_position_examples(examples)
+    return examples.to_cases(_follow_tree_proof, lambda proof: {"key": "kv/0", "proof": to_wire(proof)})
+
+
+def _add_position_examples(examples: Examples) -> None:
+    """Put each fault of a level or a bucket first, in the middle and last."""
+
+    def with_level(depth: int, *, bitmap: int, digests: list[bytes]) -> TreeProof:
+        empty = _make_bucket(depth=3)
+        return replace(empty, levels=put(empty.levels, [depth], (bitmap, tuple(digests))))
+
+    entries = tuple(_make_state(4).items())
+    for index, position in name_positions(3).items():
+        own_bit = 1 << get_digit("kv/0", index)
+        other_bit = 2 if own_bit == 1 else 1
+        subject = f"A proof whose {position} level"
+        examples.reject(f"{subject} includes the key's own child", with_level(index, bitmap=own_bit, digests=[fill(1)]))
+        examples.reject(f"{subject} lacks a digest", with_level(index, bitmap=other_bit, digests=[]))
+        examples.reject(
+            f"{subject} has a surplus digest", with_level(index, bitmap=other_bit, digests=[fill(1), fill(2)])
         )
-    return list_validity_cases(
-        _follow_tree_proof, lambda proof: {"key": "kv/0", "proof": to_wire(proof)}, valid, invalid
-    )
+        examples.reject(f"{subject} has a zero digest", with_level(index, bitmap=other_bit, digests=[fill(0)]))
+        repeated = put(entries, [index + 1], entries[index])
+        examples.reject(f"A bucket whose {position} pair has one key", _make_bucket(*repeated))
 
 
 def _update_state(given: Json) -> Json:
@@ -157,35 +161,59 @@ def _update_state(given: Json) -> Json:
     return {"versions": versions}
 
 
-def _list_state_updates() -> list[Case]:
+def _list_state_updates() -> Iterator[Case]:
+    def write(keys: list[str], amount: int = 1) -> dict[str, int]:
+        return dict.fromkeys(keys, amount)
+
+    def delete(keys: list[str]) -> dict[str, int]:
+        return write(keys, amount=0)
+
+    def case(name: str, *, updates: list[dict[str, int]]) -> Case:
+        return Case(name, "objects#state-tree", {"updates": updates})
+
     keys = list(_make_state(400))
-    deep, other = ([key for key in keys if get_digit(key, 0) == digit][:12] for digit in (1, 2))
-    histories = {
-        "A bucket splits at nine entries and joins at eight": [(keys[:8], 1), (keys[:9], 1), (keys[:1], 0)],
-        "A branch with a branch below it stays": [([*deep, other[0]], 1), (other[:1], 0), (deep[:4], 0), (deep, 0)],
-        "A large state grows, changes and shrinks": [(keys[:150], 1), (keys[140:170], 2), ([], 1), (keys[8:170], 0)],
-    }
-    return [
-        Case(name, "objects#state-tree", {"updates": [dict.fromkeys(*update) for update in updates]})
-        for name, updates in histories.items()
-    ]
+    yield case(
+        "A bucket splits at nine entries and joins at eight",
+        updates=[write(keys[:8]), write(keys[:9]), delete(keys[:1])],
+    )
+    branch = [key for key in keys if get_digit(key, 0) == 1][:12]
+    sibling = next(key for key in keys if get_digit(key, 0) == 2)
+    yield case(
+        "A branch with a branch below it stays",
+        updates=[write([*branch, sibling]), delete([sibling]), delete(branch[:4]), delete(branch)],
+    )
+    yield case(
+        "A large state grows, changes and shrinks",
+        updates=[write(keys[:150]), write(keys[140:170], amount=2), write([]), delete(keys[8:170])],
+    )
+
+
+CLAIM_KEY_BYTES = 53
+"""The length of the kind, the id and the payee, which precede a claim's amount in a page."""
 
 
 def _update_claims(given: Json) -> Json:
-    amounts: dict[bytes, bytes] = {}
+    claims: dict[bytes, Claim] = {}
     versions = []
     for changes in given["updates"]:
-        amounts |= {change[:53]: change[53:] for change in map(from_hex, changes)}
-        kept = sorted((head, int.from_bytes(amount)) for head, amount in amounts.items() if amount)
-        root, pages = encode_pages([Claim(ClaimKind(head[0]), head[1:33], head[33:], amount) for head, amount in kept])
+        for change in map(from_hex, changes):
+            key, amount = change[:CLAIM_KEY_BYTES], change[CLAIM_KEY_BYTES:]
+            if amount:
+                claims[key] = Claim(ClaimKind(key[0]), id=key[1:33], payee=key[33:], amount=int.from_bytes(amount))
+            else:
+                claims.pop(key, None)
+        root, pages = encode_pages([claims[key] for key in sorted(claims)])
         index = {f"page/eth/{path}": page for path, page in pages.items() if page}
         versions.append({"root": to_hex(root.digest), "index_root": to_hex(compute_state_root(index))})
     return {"versions": versions}
 
 
 def _list_claim_updates() -> list[Case]:
-    claims = [Claim(ClaimKind.BALANCE, fill(i), fill(i)[:20], i).to_bytes() for i in range(1, 31)]
-    removals = [claim[:53] for claim in claims]
+    claims = [
+        Claim(ClaimKind.BALANCE, id=fill(number), payee=fill(number)[:20], amount=number).to_bytes()
+        for number in range(1, 31)
+    ]
+    removals = [claim[:CLAIM_KEY_BYTES] for claim in claims]
     histories = {
         "A page splits at 15 claims and joins at 14": [claims[:14], claims[14:15], removals[:1]],
         "A branch forgets a child that becomes empty": [claims, removals[:15], removals[15:]],

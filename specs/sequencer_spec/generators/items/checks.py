@@ -1,8 +1,8 @@
 """Vectors for the stateless checks of items, including Ethereum transactions and their binding."""
 
-from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from sequencer_spec.encoding import U64_MAX, encode
@@ -45,11 +45,12 @@ from sequencer_spec.item_checks import check_item
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import BundleVerdict, HeartbeatAttestation, RootAttestation, Verdict
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, Operation, OutputReference
-from sequencer_spec.types.item import SignedBundle, compute_item_id, get_item_kind, list_legs
+from sequencer_spec.types.item import EvmBundle, SignedBundle, compute_item_id, get_item_kind, list_legs
 from sequencer_spec.types.outcome import Rejection
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES
 
-ORDER = "objects#stateless-checks.1"
+ORDER_RULE = "objects#stateless-checks.1"
+"""The rule that lists the checks, and so decides the reason for an item with several faults."""
 TERMS = EvmTerms(1_800_000_000)
 
 
@@ -64,16 +65,13 @@ def _check(given: Json) -> Json:
     }
 
 
-def _make_cases(rows: Mapping[str | None, Iterable[tuple[str, str, object]]]) -> list[Case]:
-    """Turn rows of (subject, rules, item) into cases, and check that each has the reason under which it is listed."""
-    cases = []
-    for reason, group in rows.items():
-        for subject, rules, item in group:
-            name = f"{subject} is rejected as {reason}" if reason else f"{subject} is accepted"
-            cases.append(Case(name, rules, {"genesis": to_wire(GENESIS), "item": to_wire(item)}, bool(reason)))
-            if _check(cases[-1].input)["reason"] != reason:
-                raise AssertionError(f"the specification contradicts the case: {name}")
-    return cases
+def _case(subject: str, item: object, *, rules: str, reason: str | None) -> Case:
+    """Return a case, after checking that the item is rejected for this reason, or accepted if that is None."""
+    name = f"{subject} is rejected as {reason}" if reason else f"{subject} is accepted"
+    given = {"genesis": to_wire(GENESIS), "item": to_wire(item)}
+    if _check(given)["reason"] != reason:
+        raise AssertionError(f"the specification contradicts the case: {name}")
+    return Case(name, rules, given, is_negative=bool(reason))
 
 
 def _sign(*legs: Leg, **changes: Any) -> SignedBundle:
@@ -86,167 +84,209 @@ def _pad(size: int) -> SignedBundle:
     return _sign(make_leg(DATA, entries=(bytes(size - overhead),)))
 
 
-def _list_item_cases() -> list[Case]:
-    def use(rollup: int, leg: int, **changes: Any) -> Leg:
-        return make_leg(rollup, Operation("transfer", ("usd", BOB, OutputReference(leg, "amount"))), **changes)
+EXTERNAL_LEG = make_leg(EXTERNAL)
+SYSTEM_LEG = make_leg(0, Operation("pay", (BOB, 9)))
+FIRST_OUTPUT = OutputReference(leg=0, name="amount")
+VERDICT = BundleVerdict(EXTERNAL, bundle_id=fill(1), verdict=Verdict.YES, reason="", outputs=(), assumption=fill(2))
 
-    def burn(amount: Any, asset: str = "usd") -> Leg:
-        return make_leg(ALPHA, Operation("burn", (asset, amount)))
 
-    def mint(*amounts: Any) -> Leg:
-        return make_leg(BETA, *(Operation("mint", ("usd", BOB, amount)) for amount in amounts))
+def _spend(rollup: int, *, output_of: int) -> Leg:
+    """Return a leg that transfers the amount that the leg with the index `output_of` outputs."""
+    return make_leg(rollup, Operation("transfer", ("usd", BOB, OutputReference(output_of, "amount"))))
 
+
+def _burn(amount: int | OutputReference, asset: str = "usd") -> Leg:
+    return make_leg(ALPHA, Operation("burn", (asset, amount)))
+
+
+def _mint(*amounts: int | OutputReference) -> Leg:
+    return make_leg(BETA, *(Operation("mint", ("usd", BOB, amount)) for amount in amounts))
+
+
+def _decrypt(*arguments: Any, entries: tuple[bytes, ...] = (b"?",), **changes: Any) -> Leg:
+    """Return the leg of an encrypted bundle. A valid one has its gas as the only argument."""
+    return make_leg(0, Operation("decrypt", arguments), entries=entries, **changes)
+
+
+def _list_item_cases() -> Iterator[Case]:
+    yield from _list_accepted_items()
+    yield from _list_undecodable_items()
+    yield from _list_malformed_system_items()
+    yield from _list_misdirected_items()
+    yield from _list_inconsistent_bundles()
+    yield from _list_false_signatures()
+    yield from _list_position_cases()
+    yield from _list_certificate_cases()
+
+
+def _list_accepted_items() -> Iterator[Case]:
+    """Yield bundles and executor certificates that pass every check."""
+    case = partial(_case, reason=None)
+    yield case("A transfer", _sign(), rules="A1")
+    yield case("A bundle with two signers", _sign(make_leg(), make_leg(BETA, signer=BOB)), rules="A1")
+    yield case("An item of 65,536 bytes", _pad(MAX_ITEM_BYTES), rules="A22")
+    yield case(
+        "A partly external bundle with the minimum timeout",
+        _sign(make_leg(access=()), EXTERNAL_LEG, decide_within=6),
+        rules="A7 A21",
+    )
+    yield case(
+        "A reference cycle between embedded rollups",
+        _sign(make_leg(), _spend(BETA, output_of=0), _spend(ALPHA, output_of=1)),
+        rules="A15",
+    )
+    yield case(
+        "A reference within an external rollup",
+        _sign(EXTERNAL_LEG, _spend(EXTERNAL, output_of=0), decide_within=256),
+        rules="A15",
+    )
+    yield case("A burn that two mints share", _sign(_burn(5), _mint(2, 3)), rules="A20")
+    yield case(
+        "A burn and a mint of the same reference",
+        _sign(make_leg(), _burn(FIRST_OUTPUT), _mint(FIRST_OUTPUT)),
+        rules="A20",
+    )
+    yield case("A system item with a window", _sign(replace(SYSTEM_LEG, conditions=(HeightWindow(1, 9),))), rules="A27")
+    yield case("An encrypted bundle with the most gas", _sign(_decrypt(2**24, entries=(b"a", b"b"))), rules="H4.1")
+    yield case(
+        "A verdict by two of three executors",
+        certify(samples.make_list(VERDICT)).item_bytes,
+        rules="objects#attestations.1 objects#signer-bitmaps.2",
+    )
+    heartbeat = HeartbeatAttestation(EXTERNAL, height=9)
+    yield case("A heartbeat", certify(heartbeat).item_bytes, rules="objects#attestations.1")
+    root = RootAttestation(EXTERNAL, height=9, resolved_height=9, state_root=fill(1), receipt_root=fill(2))
+    yield case("A root", certify(root).item_bytes, rules="objects#attestations.1")
+
+
+def _list_undecodable_items() -> Iterator[Case]:
+    """Yield items that are too large, have an unknown kind, or break the format of a bundle."""
+    good = _sign()
+    yield _case("An item of 65,537 bytes", _pad(MAX_ITEM_BYTES + 1), rules=ORDER_RULE, reason="OVERSIZE")
+
+    case = partial(_case, reason="UNKNOWN_KIND", rules=ORDER_RULE)
+    yield case("A delivery in a batch", TRANSFER.item_bytes, rules="A19")
+    yield case("An item of kind 6", (6, good.bundle, good.signatures))
+    yield case("An item of kind 127 with an undecodable body", b"\x93\x7f\xc1")
+
+    case = partial(_case, reason="MALFORMED", rules=ORDER_RULE)
+    yield case("An empty item", b"")
+    yield case("An item of kind 128", (128, (), ()))
+    yield case("An item of an unknown kind with two elements", (9, ()))
+    yield case("A bundle with a trailing byte", encode(good) + b"\0", rules="objects#encoding.3")
+    without_legs = replace(good.bundle, legs=(), network_id=fill(1))
+    yield case("A bundle without legs on another network", replace(good, bundle=without_legs))
+    yield case("A bundle with 17 legs", _sign(*[make_leg()] * 17), rules="objects#bundle")
+    yield case("A bundle with 17 deps", _sign(deps=(fill(1),) * 17), rules="objects#bundle")
+    yield case("A bundle on nonce key 16", _sign(nonce_key=16), rules="objects#bundle")
+    yield case("A sequence number of 2^64 - 1", _sign(sequence=U64_MAX), rules="objects#bundle")
+    yield case("A timeout of 257", _sign(EXTERNAL_LEG, decide_within=257))
+    yield case("A bundle without signatures", replace(good, signatures=()))
+
+
+def _list_malformed_system_items() -> Iterator[Case]:
+    """Yield system items, encrypted bundles and a certificate that lack the form of their kind."""
+    case = partial(_case, reason="MALFORMED", rules="H4.1")
+    yield case("A system item with a second leg", _sign(make_leg(), SYSTEM_LEG), rules="A27")
+    yield case("An encrypted bundle without entries", _sign(_decrypt(0, entries=())))
+    yield case("An encrypted bundle with three entries", _sign(_decrypt(0, entries=(b"?",) * 3)))
+    yield case("An encrypted bundle with too much gas", _sign(_decrypt(2**24 + 1)))
+    yield case("An encrypted bundle without an argument", _sign(_decrypt()))
+    yield case("An encrypted bundle with two arguments", _sign(_decrypt(0, 0)))
+    yield case("An encrypted bundle whose gas is a reference", _sign(_decrypt(FIRST_OUTPUT)))
+    yield case("An encrypted bundle with a window", _sign(_decrypt(0, conditions=(HeightWindow(1, 9),))))
+    yield case("An encrypted bundle with a leg on an EVM rollup", _sign(_decrypt(0), make_leg(EVM)))
+
+    case = partial(_case, reason="MALFORMED", rules="A27")
+    yield case("A system item with a dep", _sign(SYSTEM_LEG, deps=(fill(1),)))
+    yield case("A system item with a timeout", _sign(SYSTEM_LEG, decide_within=6))
+    yield case("A system item whose signer is not the payer", _sign(replace(SYSTEM_LEG, signer=BOB)))
+    yield case("A system item with two operations", _sign(replace(SYSTEM_LEG, operations=SYSTEM_LEG.operations * 2)))
+    yield case("A system item with an access set", _sign(replace(SYSTEM_LEG, access=())))
+    yield case("A system item with a state condition", _sign(replace(SYSTEM_LEG, conditions=(AtLeast("a", 1),))))
+    verdict = certify(samples.make_list(VERDICT)).item_bytes
+    yield case(
+        "A verdict under the kind of a root",
+        verdict[:1] + encode(RootAttestation.KIND) + verdict[2:],
+        rules="objects#item",
+    )
+
+
+def _list_misdirected_items() -> Iterator[Case]:
+    """Yield items for another network, or for a rollup that does not exist or cannot take them."""
+    unknown = make_leg(rollup=9)
+    case = partial(_case, reason="UNKNOWN_ROLLUP", rules=ORDER_RULE)
+    yield case(
+        "Another network's bundle on an unknown rollup", _sign(unknown, network_id=fill(1)), reason="WRONG_CHAIN"
+    )
+    yield case("An unknown rollup after an external one with no timeout", _sign(EXTERNAL_LEG, unknown))
+    yield case("A leg with entries on a transfer rollup", _sign(make_leg(entries=(b"a",))), rules="A22")
+    yield case("A system item with entries", _sign(replace(SYSTEM_LEG, entries=(b"a",))))
+    yield case("A second leg with the operation decrypt", _sign(make_leg(), _decrypt(0)), rules="H4.1")
+    yield case("A leg on an EVM rollup", _sign(make_leg(EVM)), rules="A29.3")
+    verdicts = samples.make_list(replace(VERDICT, rollup=ALPHA))
+    yield case("One signature for an embedded rollup", certify(verdicts, signers=(0,)).item_bytes)
+
+
+def _list_inconsistent_bundles() -> Iterator[Case]:
+    """Yield bundles whose timeout, references, or burns and mints do not suit their legs."""
+    spends_first = _spend(ALPHA, output_of=0)
+    case = partial(_case, reason="BAD_DECIDE_WITHIN")
+    yield case("A timeout one below the minimum", _sign(EXTERNAL_LEG, decide_within=5), rules="A21")
+    yield case("An embedded bundle with a timeout", _sign(make_leg(), decide_within=6), rules="A21 rpc#signing.1")
+    yield case(
+        "An embedded bundle with a timeout and a bad reference",
+        _sign(spends_first, decide_within=6),
+        rules=f"A21 {ORDER_RULE}",
+    )
+
+    case = partial(_case, reason="BAD_REFERENCE", rules=f"A15 {ORDER_RULE}")
+    yield case("A reference to its own leg", _sign(spends_first), rules="A15")
+    yield case("A forward reference in an unbalanced bundle", _sign(_spend(ALPHA, output_of=1), _burn(5)))
+    yield case("A reference in a system item", _sign(_spend(rollup=0, output_of=0)), rules=ORDER_RULE)
+    cycle = [EXTERNAL_LEG, spends_first, _spend(BETA, output_of=1), _spend(EXTERNAL, output_of=2)]
+    yield case("A cycle through an external rollup without access sets", _sign(*cycle, decide_within=6))
+
+    case = partial(_case, reason="UNBALANCED", rules="A20")
+    yield case("A mint that exceeds its burn", _sign(_burn(5), _mint(6)))
+    yield case("A burn and a mint of different assets", _sign(_burn(5, "eth"), _mint(5)))
+    yield case("A pair of mints whose sum wraps around", _sign(_burn(5), _mint(U64_MAX, 6)))
+    yield case(
+        "A reference that is minted twice", _sign(make_leg(), _burn(FIRST_OUTPUT), _mint(FIRST_OUTPUT, FIRST_OUTPUT))
+    )
+    yield case("A reference that is burned against the constant 1", _sign(make_leg(), _burn(FIRST_OUTPUT), _mint(1)))
+    yield case("A burn without an amount", _sign(make_leg(ALPHA, Operation("burn", ("usd",)))))
+    cycle = [EXTERNAL_LEG, spends_first, _spend(EXTERNAL, output_of=1)]
+    yield case(
+        "A lone burn with a cycle through an external rollup",
+        _sign(*cycle, _burn(5), decide_within=6),
+        rules=ORDER_RULE,
+    )
+
+
+def _list_false_signatures() -> Iterator[Case]:
+    """Yield items whose signatures are missing, surplus or for something else."""
     good = _sign()
     joint = _sign(make_leg(), make_leg(BETA, signer=BOB))
-    outer = make_leg(EXTERNAL)
-    declared = make_leg(access=())
-    output = OutputReference(0, "amount")
-    system = make_leg(0, Operation("pay", (BOB, 9)))
-
-    def encrypted(*arguments: Any, **changes: Any) -> Leg:
-        return make_leg(0, Operation("decrypt", arguments), **{"entries": (b"?",), **changes})
-
-    verdict = BundleVerdict(EXTERNAL, fill(1), Verdict.YES, "", (), fill(2))
-    certificate = certify(samples.make_list(verdict))
-    bare_signature = sign(samples.get_seed("alice"), good.bundle.id)
-    executors = "objects#attestations.1"
-    bitmap = "objects#signer-bitmaps"
-    return _make_cases(
-        {
-            None: [
-                ("A transfer", "A1", good),
-                ("A bundle with two signers", "A1", joint),
-                ("An item of 65,536 bytes", "A22", _pad(MAX_ITEM_BYTES)),
-                (
-                    "A partly external bundle with the minimum timeout",
-                    "A7 A21",
-                    _sign(declared, outer, decide_within=6),
-                ),
-                ("A reference cycle between embedded rollups", "A15", _sign(make_leg(), use(BETA, 0), use(ALPHA, 1))),
-                ("A reference within an external rollup", "A15", _sign(outer, use(EXTERNAL, 0), decide_within=256)),
-                ("A burn that two mints share", "A20", _sign(burn(5), mint(2, 3))),
-                ("A burn and a mint of the same reference", "A20", _sign(make_leg(), burn(output), mint(output))),
-                ("A system item with a window", "A27", _sign(replace(system, conditions=(HeightWindow(1, 9),)))),
-                ("An encrypted bundle with the most gas", "H4.1", _sign(encrypted(2**24, entries=(b"a", b"b")))),
-                ("A verdict by two of three executors", f"{executors} {bitmap}.2", certificate.item_bytes),
-                ("A heartbeat", executors, certify(HeartbeatAttestation(EXTERNAL, 9)).item_bytes),
-                ("A root", executors, certify(RootAttestation(EXTERNAL, 9, 9, fill(1), fill(2))).item_bytes),
-            ],
-            "OVERSIZE": [("An item of 65,537 bytes", ORDER, _pad(MAX_ITEM_BYTES + 1))],
-            "UNKNOWN_KIND": [
-                ("A delivery in a batch", "A19", TRANSFER.item_bytes),
-                ("An item of kind 6", ORDER, (6, good.bundle, good.signatures)),
-                ("An item of kind 127 with an undecodable body", ORDER, b"\x93\x7f\xc1"),
-            ],
-            "MALFORMED": [
-                ("An empty item", ORDER, b""),
-                ("An item of kind 128", ORDER, (128, (), ())),
-                ("An item of an unknown kind with two elements", ORDER, (9, ())),
-                ("A bundle with a trailing byte", "objects#encoding.3", encode(good) + b"\0"),
-                (
-                    "A bundle without legs on another network",
-                    ORDER,
-                    (1, replace(good.bundle, legs=(), network_id=fill(1)), good.signatures),
-                ),
-                ("A bundle with 17 legs", "objects#bundle", _sign(*[make_leg()] * 17)),
-                ("A bundle with 17 deps", "objects#bundle", _sign(deps=(fill(1),) * 17)),
-                ("A bundle on nonce key 16", "objects#bundle", _sign(nonce_key=16)),
-                ("A sequence number of 2^64 - 1", "objects#bundle", _sign(sequence=U64_MAX)),
-                ("A timeout of 257", ORDER, _sign(outer, decide_within=257)),
-                ("A bundle without signatures", ORDER, replace(good, signatures=())),
-                ("A system item with a second leg", "A27", _sign(make_leg(), system)),
-                ("An encrypted bundle without entries", "H4.1", _sign(encrypted(0, entries=()))),
-                ("An encrypted bundle with three entries", "H4.1", _sign(encrypted(0, entries=(b"?",) * 3))),
-                ("An encrypted bundle with too much gas", "H4.1", _sign(encrypted(2**24 + 1))),
-                ("An encrypted bundle without an argument", "H4.1", _sign(encrypted())),
-                ("An encrypted bundle with two arguments", "H4.1", _sign(encrypted(0, 0))),
-                ("An encrypted bundle whose gas is a reference", "H4.1", _sign(encrypted(output))),
-                ("An encrypted bundle with a window", "H4.1", _sign(encrypted(0, conditions=(HeightWindow(1, 9),)))),
-                ("An encrypted bundle with a leg on an EVM rollup", "H4.1", _sign(encrypted(0), make_leg(EVM))),
-                ("A system item with a dep", "A27", _sign(system, deps=(fill(1),))),
-                ("A system item with a timeout", "A27", _sign(system, decide_within=6)),
-                ("A system item whose signer is not the payer", "A27", _sign(replace(system, signer=BOB))),
-                ("A system item with two operations", "A27", _sign(replace(system, operations=system.operations * 2))),
-                ("A system item with an access set", "A27", _sign(replace(system, access=()))),
-                ("A system item with a state condition", "A27", _sign(replace(system, conditions=(AtLeast("a", 1),)))),
-                ("A verdict under the kind of a root", "objects#item", b"\x93\4" + certificate.item_bytes[2:]),
-            ],
-            "WRONG_CHAIN": [
-                ("Another network's bundle on an unknown rollup", ORDER, _sign(make_leg(9), network_id=fill(1)))
-            ],
-            "UNKNOWN_ROLLUP": [
-                ("An unknown rollup after an external one with no timeout", ORDER, _sign(outer, make_leg(9))),
-                ("A leg with entries on a transfer rollup", "A22", _sign(make_leg(entries=(b"a",)))),
-                ("A system item with entries", ORDER, _sign(replace(system, entries=(b"a",)))),
-                ("A second leg with the operation decrypt", "H4.1", _sign(make_leg(), encrypted(0))),
-                ("A leg on an EVM rollup", "A29.3", _sign(make_leg(EVM))),
-                (
-                    "One signature for an embedded rollup",
-                    ORDER,
-                    certify(samples.make_list(replace(verdict, rollup=ALPHA)), (0,)).item_bytes,
-                ),
-            ],
-            "BAD_DECIDE_WITHIN": [
-                ("A timeout one below the minimum", "A21", _sign(outer, decide_within=5)),
-                ("An embedded bundle with a timeout", "A21 rpc#signing.1", _sign(make_leg(), decide_within=6)),
-                (
-                    "An embedded bundle with a timeout and a bad reference",
-                    f"A21 {ORDER}",
-                    _sign(use(ALPHA, 0), decide_within=6),
-                ),
-            ],
-            "BAD_REFERENCE": [
-                ("A reference to its own leg", "A15", _sign(use(ALPHA, 0))),
-                ("A forward reference in an unbalanced bundle", f"A15 {ORDER}", _sign(use(ALPHA, 1), burn(5))),
-                ("A reference in a system item", ORDER, _sign(use(0, 0))),
-                (
-                    "A cycle through an external rollup without access sets",
-                    f"A15 {ORDER}",
-                    _sign(outer, use(ALPHA, 0), use(BETA, 1), use(EXTERNAL, 2), decide_within=6),
-                ),
-            ],
-            "UNBALANCED": [
-                ("A mint that exceeds its burn", "A20", _sign(burn(5), mint(6))),
-                ("A burn and a mint of different assets", "A20", _sign(burn(5, "eth"), mint(5))),
-                ("A pair of mints whose sum wraps around", "A20", _sign(burn(5), mint(U64_MAX, 6))),
-                ("A reference that is minted twice", "A20", _sign(make_leg(), burn(output), mint(output, output))),
-                ("A reference that is burned against the constant 1", "A20", _sign(make_leg(), burn(output), mint(1))),
-                ("A burn without an amount", "A20", _sign(make_leg(ALPHA, Operation("burn", ("usd",))))),
-                (
-                    "A lone burn with a cycle through an external rollup",
-                    ORDER,
-                    _sign(outer, use(ALPHA, 0), use(EXTERNAL, 1), burn(5), decide_within=6),
-                ),
-            ],
-            "ACCESS_REQUIRED": [
-                (
-                    "A partly external bundle without an access set and with a false signature",
-                    f"A7 {ORDER}",
-                    replace(_sign(make_leg(), outer, decide_within=6), signatures=good.signatures),
-                ),
-            ],
-            "BAD_SIGNATURE": [
-                ("A bundle without its second signature", "A1", replace(joint, signatures=joint.signatures[:1])),
-                ("A bundle with a surplus signature", "A1", replace(good, signatures=good.signatures * 2)),
-                ("A bundle with swapped signatures", "A1", replace(joint, signatures=joint.signatures[::-1])),
-                ("A signature of the id without its prefix", "A1", replace(good, signatures=(bare_signature,))),
-                ("A bundle from which a leg was removed", "A1", SignedBundle(good.bundle, joint.signatures[:1])),
-                (
-                    "A bundle whose legs were reordered",
-                    "A1",
-                    replace(joint, bundle=make_bundle(*joint.bundle.legs[::-1])),
-                ),
-                ("A bundle whose no_wait was changed", "A1", replace(good, bundle=make_bundle(no_wait=True))),
-                (
-                    "A certificate of signatures on another verdict",
-                    executors,
-                    replace(
-                        certificate, attestation=samples.make_list(replace(verdict, assumption=fill(3)))
-                    ).item_bytes,
-                ),
-            ],
-        }
+    yield _case(
+        "A partly external bundle without an access set and with a false signature",
+        SignedBundle(make_bundle(make_leg(), EXTERNAL_LEG, decide_within=6), good.signatures),
+        rules=f"A7 {ORDER_RULE}",
+        reason="ACCESS_REQUIRED",
     )
+
+    case = partial(_case, reason="BAD_SIGNATURE", rules="A1")
+    yield case("A bundle without its second signature", replace(joint, signatures=joint.signatures[:1]))
+    yield case("A bundle with a surplus signature", replace(good, signatures=good.signatures * 2))
+    yield case("A bundle with swapped signatures", replace(joint, signatures=joint.signatures[::-1]))
+    bare_signature = sign(samples.get_seed("alice"), good.bundle.id)
+    yield case("A signature of the id without its prefix", replace(good, signatures=(bare_signature,)))
+    yield case("A bundle from which a leg was removed", SignedBundle(good.bundle, joint.signatures[:1]))
+    yield case("A bundle whose legs were reordered", replace(joint, bundle=make_bundle(*joint.bundle.legs[::-1])))
+    yield case("A bundle whose no_wait was changed", replace(good, bundle=make_bundle(no_wait=True)))
+    certificate = certify(samples.make_list(VERDICT))
+    forged = replace(certificate, attestation=samples.make_list(replace(VERDICT, assumption=fill(3))))
+    yield case("A certificate of signatures on another verdict", forged.item_bytes, rules="objects#attestations.1")
 
 
 def _list_certificate_cases() -> list[Case]:
@@ -273,52 +313,71 @@ def _list_certificate_cases() -> list[Case]:
     return examples.to_cases(run)
 
 
-def _list_position_cases() -> list[Case]:
+def _list_position_cases() -> Iterator[Case]:
     """Put each fault of a leg or a signature first, in the middle and last."""
-    rows: dict[str | None, list[tuple[str, str, object]]] = defaultdict(list)
     legs = tuple(make_leg(signer=signer, access=()) for signer in (samples.ALICE, BOB, samples.CAROL))
-    for i, position in name_positions(3).items():
-        own = Operation("transfer", ("usd", BOB, OutputReference(i, "amount")))
-        faults: list[tuple[str, str, str, dict[str, Any]]] = [
-            ("UNKNOWN_ROLLUP", "is on an unknown rollup", "A3", {"rollup": 9}),
-            ("UNKNOWN_ROLLUP", "has entries", "A22", {"entries": (b"a",)}),
-            ("BAD_REFERENCE", "refers to itself", "A15", {"operations": (own,)}),
-            ("UNBALANCED", "mints", "A20", {"operations": (Operation("mint", ("usd", BOB, 1)),)}),
-            ("MALFORMED", "is a system operation", "A27", {"rollup": 0, "access": None}),
-        ]
-        for reason, text, rules, changes in faults:
-            item = _sign(*put(legs, [i], replace(legs[i], **changes)))
-            rows[reason].append((f"A bundle whose {position} leg {text}", rules, item))
-        joint = _sign(make_leg(EXTERNAL), *put(legs, [i], replace(legs[i], access=None)), decide_within=6)
-        rows["ACCESS_REQUIRED"].append(
-            (f"A partly external bundle whose {position} embedded leg has no access set", "A7", joint)
+    positions = name_positions(3)
+
+    def case(index: int, fault: str, *, rules: str, reason: str, **changes: Any) -> Case:
+        changed = put(legs, [index], replace(legs[index], **changes))
+        return _case(f"A bundle whose {positions[index]} leg {fault}", _sign(*changed), rules=rules, reason=reason)
+
+    for index in positions:
+        yield case(index, "is on an unknown rollup", rollup=9, rules="A3", reason="UNKNOWN_ROLLUP")
+        yield case(index, "has entries", entries=(b"a",), rules="A22", reason="UNKNOWN_ROLLUP")
+    for index in positions:
+        operations = _spend(ALPHA, output_of=index).operations
+        yield case(index, "refers to itself", operations=operations, rules="A15", reason="BAD_REFERENCE")
+    for index in positions:
+        yield case(index, "mints", operations=_mint(1).operations, rules="A20", reason="UNBALANCED")
+    for index in positions:
+        yield case(index, "is a system operation", rollup=0, access=None, rules="A27", reason="MALFORMED")
+    for index, position in positions.items():
+        embedded = put(legs, [index], replace(legs[index], access=None))
+        yield _case(
+            f"A partly external bundle whose {position} embedded leg has no access set",
+            _sign(EXTERNAL_LEG, *embedded, decide_within=6),
+            rules="A7",
+            reason="ACCESS_REQUIRED",
         )
-        false = put(_sign(*legs), [1, i], _sign().signatures[0])
-        rows["BAD_SIGNATURE"].append((f"A bundle whose {position} signature is false", "A1", false))
-    return _make_cases(rows)
+    good = _sign(*legs)
+    (unrelated_signature,) = _sign().signatures
+    for index, position in positions.items():
+        forged = replace(good, signatures=put(good.signatures, [index], unrelated_signature))
+        yield _case(f"A bundle whose {position} signature is false", forged, rules="A1", reason="BAD_SIGNATURE")
 
 
-def _list_evm_position_cases() -> list[Case]:
+def _list_evm_position_cases() -> Iterator[Case]:
     """Put each fault of a transaction first, in the middle and last."""
-    rows: dict[str | None, list[tuple[str, str, object]]] = defaultdict(list)
-    legs = tuple(map(make_transaction, ("alice", "bob", "carol")))
-    bound = tuple(bind(TERMS, *legs))
-    for i, position in name_positions(3).items():
-        leg = bound[i]
-        subject = f"A bundle whose {position} transaction"
-        for reason, text, rules, transactions in (
-            ("MALFORMED", "has a high s", "A29.1", put(bound, [i], replace(leg, s=CURVE_ORDER - leg.s, v=1 - leg.v))),
-            ("WRONG_CHAIN", "is for chain 1", "A29.1", bind(TERMS, *put(legs, [i], replace(legs[i], chain_id=1)))),
-            ("UNDERPRICED", "offers 1 wei", "A29.1", bind(TERMS, *put(legs, [i], replace(legs[i], max_fee=1)))),
-            ("BAD_BINDING", "has no marker", "A30.1", put(bound, [i], sign_as_sender(legs[i]))),
-            ("BAD_BINDING", "has another binding", "A30.1", put(bound, [i], bind(EvmTerms(1), *legs)[i])),
-        ):
-            rows[reason].append((f"{subject} {text}", rules, _wrap(*transactions)))
-    return _make_cases(rows)
+    unsigned = tuple(map(make_transaction, ("alice", "bob", "carol")))
+    bound = tuple(bind(TERMS, *unsigned))
+    otherwise_bound = bind(EvmTerms(valid_until=1), *unsigned)
+    subjects = {index: f"A bundle whose {position} transaction" for index, position in name_positions(3).items()}
+
+    def substitute(index: int, transaction: Transaction) -> object:
+        return _wrap(*put(bound, [index], transaction))
+
+    def bind_changed(index: int, **changes: Any) -> object:
+        changed = replace(unsigned[index], **changes)
+        return _bind(*put(unsigned, [index], changed))
+
+    for index, subject in subjects.items():
+        item = substitute(index, _with_high_s(bound[index]))
+        yield _case(f"{subject} has a high s", item, rules="A29.1", reason="MALFORMED")
+    for index, subject in subjects.items():
+        yield _case(f"{subject} is for chain 1", bind_changed(index, chain_id=1), rules="A29.1", reason="WRONG_CHAIN")
+    for index, subject in subjects.items():
+        yield _case(f"{subject} offers 1 wei", bind_changed(index, max_fee=1), rules="A29.1", reason="UNDERPRICED")
+    for index, subject in subjects.items():
+        item = substitute(index, sign_as_sender(unsigned[index]))
+        yield _case(f"{subject} has no marker", item, rules="A30.1", reason="BAD_BINDING")
+        item = substitute(index, otherwise_bound[index])
+        yield _case(f"{subject} has another binding", item, rules="A30.1", reason="BAD_BINDING")
 
 
 def _wrap(*legs: Transaction | bytes, terms: EvmTerms = TERMS) -> object:
-    return 7, terms, [leg if isinstance(leg, bytes) else leg.raw for leg in legs]
+    """Return the item of these signed transactions."""
+    return EvmBundle.KIND, terms, [leg if isinstance(leg, bytes) else leg.raw for leg in legs]
 
 
 def _send(*legs: Transaction | bytes, **changes: Any) -> object:
@@ -333,164 +392,184 @@ def _publish(leg: Transaction) -> object:
     return _sign(Leg(GETH, samples.ALICE, (), (operation,), None, (signed.raw,)))
 
 
-def _list_evm_cases() -> list[Case]:
-    one = make_transaction()
-    two = make_transaction("bob", chain_id=902)
-    plain = sign_as_sender(one)
-    first, second = bind(TERMS, one, two)
-    spliced = bind(TERMS, replace(one, value=8), two)[1]
-    high_s = replace(plain, s=CURVE_ORDER - plain.s, v=1 - plain.v)
-    condition = EvmCondition(902, 4, (1_900_000_000).to_bytes(32))
-    conditional = replace(TERMS, conditions=(condition,))
-    foreign = (condition._replace(chain_id=903),)
-    cheap = replace(one, max_fee=MIN_BASE_FEE - 1)
-    heavy = replace(two, gas=2**24 - 49_999)
-    (marker,) = first.access_list
-    client = make_transaction(chain_id=903)
-    geth_plain = sign_as_sender(client)
-    creation = {"to": b"", "data": b"\0\1" * 17}
+BY_ALICE = make_transaction()
+BY_BOB = make_transaction("bob", chain_id=902)
+TOO_HEAVY = replace(BY_BOB, gas=2**24 + 1 - BY_ALICE.gas)
+"""Together with `BY_ALICE`, it has one gas more than an item may have."""
+CONDITION = EvmCondition(chain_id=902, kind=4, value=(1_900_000_000).to_bytes(32))
+CONDITIONAL_TERMS = replace(TERMS, conditions=(CONDITION,))
+INITCODE = b"\0\1" * 17
+CALLDATA = b"\0\1" * 10
+
+
+def _bind(*legs: Transaction, terms: EvmTerms = TERMS) -> object:
+    """Bind and sign the transactions, and return their item."""
+    return _wrap(*bind(terms, *legs), terms=terms)
+
+
+def _delegate(*authorizations: Any, **changes: Any) -> object:
+    """Return a plain item with a transaction of type 4."""
+    return _send(sign_as_sender(samples.make_delegation(*authorizations, **changes)))
+
+
+def _sign_again(**changes: Any) -> object:
+    """Return a bundle of two legs, of which the first is changed and signed again after it was bound."""
+    first, second = bind(TERMS, BY_ALICE, BY_BOB)
+    return _wrap(sign_as_sender(replace(first, **changes)), second)
+
+
+def _with_high_s(signed: Transaction) -> Transaction:
+    return replace(signed, s=CURVE_ORDER - signed.s, v=1 - signed.v)
+
+
+def _list_evm_cases() -> Iterator[Case]:
+    yield from _list_accepted_transactions()
+    yield from _list_malformed_transactions()
+    yield from _list_malformed_signatures()
+    yield from _list_unsuitable_transactions()
+    yield from _list_bad_bindings()
+    yield from _list_evm_position_cases()
+
+
+def _list_accepted_transactions() -> Iterator[Case]:
+    """Yield plain transactions, wrappers and bundles that pass every check."""
     authorization = samples.authorize()
-    calldata = b"\0\1" * 10
-
-    def delegate(*authorizations: Any, **changes: Any) -> object:
-        return _send(sign_as_sender(samples.make_delegation(*authorizations, **changes)))
-
-    def resign(**changes: Any) -> object:
-        return _wrap(sign_as_sender(replace(first, **changes)), second)
-
-    return _make_cases(
-        {
-            None: [
-                ("A plain transaction of type 2", "A29.1 A30.2", _send(gas=21_000)),
-                ("A plain transaction of type 1", "A29.1", _send(type=1, access_list=((bytes(20), (fill(1),)),))),
-                ("A legacy transaction with a chain id", "A29.1", _send(type=0)),
-                ("A creation with exactly its intrinsic gas", "A29.1", _send(gas=53_344, **creation)),
-                (
-                    "A transaction of type 4 with exactly its intrinsic gas",
-                    "A29.1",
-                    delegate(authorization, gas=46_000),
-                ),
-                ("An authorization with an invalid signature", "A29.1", delegate(authorization._replace(y_parity=255))),
-                ("A gas limit at the calldata floor", "A29.1", _send(data=calldata, gas=21_500)),
-                ("A maximum fee of 2^96 - 1", "A29.1", _send(max_fee=2**96 - 1)),
-                (
-                    "The wrapper of a transaction below the calldata floor and with a fee of 2^96",
-                    "A36",
-                    _publish(replace(one, data=calldata, gas=21_200, max_fee=2**96)),
-                ),
-                ("An opaque wrapper with an invalid entry", "A36.2", _publish(samples.make_delegation(authorization))),
-                ("A plain transaction with a condition", "A29.1", _wrap(plain, terms=EvmTerms(0, (condition,)))),
-                ("A bundle on two rollups", "A30.1", _wrap(first, second)),
-                ("A bundle of one leg", "A30.1", _wrap(*bind(TERMS, one))),
-                ("A bundle with a condition", "A30.1", _wrap(*bind(conditional, one, two), terms=conditional)),
-                ("A bundle with exactly 2^24 gas", "A29.1", _wrap(*bind(TERMS, one, replace(two, gas=2**24 - 50_000)))),
-                (
-                    "A sender with consecutive nonces on each rollup",
-                    "A29.1",
-                    _wrap(*bind(TERMS, one, replace(one, chain_id=902, nonce=5), replace(one, nonce=1))),
-                ),
-                ("A leg that its sender signed again with other fees", "A30.1", resign(max_fee=2 * MIN_BASE_FEE)),
-            ],
-            "MALFORMED": [
-                ("An item without transactions", "A29", _wrap()),
-                ("An item with 17 transactions", "A29", _wrap(*[first] * 17)),
-                ("A condition of kind 9", "A29", _wrap(plain, terms=EvmTerms(0, (condition._replace(kind=9),)))),
-                ("An empty transaction", "A29.1", _send(b"")),
-                ("A transaction of type 3", "A29.1", _send(b"\3" + plain.raw[1:])),
-                (
-                    "A legacy transaction with the type byte 0",
-                    "A29.1",
-                    _send(b"\0" + sign_as_sender(replace(one, type=0)).raw),
-                ),
-                ("A transaction with a trailing byte", "A29.1", _send(plain.raw + b"\0")),
-                ("An RLP length with a leading zero", "A29.1", _send(b"\2\xf9\0" + plain.raw[2:])),
-                ("An RLP integer with a leading zero", "A29.1", _send(nonce=b"\0\1")),
-                ("A recipient of 19 bytes", "A29.1", _send(to=bytes(19))),
-                ("A value of 2^256", "A29.1", _send(value=2**256)),
-                ("A gas limit of 2^64", "A29.1", _send(gas=2**64)),
-                ("An initcode of 49,153 bytes", "A29.1", _send(to=b"", data=bytes(49_153), gas=2_000_000)),
-                ("A priority fee above the maximum fee", "A29.1", _send(priority_fee=MIN_BASE_FEE + 1)),
-                ("A nonce of 2^64 - 1", "A29.1", _send(nonce=U64_MAX)),
-                ("A creation with one gas too few", "A29.1", _send(gas=53_343, **creation)),
-                ("A leg that cannot pay for its marker", "A29.1", _wrap(*bind(TERMS, replace(one, gas=25_299)))),
-                ("A gas limit one below the calldata floor", "A29.1", _send(data=calldata, gas=21_499)),
-                ("A maximum fee of 2^96", "A29.1", _send(max_fee=2**96)),
-                ("A transaction of type 4 without authorizations", "A29.1", delegate()),
-                ("A transaction of type 4 without a recipient", "A29.1", delegate(authorization, to=b"")),
-                ("A transaction that cannot pay for its authorization", "A29.1", delegate(authorization, gas=45_999)),
-                ("An authorization with five fields", "A29.1", delegate(authorization[:5])),
-                (
-                    "An authorization for an address of 19 bytes",
-                    "A29.1",
-                    delegate(samples.authorize(address=bytes(19))),
-                ),
-                ("An authorization with a nonce of 2^64", "A29.1", delegate(samples.authorize(nonce=2**64))),
-                ("An authorization with a chain id of 2^256", "A29.1", delegate(samples.authorize(chain_id=2**256))),
-                ("An authorization with a y parity of 256", "A29.1", delegate(authorization._replace(y_parity=256))),
-                ("A signature with a high s", "A29.1", _send(high_s)),
-                ("A signature with a y parity of 27", "A29.1", _send(replace(plain, v=27))),
-                ("A signature whose r is not on the curve", "A29.1", _send(replace(plain, r=5))),
-                (
-                    "A malformed leg after one for an unknown chain",
-                    "A29.2",
-                    _wrap(sign_as_sender(replace(one, chain_id=1)), high_s),
-                ),
-            ],
-            "WRONG_CHAIN": [
-                ("A legacy transaction without a chain id", "A29.1", _send(type=0, chain_id=None)),
-                ("A transaction for a geth rollup", "A29.1", _send(geth_plain)),
-                ("An oversized transaction for an unknown chain", "A29.2", _send(chain_id=1, gas=2**24 + 1)),
-                (
-                    "An unbound leg with a condition on a geth rollup",
-                    "A29.2",
-                    _wrap(plain, terms=replace(TERMS, conditions=foreign)),
-                ),
-            ],
-            "OVERSIZE": [
-                ("A bundle with 2^24 + 1 gas", "A29.1", _wrap(*bind(TERMS, one, heavy))),
-                ("An oversized and underpriced transaction", "A29.2", _send(gas=2**24 + 1, max_fee=1)),
-            ],
-            "UNDERPRICED": [
-                ("A maximum fee one below the minimum base fee", "A29.1", _send(sign_as_sender(cheap))),
-                ("An underpriced leg before an oversized one", "A29.2", _wrap(*bind(TERMS, cheap, heavy))),
-                (
-                    "An underpriced leg with a condition on a geth rollup",
-                    "A29.2",
-                    _wrap(sign_as_sender(cheap), terms=EvmTerms(0, foreign)),
-                ),
-            ],
-            "BAD_BINDING": [
-                ("A bundle with a leg of type 4", "A29.1", _wrap(*bind(TERMS, samples.make_delegation(authorization)))),
-                (
-                    "A leg of type 4 before an oversized one",
-                    "A29.2",
-                    _wrap(*bind(TERMS, samples.make_delegation(authorization), heavy)),
-                ),
-                ("A sender that repeats a nonce", "A29.1", _wrap(*bind(TERMS, one, one))),
-                ("A sender that skips a nonce", "A29.1", _wrap(*bind(TERMS, one, replace(one, nonce=2)))),
-                ("A leg that is lifted out as a plain transaction", "A30.2", _send(first)),
-                ("A payer marker in the clear", "H5.4", _send(access_list=((PAYER_MARKER_ADDRESS, ()),))),
-                ("A plain item with two transactions", "A30.2", _send(plain, sign_as_sender(two))),
-                ("A bundle without its last leg", "A30.1", _wrap(first)),
-                ("A bundle with reordered legs", "A30.1", _wrap(second, first)),
-                ("A leg that is spliced in from another bundle", "A30.1", _wrap(first, spliced)),
-                ("A plain transaction that is wrapped in a bundle", "A30.1", _wrap(plain)),
-                (
-                    "A bundle with an extended deadline",
-                    "A30.1",
-                    _wrap(first, second, terms=EvmTerms(TERMS.valid_until + 1)),
-                ),
-                ("A bundle with an added condition", "A30.1", _wrap(first, second, terms=conditional)),
-                ("A bundle whose condition was removed", "A30.1", _wrap(*bind(conditional, one, two))),
-                ("A bundle of another network", "A30.1", _wrap(*bind(TERMS, one, two, network_id=fill(1)))),
-                ("A leg that its sender signed again with other calldata", "A30.1", resign(data=b"\1")),
-                ("A leg that its sender signed again with more gas", "A30.1", resign(gas=50_001)),
-                ("A leg that another account signed", "A30.1", resign(sender=make_transaction("carol").sender)),
-                ("A leg with two markers", "A30.1", resign(access_list=(marker, marker))),
-                ("A marker with a second key", "A30.1", resign(access_list=((MARKER_ADDRESS, (*marker[1], fill(1))),))),
-            ],
-        }
+    case = partial(_case, reason=None, rules="A29.1")
+    yield case("A plain transaction of type 2", _send(gas=21_000), rules="A29.1 A30.2")
+    yield case("A plain transaction of type 1", _send(type=1, access_list=((bytes(20), (fill(1),)),)))
+    yield case("A legacy transaction with a chain id", _send(type=0))
+    yield case("A creation with exactly its intrinsic gas", _send(to=b"", data=INITCODE, gas=53_344))
+    yield case("A transaction of type 4 with exactly its intrinsic gas", _delegate(authorization, gas=46_000))
+    yield case("An authorization with an invalid signature", _delegate(authorization._replace(y_parity=255)))
+    yield case("A gas limit at the calldata floor", _send(data=CALLDATA, gas=21_500))
+    yield case("A maximum fee of 2^96 - 1", _send(max_fee=2**96 - 1))
+    yield case(
+        "The wrapper of a transaction below the calldata floor and with a fee of 2^96",
+        _publish(make_transaction(data=CALLDATA, gas=21_200, max_fee=2**96)),
+        rules="A36",
     )
+    yield case(
+        "An opaque wrapper with an invalid entry", _publish(samples.make_delegation(authorization)), rules="A36.2"
+    )
+    yield case(
+        "A plain transaction with a condition", _wrap(sign_as_sender(BY_ALICE), terms=EvmTerms(conditions=(CONDITION,)))
+    )
+
+    yield case("A bundle on two rollups", _bind(BY_ALICE, BY_BOB), rules="A30.1")
+    yield case("A bundle of one leg", _bind(BY_ALICE), rules="A30.1")
+    yield case("A bundle with a condition", _bind(BY_ALICE, BY_BOB, terms=CONDITIONAL_TERMS), rules="A30.1")
+    yield case("A bundle with exactly 2^24 gas", _bind(BY_ALICE, replace(BY_BOB, gas=2**24 - BY_ALICE.gas)))
+    yield case(
+        "A sender with consecutive nonces on each rollup",
+        _bind(BY_ALICE, replace(BY_ALICE, chain_id=902, nonce=5), replace(BY_ALICE, nonce=1)),
+    )
+    yield case(
+        "A leg that its sender signed again with other fees", _sign_again(max_fee=2 * MIN_BASE_FEE), rules="A30.1"
+    )
+
+
+def _list_malformed_transactions() -> Iterator[Case]:
+    """Yield items with a wrong encoding, a field beyond its limit, or too little gas."""
+    plain = sign_as_sender(BY_ALICE)
+    legacy = sign_as_sender(make_transaction(type=0))
+    bound, _ = bind(TERMS, BY_ALICE, BY_BOB)
+    case = partial(_case, reason="MALFORMED", rules="A29.1")
+    yield case("An item without transactions", _wrap(), rules="A29")
+    yield case("An item with 17 transactions", _wrap(*[bound] * 17), rules="A29")
+    terms = EvmTerms(conditions=(CONDITION._replace(kind=9),))
+    yield case("A condition of kind 9", _wrap(plain, terms=terms), rules="A29")
+    yield case("An empty transaction", _send(b""))
+    yield case("A transaction of type 3", _send(b"\3" + plain.raw[1:]))
+    yield case("A legacy transaction with the type byte 0", _send(b"\0" + legacy.raw))
+    yield case("A transaction with a trailing byte", _send(plain.raw + b"\0"))
+    yield case("An RLP length with a leading zero", _send(b"\2\xf9\0" + plain.raw[2:]))
+    yield case("An RLP integer with a leading zero", _send(nonce=b"\0\1"))
+    yield case("A recipient of 19 bytes", _send(to=bytes(19)))
+    yield case("A value of 2^256", _send(value=2**256))
+    yield case("A gas limit of 2^64", _send(gas=2**64))
+    yield case("An initcode of 49,153 bytes", _send(to=b"", data=bytes(49_153), gas=2_000_000))
+    yield case("A priority fee above the maximum fee", _send(priority_fee=MIN_BASE_FEE + 1))
+    yield case("A nonce of 2^64 - 1", _send(nonce=U64_MAX))
+    yield case("A creation with one gas too few", _send(to=b"", data=INITCODE, gas=53_343))
+    yield case("A leg that cannot pay for its marker", _bind(make_transaction(gas=25_299)))
+    yield case("A gas limit one below the calldata floor", _send(data=CALLDATA, gas=21_499))
+    yield case("A maximum fee of 2^96", _send(max_fee=2**96))
+
+
+def _list_malformed_signatures() -> Iterator[Case]:
+    """Yield transactions with a fault in their authorizations (EIP-7702) or in their own signature."""
+    authorization = samples.authorize()
+    case = partial(_case, reason="MALFORMED", rules="A29.1")
+    yield case("A transaction of type 4 without authorizations", _delegate())
+    yield case("A transaction of type 4 without a recipient", _delegate(authorization, to=b""))
+    yield case("A transaction that cannot pay for its authorization", _delegate(authorization, gas=45_999))
+    yield case("An authorization with five fields", _delegate(authorization[:5]))
+    yield case("An authorization for an address of 19 bytes", _delegate(samples.authorize(address=bytes(19))))
+    yield case("An authorization with a nonce of 2^64", _delegate(samples.authorize(nonce=2**64)))
+    yield case("An authorization with a chain id of 2^256", _delegate(samples.authorize(chain_id=2**256)))
+    yield case("An authorization with a y parity of 256", _delegate(authorization._replace(y_parity=256)))
+
+    plain = sign_as_sender(BY_ALICE)
+    yield case("A signature with a high s", _send(_with_high_s(plain)))
+    yield case("A signature with a y parity of 27", _send(replace(plain, v=27)))
+    yield case("A signature whose r is not on the curve", _send(replace(plain, r=5)))
+    foreign = sign_as_sender(make_transaction(chain_id=1))
+    yield case("A malformed leg after one for an unknown chain", _wrap(foreign, _with_high_s(plain)), rules="A29.2")
+
+
+def _list_unsuitable_transactions() -> Iterator[Case]:
+    """Yield well-formed items with a wrong chain, too much gas or too low a fee. A29.2 orders these checks."""
+    geth_conditions = (CONDITION._replace(chain_id=903),)
+    case = partial(_case, reason="WRONG_CHAIN")
+    yield case("A legacy transaction without a chain id", _send(type=0, chain_id=None), rules="A29.1")
+    yield case("A transaction for a geth rollup", _send(chain_id=903), rules="A29.1")
+    yield case("An oversized transaction for an unknown chain", _send(chain_id=1, gas=2**24 + 1), rules="A29.2")
+    item = _wrap(sign_as_sender(BY_ALICE), terms=replace(TERMS, conditions=geth_conditions))
+    yield case("An unbound leg with a condition on a geth rollup", item, rules="A29.2")
+
+    case = partial(_case, reason="OVERSIZE")
+    yield case("A bundle with 2^24 + 1 gas", _bind(BY_ALICE, TOO_HEAVY), rules="A29.1")
+    yield case("An oversized and underpriced transaction", _send(gas=2**24 + 1, max_fee=1), rules="A29.2")
+
+    case = partial(_case, reason="UNDERPRICED")
+    cheap = make_transaction(max_fee=MIN_BASE_FEE - 1)
+    yield case("A maximum fee one below the minimum base fee", _send(sign_as_sender(cheap)), rules="A29.1")
+    yield case("An underpriced leg before an oversized one", _bind(cheap, TOO_HEAVY), rules="A29.2")
+    item = _wrap(sign_as_sender(cheap), terms=EvmTerms(conditions=geth_conditions))
+    yield case("An underpriced leg with a condition on a geth rollup", item, rules="A29.2")
+
+
+def _list_bad_bindings() -> Iterator[Case]:
+    """Yield transactions that cannot be bound, and bundles that differ from what their senders have signed."""
+    delegation = samples.make_delegation(samples.authorize())
+    plain = sign_as_sender(BY_ALICE)
+    first, second = bind(TERMS, BY_ALICE, BY_BOB)
+    case = partial(_case, reason="BAD_BINDING", rules="A30.1")
+    yield case("A bundle with a leg of type 4", _bind(delegation), rules="A29.1")
+    yield case("A leg of type 4 before an oversized one", _bind(delegation, TOO_HEAVY), rules="A29.2")
+    yield case("A sender that repeats a nonce", _bind(BY_ALICE, BY_ALICE), rules="A29.1")
+    yield case("A sender that skips a nonce", _bind(BY_ALICE, replace(BY_ALICE, nonce=2)), rules="A29.1")
+    yield case("A leg that is lifted out as a plain transaction", _send(first), rules="A30.2")
+    yield case("A payer marker in the clear", _send(access_list=((PAYER_MARKER_ADDRESS, ()),)), rules="H5.4")
+    yield case("A plain item with two transactions", _send(plain, sign_as_sender(BY_BOB)), rules="A30.2")
+
+    yield case("A bundle without its last leg", _wrap(first))
+    yield case("A bundle with reordered legs", _wrap(second, first))
+    _, spliced = bind(TERMS, replace(BY_ALICE, value=8), BY_BOB)
+    yield case("A leg that is spliced in from another bundle", _wrap(first, spliced))
+    yield case("A plain transaction that is wrapped in a bundle", _wrap(plain))
+    yield case("A bundle with an extended deadline", _wrap(first, second, terms=EvmTerms(TERMS.valid_until + 1)))
+    yield case("A bundle with an added condition", _wrap(first, second, terms=CONDITIONAL_TERMS))
+    yield case("A bundle whose condition was removed", _wrap(*bind(CONDITIONAL_TERMS, BY_ALICE, BY_BOB)))
+    yield case("A bundle of another network", _wrap(*bind(TERMS, BY_ALICE, BY_BOB, network_id=fill(1))))
+
+    yield case("A leg that its sender signed again with other calldata", _sign_again(data=b"\1"))
+    yield case("A leg that its sender signed again with more gas", _sign_again(gas=50_001))
+    yield case("A leg that another account signed", _sign_again(sender=make_transaction("carol").sender))
+    (marker,) = first.access_list
+    _, marker_keys = marker
+    yield case("A leg with two markers", _sign_again(access_list=(marker, marker)))
+    yield case("A marker with a second key", _sign_again(access_list=((MARKER_ADDRESS, (*marker_keys, fill(1))),)))
 
 
 _FORMAT = """Input: {genesis, item}, both encoded. Output: {reason (null if the item passes), kind and item_id (as in
@@ -500,12 +579,12 @@ HANDLERS = [
         "item_check",
         f"""Apply the stateless checks to an item (objects.md, "Stateless checks").\n{_FORMAT}""",
         _check,
-        lambda: [*_list_item_cases(), *_list_position_cases(), *_list_certificate_cases()],
+        _list_item_cases,
     ),
     Handler(
         "evm_item_check",
         f"""Apply the stateless checks to an item with Ethereum transactions (A29, A30, A36).\n{_FORMAT}""",
         _check,
-        lambda: [*_list_evm_cases(), *_list_evm_position_cases()],
+        _list_evm_cases,
     ),
 ]

@@ -17,7 +17,8 @@ from sequencer_spec.generators.case import Case, Handler, Json, from_hex
 from sequencer_spec.generators.execution.scenario import READ, leg, op
 from sequencer_spec.generators.items.limits import ALPHA, BETA, GENESIS, OPTIMISTIC, REMOTE, VALIDITY
 from sequencer_spec.generators.samples import BOB, to_wire
-from sequencer_spec.types.bundle import Bundle, HeightWindow
+from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg
+from sequencer_spec.types.genesis import Genesis
 
 
 def _measure(given: Json) -> Json:
@@ -33,19 +34,30 @@ def _measure(given: Json) -> Json:
 
 def _list_bundles() -> Iterator[Case]:
     unsecured = replace(GENESIS, rollups=GENESIS.rollups[:BETA])
-    dear = replace(GENESIS, parameters=replace(GENESIS.parameters, fee_per_work=32_000))
+
+    def case(name: str, *, rules: str, legs: list[Leg], genesis: Genesis = unsecured) -> Case:
+        return Case(name, rules, {"genesis": to_wire(genesis), "bundle": to_wire(samples.make_bundle(*legs))})
+
     large = leg(ALPHA, HeightWindow(1, 9), *[op("set", "kv/a", bytes(1_024))] * 4, access={"kv/a": READ})
-    sends = leg(ALPHA, *(op("send", destination, "usd", BOB, 1) for destination in (BETA, OPTIMISTIC, VALIDITY)))
+    yield case("Each element of a leg adds to the excess size", rules="A3", legs=[large])
     wrapped = leg(REMOTE, op("transact", 50_000), entries=[b"?"])
+    yield case("An Ethereum leg uses gas at any position", rules="A54", legs=[leg(ALPHA), wrapped])
+    encrypted = leg(0, op("decrypt", 9), entries=[bytes(256)])
+    yield case("An encrypted bundle uses a decryption", rules="A54", legs=[encrypted])
+    sends = leg(ALPHA, *(op("send", destination, "usd", BOB, 1) for destination in (BETA, OPTIMISTIC, VALIDITY)))
+    yield case(
+        "Each send uses a slot, and one to a secured rollup pays a step fee",
+        rules="A54 W15",
+        legs=[sends],
+        genesis=replace(GENESIS, parameters=replace(GENESIS.parameters, fee_per_work=32_000)),
+    )
     withdrawal = leg(ALPHA, op("withdraw", bytes(20), 1))
-    for name, rules, genesis, legs in (
-        ("Each element of a leg adds to the excess size", "A3", unsecured, [large]),
-        ("An Ethereum leg uses gas at any position", "A54", unsecured, [leg(ALPHA), wrapped]),
-        ("An encrypted bundle uses a decryption", "A54", unsecured, [leg(0, op("decrypt", 9), entries=[bytes(256)])]),
-        ("Each send uses a slot, and one to a secured rollup pays a step fee", "A54 W15", dear, [sends]),
-        ("A withdrawal from another rollup adds no gas to a step", "W4", GENESIS, [withdrawal, leg(OPTIMISTIC)]),
-    ):
-        yield Case(name, rules, {"genesis": to_wire(genesis), "bundle": to_wire(samples.make_bundle(*legs))})
+    yield case(
+        "A withdrawal from another rollup adds no gas to a step",
+        rules="W4",
+        legs=[withdrawal, leg(OPTIMISTIC)],
+        genesis=GENESIS,
+    )
 
 
 def _price_state(given: Json) -> Json:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import rlp
@@ -69,7 +70,10 @@ def _check(given: Json) -> Json:
     return {"reason": reason, "item_id": to_hex(compute_item_id(item, checked)), "senders": senders}
 
 
-def _case(subject: str, rules: str, reason: str | None, item: object, genesis: Genesis = GENESIS, **more: Any) -> Case:
+def _case(
+    subject: str, item: object, *, rules: str, reason: str | None = None, genesis: Genesis = GENESIS, **more: Any
+) -> Case:
+    """Return a case whose item is accepted unless `reason` is given. `more` has further members of the input."""
     name = f"{subject} is rejected as {reason}" if reason else f"{subject} is accepted"
     given = {"genesis": to_wire(genesis), "item": to_wire(item), **more}
     assert _check(given)["reason"] == reason, f"{name}, but got {_check(given)['reason']}"
@@ -85,18 +89,20 @@ def _raw(**changes: Any) -> bytes:
 
 
 def _plain(raw: bytes, *conditions: EvmCondition) -> object:
-    return 7, EvmTerms(0, conditions), [raw]
+    return EvmBundle.KIND, EvmTerms(0, conditions), [raw]
 
 
 def _list_transaction_cases() -> Iterator[Case]:
+    """Yield transactions at the edges of RLP and of their fields."""
     signed = sign_as_sender(make_transaction())
     fields = rlp.decode(signed.raw[1:])
 
     def splice(index: int, encoding: bytes) -> bytes:
+        """Return the signed transaction with any encoding in place of one field."""
         payload = b"".join([*map(rlp.encode, fields[:index]), encoding, *map(rlp.encode, fields[index + 1 :])])
         return b"\2\xf8" + bytes([len(payload)]) + payload
 
-    for subject, raw in {
+    accepted = {
         "A nonce of 2^64 - 2": _raw(nonce=2**64 - 2),
         "A legacy transaction of over 255 bytes": _raw(type=0, data=bytes(300)),
         "A value of 128": _raw(value=128),
@@ -105,9 +111,13 @@ def _list_transaction_cases() -> Iterator[Case]:
         "An s of 128, which takes two bytes,": replace(signed, s=128).raw,
         "A transaction of under 55 bytes": replace(signed, r=1, s=1).raw,
         **{f"A signed payload with {size} bytes of data": _raw(data=bytes(size)) for size in (17, 18, 19, 20)},
-    }.items():
-        yield _case(subject, "A29.1", None, _plain(raw))
-    for subject, raw in {
+    }
+    for subject, raw in accepted.items():
+        yield _case(subject, _plain(raw), rules="A29.1")
+    nested = bytes(300)
+    for _ in range(2_000):
+        nested = b"\xf9" + len(nested).to_bytes(2) + nested
+    malformed = {
         "A string in place of the fields": b"\2" + rlp.encode(bytes(12)),
         "A missing field": b"\2" + rlp.encode(fields[:-1]),
         "A surplus field": b"\2" + rlp.encode([*fields, b""]),
@@ -121,116 +131,160 @@ def _list_transaction_cases() -> Iterator[Case]:
         "A small byte with a length prefix": splice(6, b"\x81\7"),
         "A string of 55 bytes in the long form": splice(7, b"\xb8\x37" + bytes(55)),
         "A y parity of 256": replace(signed, v=256).raw,
-        "A list nested 2,000 deep": b"".join(b"\xf9" + (300 + 3 * i).to_bytes(2) for i in range(2_000)[::-1])
-        + bytes(300),
-    }.items():
-        yield _case(subject, "A29.1", "MALFORMED", _plain(raw))
+        "A list nested 2,000 deep": nested,
+    }
+    for subject, raw in malformed.items():
+        yield _case(subject, _plain(raw), rules="A29.1", reason="MALFORMED")
     for nonce in range(4):  # Both parities occur.
-        raw = _raw(type=0, chain_id=0, nonce=nonce)
-        yield _case(f"A legacy transaction for chain 0 with nonce {nonce}", "A29.1", "WRONG_CHAIN", _plain(raw))
+        item = _plain(_raw(type=0, chain_id=0, nonce=nonce))
+        yield _case(f"A legacy transaction for chain 0 with nonce {nonce}", item, rules="A29.1", reason="WRONG_CHAIN")
+
+
+def _list_secured_cases() -> Iterator[Case]:
+    """Yield plain wrappers for a secured rollup, whose transactions every node checks."""
+    case = partial(_case, rules="A36.2", genesis=_SECURED)
     for subject, reason, entry in list_bad_entries(REMOTE):
         wrapper = _sign(make_opaque_leg(REMOTE, 2_000_000, entry), genesis=_SECURED)
-        yield _case(f"A plain wrapper with {subject} on a secured rollup", "A36.2", reason, wrapper, _SECURED)
-    for gas, expected in ((49_999, "MALFORMED"), (50_000, None), (50_001, "MALFORMED")):
+        yield case(f"A plain wrapper with {subject} on a secured rollup", wrapper, reason=reason)
+    for gas in (49_999, 50_000, 50_001):
         wrapper = _sign(make_opaque_leg(REMOTE, gas, _raw(chain_id=902)), genesis=_SECURED)
-        yield _case(f"Declaring {gas:,} for 50,000 gas on a secured rollup", "A36.2", expected, wrapper, _SECURED)
-
-
-def _list_development_cases() -> Iterator[Case]:
-    signed = sign_as_sender(make_transaction())
-    condition = EvmCondition(901, 4, fill(0xFF))
-    unprotected = _raw(type=0, chain_id=None)
-    control = encode(EditChain(EVM, gas_limit=2**24))
-    cheap = bind_legs(_DEVELOPMENT, make_transaction(), make_transaction(chain_id=902, max_fee=1))
-    for subject, reason, item in (
-        ("an impersonated sender of 2^160", "MALFORMED", _plain(replace(signed, v=0, r=2**160, s=0).raw)),
-        ("a false signature with a small r", "MALFORMED", _plain(replace(signed, v=0, r=5).raw)),
-        ("a transaction for chain 1 with a condition on 901", "WRONG_CHAIN", _plain(_raw(chain_id=1), condition)),
-        ("a leg without a chain id", "WRONG_CHAIN", (7, EvmTerms(1, (condition,)), [unprotected])),
-        ("a fee of 1 wei on an external rollup", "UNDERPRICED", _sign(*cheap, genesis=_DEVELOPMENT)),
-        ("the greatest gas limit", None, _sign(leg(0, op("control"), entries=[control]), genesis=_DEVELOPMENT)),
-    ):
-        yield _case(f"On a development network, {subject}", "A43", reason, item, _DEVELOPMENT)
-
-
-def _list_bundle_cases() -> Iterator[Case]:
-    def use(rollup: int, index: int) -> Leg:
-        return leg(rollup, op("set", "kv/a", ref(index, "amount")), access={})
-
-    for name in ("decrypt", "control", "upload"):
-        yield _case(f"An operation named {name} on a rollup", "A27", None, _sign(leg(ALPHA, op(name))))
-    for name, arguments in (("no argument", ()), ("an integer", (1,))):
-        yield _case(f"An accusation with {name}", "K3", "MALFORMED", _sign(leg(0, op("accuse", *arguments))))
-    for name, asset, amount in (("an integer as the asset", 1, 1), ("bytes as the amount", "usd", b"1")):
-        item = _sign(leg(ALPHA, op("burn", asset, amount), op("mint", asset, BOB, amount)))
-        yield _case(f"A burn and a mint with {name}", "A20", "UNBALANCED", item)
-    yield _case("An unknown kind without a body", "objects#stateless-checks.1", "UNKNOWN_KIND", b"\x93\x7f")
-    yield _case("A map as the kind", "objects#stateless-checks.1", "MALFORMED", b"\x93\x80")
-    yield _case("An unknown kind with one more element", "objects#stateless-checks.1", "MALFORMED", (99, ()))
-    sends = leg(OPTIMISTIC, *[op("send", VALIDITY, "usd", BOB, 1)] * 6)
-    payment = leg(VALIDITY, op("transfer", "usd", BOB, 1))
-    burn = op("burn", "usd", 1)
-    for subject, rules, reason, legs in (
-        ("An embedded cycle beside an external leg", "A15", None, (_DECLARED, use(BETA, 0), use(ALPHA, 1), payment)),
-        ("A partly external bundle with six sends to a validity rollup", "W4", "OVERSIZE", (sends,)),
-        ("A burn after a payment", "W3", "NOT_FINAL", (payment, leg(OPTIMISTIC, burn, op("mint", "usd", BOB, 1)))),
-        ("A malformed payment whose output leaves", "W3 Z1.1", "NOT_FINAL", (leg(VALIDITY), use(ALPHA, 0))),
-    ):
-        yield _case(subject, rules, reason, _sign(*legs, decide_within=20))
-
-
-def _list_wrapper_cases() -> Iterator[Case]:
-    def wrap(*parts: Leg | Transaction, messages: Any = (), **changes: Any) -> object:
-        return _sign(*bind_legs(GENESIS, *parts, messages={0: messages}), **{"decide_within": 20, **changes})
-
-    near = make_transaction()
-    far = make_transaction(chain_id=902)
-    messages = [make_message(REMOTE, topic) for topic in range(17)]
-    windowed = replace(make_plain_leg(far, rollup=REMOTE), conditions=(HeightWindow(1, 2),))
-    for subject, reason, item in (
-        ("a built-in leg first", None, wrap(_DECLARED, far)),
-        ("16 messages", None, wrap(near, far, messages=messages[:16])),
-        ("17 messages", "MALFORMED", wrap(near, far, messages=messages)),
-        ("a repeated message", "MALFORMED", wrap(near, far, messages=messages[:1] * 2)),
-        ("a fee of 1 wei on an embedded rollup", "UNDERPRICED", wrap(replace(near, max_fee=1), far)),
-        ("a leg of type 4", "BAD_BINDING", wrap(samples.make_delegation(samples.authorize()), far)),
-        ("a height window", "MALFORMED", _sign(windowed)),
-    ):
-        yield _case(f"A wrapper with {subject}", "A36.2", reason, item)
-    for subject, reason, item in (
-        ("an external rollup", "UNKNOWN_ROLLUP", wrap(near, far, no_wait=True)),
-        ("permission to wait", "UNKNOWN_ROLLUP", wrap(near, _DECLARED, decide_within=0)),
-        ("no_wait but no payer marker", "BAD_BINDING", wrap(near, _DECLARED, decide_within=0, no_wait=True)),
-    ):
-        yield _case(
-            f"A mixed plaintext with {subject}", "H5", reason, item, encrypted=to_wire(make_outer(GENESIS, 10**6))
+        yield case(
+            f"Declaring {gas:,} for 50,000 gas on a secured rollup",
+            wrapper,
+            reason=None if gas == 50_000 else "MALFORMED",
         )
 
 
-def _list_l1_cases() -> Iterator[Case]:
-    def certify(entry: bytes, first_index: int = 0, genesis: Genesis = _WITH_L1) -> bytes:
-        return inbox.certify(genesis.hash, InboxBody(0, first_index, fill(0), (entry,), ()), ["v0"])
+def _list_development_cases() -> Iterator[Case]:
+    """Yield items at the edges of what a development network additionally allows."""
 
-    yield _case("A range on a network without an L1", "B4", "UNKNOWN_KIND", certify(inbox.FREEZE, genesis=GENESIS))
-    for subject, reason, item in (
-        ("that ends at the last index", None, certify(inbox.FREEZE, 2**64 - 2)),
-        ("with a truncated sender", "MALFORMED", certify(inbox.force(b"")[:-1])),
-        ("with the largest forced item", None, certify(inbox.force(bytes(4_096)))),
-        ("with a larger forced item", "MALFORMED", certify(inbox.force(bytes(4_097)))),
-    ):
-        yield _case(f"A range {subject}", "B4", reason, item, _WITH_L1)
-    heavy = make_plain_leg(make_transaction(chain_id=902, gas=MAX_FORCED_GAS), rollup=REMOTE)
-    for subject, reason, forced in (
-        ("transaction with the most gas", None, _plain(_raw(gas=MAX_FORCED_GAS))),
-        ("wrapper with the most gas", None, _sign(heavy, genesis=_WITH_L1)),
-        ("item of the greatest size without a kind", "UNKNOWN_KIND", bytes(4_096)),
-    ):
-        yield _case(f"A forced {subject}", "B8", reason, forced, _WITH_L1, is_forced=True)
+    def case(subject: str, item: object, *, reason: str | None = None) -> Case:
+        return _case(f"On a development network, {subject}", item, rules="A43", reason=reason, genesis=_DEVELOPMENT)
+
+    signed = sign_as_sender(make_transaction())
+    yield case("an impersonated sender of 2^160", _plain(replace(signed, v=0, r=2**160, s=0).raw), reason="MALFORMED")
+    yield case("a false signature with a small r", _plain(replace(signed, v=0, r=5).raw), reason="MALFORMED")
+    condition = EvmCondition(chain_id=901, kind=4, value=fill(0xFF))
+    yield case(
+        "a transaction for chain 1 with a condition on 901", _plain(_raw(chain_id=1), condition), reason="WRONG_CHAIN"
+    )
+    unprotected = (EvmBundle.KIND, EvmTerms(valid_until=1, conditions=(condition,)), [_raw(type=0, chain_id=None)])
+    yield case("a leg without a chain id", unprotected, reason="WRONG_CHAIN")
+    cheap_legs = bind_legs(_DEVELOPMENT, make_transaction(), make_transaction(chain_id=902, max_fee=1))
+    yield case("a fee of 1 wei on an external rollup", _sign(*cheap_legs, genesis=_DEVELOPMENT), reason="UNDERPRICED")
+    control = leg(0, op("control"), entries=[encode(EditChain(EVM, gas_limit=2**24))])
+    yield case("the greatest gas limit", _sign(control, genesis=_DEVELOPMENT))
+
+
+def _list_bundle_cases() -> Iterator[Case]:
+    """Yield items with unusual operation names, arguments or kinds."""
+    for name in ("decrypt", "control", "upload"):
+        yield _case(f"An operation named {name} on a rollup", _sign(leg(ALPHA, op(name))), rules="A27")
+    yield _case("An accusation with no argument", _sign(leg(0, op("accuse"))), rules="K3", reason="MALFORMED")
+    yield _case("An accusation with an integer", _sign(leg(0, op("accuse", 1))), rules="K3", reason="MALFORMED")
+    item = _sign(leg(ALPHA, op("burn", 1, 1), op("mint", 1, BOB, 1)))
+    yield _case("A burn and a mint with an integer as the asset", item, rules="A20", reason="UNBALANCED")
+    item = _sign(leg(ALPHA, op("burn", "usd", b"1"), op("mint", "usd", BOB, b"1")))
+    yield _case("A burn and a mint with bytes as the amount", item, rules="A20", reason="UNBALANCED")
+
+    case = partial(_case, rules="objects#stateless-checks.1")
+    yield case("An unknown kind without a body", b"\x93\x7f", reason="UNKNOWN_KIND")
+    yield case("A map as the kind", b"\x93\x80", reason="MALFORMED")
+    yield case("An unknown kind with one more element", (99, ()), reason="MALFORMED")
+
+
+def _list_secured_leg_cases() -> Iterator[Case]:
+    """Yield bundles with a leg on an optimistic or a validity rollup."""
+
+    def store(rollup: int, *, output_of: int) -> Leg:
+        return leg(rollup, op("set", "kv/a", ref(output_of, "amount")), access={})
+
+    def case(subject: str, *, legs: list[Leg], rules: str, reason: str | None = None) -> Case:
+        return _case(subject, _sign(*legs, decide_within=20), rules=rules, reason=reason)
+
+    payment = leg(VALIDITY, op("transfer", "usd", BOB, 1))
+    cycle = [_DECLARED, store(BETA, output_of=0), store(ALPHA, output_of=1)]
+    yield case("An embedded cycle beside an external leg", legs=[*cycle, payment], rules="A15")
+    sends = leg(OPTIMISTIC, *[op("send", VALIDITY, "usd", BOB, 1)] * 6)
+    yield case(
+        "A partly external bundle with six sends to a validity rollup", legs=[sends], rules="W4", reason="OVERSIZE"
+    )
+    burn = leg(OPTIMISTIC, op("burn", "usd", 1), op("mint", "usd", BOB, 1))
+    yield case("A burn after a payment", legs=[payment, burn], rules="W3", reason="NOT_FINAL")
+    yield case(
+        "A malformed payment whose output leaves",
+        legs=[leg(VALIDITY), store(ALPHA, output_of=0)],
+        rules="W3 Z1.1",
+        reason="NOT_FINAL",
+    )
+
+
+def _list_wrapper_cases() -> Iterator[Case]:
+    """Yield wrappers of Ethereum transactions, in the clear and as the plaintext of an encrypted bundle."""
+
+    def wrap(*parts: Leg | Transaction, messages: Any = (), decide_within: int = 20, no_wait: bool = False) -> object:
+        legs = bind_legs(GENESIS, *parts, messages={0: messages})
+        return _sign(*legs, decide_within=decide_within, no_wait=no_wait)
+
+    embedded = make_transaction()
+    external = make_transaction(chain_id=902)
+    messages = [make_message(REMOTE, topic) for topic in range(17)]
+    case = partial(_case, rules="A36.2")
+    yield case("A wrapper with a built-in leg first", wrap(_DECLARED, external))
+    yield case("A wrapper with 16 messages", wrap(embedded, external, messages=messages[:16]))
+    yield case("A wrapper with 17 messages", wrap(embedded, external, messages=messages), reason="MALFORMED")
+    yield case(
+        "A wrapper with a repeated message", wrap(embedded, external, messages=messages[:1] * 2), reason="MALFORMED"
+    )
+    cheap = replace(embedded, max_fee=1)
+    yield case("A wrapper with a fee of 1 wei on an embedded rollup", wrap(cheap, external), reason="UNDERPRICED")
+    delegation = samples.make_delegation(samples.authorize())
+    yield case("A wrapper with a leg of type 4", wrap(delegation, external), reason="BAD_BINDING")
+    windowed = replace(make_plain_leg(external, rollup=REMOTE), conditions=(HeightWindow(1, 2),))
+    yield case("A wrapper with a height window", _sign(windowed), reason="MALFORMED")
+
+    case = partial(_case, rules="H5", encrypted=to_wire(make_outer(GENESIS, 10**6)))
+    plaintext = wrap(embedded, external, no_wait=True)
+    yield case("A mixed plaintext with an external rollup", plaintext, reason="UNKNOWN_ROLLUP")
+    plaintext = wrap(embedded, _DECLARED, decide_within=0)
+    yield case("A mixed plaintext with permission to wait", plaintext, reason="UNKNOWN_ROLLUP")
+    plaintext = wrap(embedded, _DECLARED, decide_within=0, no_wait=True)
+    yield case("A mixed plaintext with no_wait but no payer marker", plaintext, reason="BAD_BINDING")
+
+
+def _list_l1_cases() -> Iterator[Case]:
+    """Yield inbox ranges, forced items and an accusation about checkpoints."""
+
+    def certify(entry: bytes, first_index: int = 0, genesis: Genesis = _WITH_L1) -> bytes:
+        body = InboxBody(epoch=0, first_index=first_index, previous_hash=fill(0), entries=(entry,), signers=())
+        return inbox.certify(genesis.hash, body, ["v0"])
+
+    yield _case(
+        "A range on a network without an L1", certify(inbox.FREEZE, genesis=GENESIS), rules="B4", reason="UNKNOWN_KIND"
+    )
+    case = partial(_case, rules="B4", genesis=_WITH_L1)
+    yield case("A range that ends at the last index", certify(inbox.FREEZE, first_index=2**64 - 2))
+    yield case("A range with a truncated sender", certify(inbox.force(b"")[:-1]), reason="MALFORMED")
+    yield case("A range with the largest forced item", certify(inbox.force(bytes(4_096))))
+    yield case("A range with a larger forced item", certify(inbox.force(bytes(4_097))), reason="MALFORMED")
+
+    case = partial(_case, rules="B8", genesis=_WITH_L1, is_forced=True)
+    yield case("A forced transaction with the most gas", _plain(_raw(gas=MAX_FORCED_GAS)))
+    heavy_leg = make_plain_leg(make_transaction(chain_id=902, gas=MAX_FORCED_GAS), rollup=REMOTE)
+    yield case("A forced wrapper with the most gas", _sign(heavy_leg, genesis=_WITH_L1))
+    yield case("A forced item of the greatest size without a kind", bytes(4_096), reason="UNKNOWN_KIND")
+
     assert _WITH_L1.l1 is not None
-    own = _WITH_L1.l1.chain_id.to_bytes(32) + _WITH_L1.l1.contract.rjust(32, b"\0") + bytes(256)
-    offence = encode(L1Offence(bytes(20), 0, (bytes(320), bytes(65)), (own, bytes(65))))
-    accusation = _sign(leg(0, op("accuse", offence)), genesis=_WITH_L1)
-    yield _case("An offence whose first checkpoint is for another L1", "K3", "WRONG_CHAIN", accusation, _WITH_L1)
+    own_checkpoint = _WITH_L1.l1.chain_id.to_bytes(32) + _WITH_L1.l1.contract.rjust(32, b"\0") + bytes(256)
+    offence = L1Offence(key=bytes(20), epoch=0, first=(bytes(320), bytes(65)), second=(own_checkpoint, bytes(65)))
+    accusation = _sign(leg(0, op("accuse", encode(offence))), genesis=_WITH_L1)
+    yield _case(
+        "An offence whose first checkpoint is for another L1",
+        accusation,
+        rules="K3",
+        reason="WRONG_CHAIN",
+        genesis=_WITH_L1,
+    )
 
 
 HANDLERS = [
@@ -243,8 +297,10 @@ HANDLERS = [
         _check,
         lambda: [
             *_list_transaction_cases(),
+            *_list_secured_cases(),
             *_list_development_cases(),
             *_list_bundle_cases(),
+            *_list_secured_leg_cases(),
             *_list_wrapper_cases(),
             *_list_l1_cases(),
         ],

@@ -44,67 +44,70 @@ from sequencer_spec.generators.execution.wrappers import ONE, TWO, pay
 from sequencer_spec.generators.samples import fill, sign_as_sender
 from sequencer_spec.types.control import MineItems, Trigger
 from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.steps import Applied
 
 QUERIES = Suite(partial(make_genesis, has_executors=True))
 
 
-def _ask(s: Scenario, name: str, *arguments: int | str | bytes) -> None:
+def _ask(scenario: Scenario, name: str, *arguments: int | str | bytes) -> None:
     """Add a query, which is answered at the end of the block."""
     query = [name, *(to_hex(argument) if isinstance(argument, bytes) else argument for argument in arguments)]
-    s.blocks[-1].setdefault("queries", []).append(query)
+    scenario.blocks[-1].setdefault("queries", []).append(query)
 
 
 @QUERIES.case(
     "each copy of an item has its own inclusion proof, and the admitted one has the receipt", "objects#proof-files"
 )
-def _(s: Scenario) -> None:
-    bundle = s.bundle(put(BETA), put(ALPHA), put(BETA), sequence=1, expect="SEQUENCE_GAP")
-    s.bundle(put(ALPHA))
-    s.repeat(bundle)
-    s.repeat(bundle, "SEQUENCE_USED")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(put(BETA), put(ALPHA), put(BETA), sequence=1, expect="SEQUENCE_GAP")
+    scenario.bundle(put(ALPHA))
+    scenario.repeat(bundle)
+    scenario.repeat(bundle, "SEQUENCE_USED")
     for index in (-1, 0, 3, 4):
-        _ask(s, "inclusion", index)
-    _ask(s, "outcome", bundle, 1)
+        _ask(scenario, "inclusion", index)
+    _ask(scenario, "outcome", bundle, 1)
 
 
 @QUERIES.case("the receipt of a bundle that has waited spans its blocks", "objects#proof-files")
-def _(s: Scenario) -> None:
-    bundle = s.hold()
-    s.advance()
-    s.yes(bundle)
-    _ask(s, "outcome", bundle, 1)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.hold()
+    scenario.advance()
+    scenario.yes(bundle)
+    _ask(scenario, "outcome", bundle, 1)
 
 
 @QUERIES.case("an empty list is proven by the neighbours that it has", "objects#proof-files")
-def _(s: Scenario) -> None:
-    s.bundle(put(BETA))
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(BETA))
     for namespace in (0, ALPHA, BETA, GAMMA):
-        _ask(s, "list", namespace)
-    s.advance()
-    _ask(s, "list", ALPHA)
+        _ask(scenario, "list", namespace)
+    scenario.advance()
+    _ask(scenario, "list", ALPHA)
 
 
 @QUERIES.case("an executor proves the last certified state of its rollup", "objects#proof-files A11.6", executes=DELTA)
-def _(s: Scenario) -> None:
-    s.yes(s.hold())
-    s.advance()
-    s.yes(s.hold("kv/b"))
-    s.roots(1)
+def _(scenario: Scenario) -> None:
+    certified = scenario.hold()
+    scenario.yes(certified)
+    scenario.advance()
+    uncertified = scenario.hold("kv/b")
+    scenario.yes(uncertified)
+    scenario.roots(1)
     for namespace in (0, ALPHA, DELTA):
-        _ask(s, "state", namespace, "kv/b")
+        _ask(scenario, "state", namespace, "kv/b")
     for height in (1, 2, 3):
-        _ask(s, "own_root", height)
+        _ask(scenario, "own_root", height)
 
 
 @QUERIES.case(
     "the state that provers start from has no unproven step", "Z9", make=make_validity_genesis, executes=DELTA
 )
-def _(s: Scenario) -> None:
-    _ask(s, "final_root")
-    s.advance()
-    escape(s, PAY)
-    _ask(s, "final_root")
+def _(scenario: Scenario) -> None:
+    _ask(scenario, "final_root")
+    scenario.advance()
+    escape(scenario, PAY)
+    _ask(scenario, "final_root")
 
 
 @QUERIES.case(
@@ -112,74 +115,84 @@ def _(s: Scenario) -> None:
     "objects#proof-files A46.1",
     make=make_devnet_genesis,
 )
-def _(s: Scenario) -> None:
-    transact(s, pay(ONE))
+def _(scenario: Scenario) -> None:
+    transact(scenario, pay(ONE))
     call = sign_as_sender(pay(ONE, 1, to=CALLS_ADDRESS, data=encode_crossing(900 + TWO, fill(1)), gas=90_000, value=0))
-    transact(s, call)
-    for digest in (call.hash, keccak(encode_system_transaction(900 + TWO, 900 + ONE, call.hash)), fill(1)):
-        _ask(s, "effects", digest)
+    transact(scenario, call)
+    system_hash = keccak(encode_system_transaction(900 + TWO, 900 + ONE, call.hash))
+    unknown_hash = fill(1)
+    for digest in (call.hash, system_hash, unknown_hash):
+        _ask(scenario, "effects", digest)
 
 
 @QUERIES.case("a data proof has the committed and the aborted bundles of its rollup", "objects#data-proofs")
-def _(s: Scenario) -> None:
-    s.bundle(put(ALPHA), leg(FEED, entries=[b"a"]))
-    s.bundle(put(BETA))
-    s.bundle(fail(ALPHA), leg(FEED, entries=[b"b"]), expect="NO:*")
-    _ask(s, "data", FEED)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(ALPHA), leg(FEED, entries=[b"a"]))
+    scenario.bundle(put(BETA))
+    scenario.bundle(fail(ALPHA), leg(FEED, entries=[b"b"]), expect="NO:*")
+    _ask(scenario, "data", FEED)
 
 
 @QUERIES.case("a decided bundle has the verdicts that counted", "A8.6 A8.8")
-def _(s: Scenario) -> None:
-    _ask(s, "verdicts", s.bundle(fail(ALPHA), put(BETA, value=ref(0, "value")), put(GAMMA), expect="NO:*"))
-    s.no(bundle := s.bundle(fail(DELTA), put(ALPHA), put(EPSILON), expect="NO:*"))
-    _ask(s, "verdicts", bundle)
+def _(scenario: Scenario) -> None:
+    embedded = scenario.bundle(fail(ALPHA), put(BETA, value=ref(0, "value")), put(GAMMA), expect="NO:*")
+    _ask(scenario, "verdicts", embedded)
+    external = scenario.bundle(fail(DELTA), put(ALPHA), put(EPSILON), expect="NO:*")
+    scenario.no(external)
+    _ask(scenario, "verdicts", external)
 
 
 @QUERIES.case("an EVM rollup has no verdict if a leg fails before its own", "A32.1", make=make_devnet_genesis)
-def _(s: Scenario) -> None:
-    _ask(s, "verdicts", bind(s, pay(ONE), pay(TWO)))
-    _ask(s, "verdicts", bind(s, mark(ONE, 1, b"!"), pay(TWO), expect="NO:*"))
+def _(scenario: Scenario) -> None:
+    committed = bind(scenario, pay(ONE), pay(TWO))
+    _ask(scenario, "verdicts", committed)
+    aborted = bind(scenario, mark(ONE, 1, b"!"), pay(TWO), expect="NO:*")
+    _ask(scenario, "verdicts", aborted)
 
 
 @QUERIES.case(
     "a block ends with its mined items and its deliveries", "A44.8 A19.3", make=make_devnet_genesis, is_development=True
 )
-def _(s: Scenario) -> None:
-    s.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 5)))
-    control = MineItems((encode((7, EvmTerms(0), [sign_as_sender(pay(ONE)).raw])),), Trigger.AUTOMATIC)
-    s.bundle(leg(0, op("control"), entries=[encode(control)]))
-    s.apply_mined("COMMIT")
-    _ask(s, "appended")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 5)))
+    payment = sign_as_sender(pay(ONE))
+    item = encode((EvmBundle.KIND, EvmTerms(), [payment.raw]))
+    control = MineItems((item,), Trigger.AUTOMATIC)
+    scenario.bundle(leg(0, op("control"), entries=[encode(control)]))
+    scenario.apply_mined("COMMIT")
+    _ask(scenario, "appended")
 
 
 @QUERIES.case(
     "only an undecided item has a deadline, and an assumption is final once the ancestors are resolved", "A9 A55.1"
 )
-def _(s: Scenario) -> None:
-    s.bundle(put(DELTA), undeclared=[DELTA], expect="PENDING")
-    waiting = s.bundle(put(DELTA), put(EPSILON), expect="PENDING")
-    s.no(aborted := s.bundle(fail(ZETA), put(DELTA), expect="NO:*"), ZETA)
-    sender = s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)))
-    s.advance(3, interval_ms=100)
-    for item in (waiting, aborted, sender, s.state.undecided[-1].item_id):
-        _ask(s, "pending", item)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(DELTA), undeclared=[DELTA], expect="PENDING")
+    waiting = scenario.bundle(put(DELTA), put(EPSILON), expect="PENDING")
+    aborted = scenario.bundle(fail(ZETA), put(DELTA), expect="NO:*")
+    scenario.no(aborted, ZETA)
+    sender = scenario.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)))
+    scenario.advance(3, interval_ms=100)
+    delivery = scenario.state.undecided[-1].item_id
+    for item in (waiting, aborted, sender, delivery):
+        _ask(scenario, "pending", item)
 
 
 @QUERIES.case("a suspension and a missing bond show between blocks", "A13.3 W5.2", make=make_secured_genesis)
-def _(s: Scenario) -> None:
-    run(s, BOB, "unbond", 1)
-    _ask(s, "heartbeat", EPSILON, 1)
-    s.suspend(EPSILON)
+def _(scenario: Scenario) -> None:
+    run(scenario, BOB, "unbond", 1)
+    _ask(scenario, "heartbeat", EPSILON, 1)
+    scenario.suspend(EPSILON)
     for rollup in (DELTA, EPSILON):
-        _ask(s, "rollup", rollup)
-        _ask(s, "heartbeat", rollup, 8)
+        _ask(scenario, "rollup", rollup)
+        _ask(scenario, "heartbeat", rollup, 8)
 
 
 @QUERIES.case("a closing block has solvent claims and elects one committee", "S6.1 E1.1", epoch_ms=1_000)
-def _(s: Scenario) -> None:
-    _ask(s, "solvency")
+def _(scenario: Scenario) -> None:
+    _ask(scenario, "solvency")
     for epoch in (2, 3):
-        _ask(s, "committee", epoch)
+        _ask(scenario, "committee", epoch)
 
 
 def _make_insolvent_genesis(**options: Any) -> Genesis:
@@ -194,8 +207,8 @@ def _make_insolvent_genesis(**options: Any) -> Genesis:
     epoch_ms=1_000,
     is_negative=True,
 )
-def _(s: Scenario) -> None:
-    _ask(s, "solvency")
+def _(scenario: Scenario) -> None:
+    _ask(scenario, "solvency")
 
 
 @QUERIES.case(
@@ -205,26 +218,26 @@ def _(s: Scenario) -> None:
     executes=DELTA,
     challenge_ms=20_000,
 )
-def _(s: Scenario) -> None:
-    escape(s, PAY)
-    s.advance()
-    _ask(s, "assertion")
-    s.advance()
-    add_assertion(s, get_truth(s))
-    _ask(s, "challenge")
+def _(scenario: Scenario) -> None:
+    escape(scenario, PAY)
+    scenario.advance()
+    _ask(scenario, "assertion")
+    scenario.advance()
+    add_assertion(scenario, get_truth(scenario))
+    _ask(scenario, "challenge")
     for step in (PAY, SEND, PAY):
-        escape(s, step)
-    s.advance(2, restart=True)
-    first, _, last = get_truth(s, 1).results
-    false = add_lie(s, first, Applied(fill(1)), last, segment=1)
-    escape(s, PAY)
-    s.advance(2, restart=True)
-    add_lie(s, Applied(fill(2)), segment=2)
-    _ask(s, "challenge")
-    s.advance()
-    upload(s, make_challenge(s, false, 1))
-    _ask(s, "challenge")
-    _ask(s, "assertion")
+        escape(scenario, step)
+    scenario.advance(2, restart=True)
+    first, _, last = get_truth(scenario, 1).results
+    false_assertion = add_lie(scenario, first, Applied(fill(1)), last, segment=1)
+    escape(scenario, PAY)
+    scenario.advance(2, restart=True)
+    add_lie(scenario, Applied(fill(2)), segment=2)
+    _ask(scenario, "challenge")
+    scenario.advance()
+    upload(scenario, make_challenge(scenario, false_assertion, 1))
+    _ask(scenario, "challenge")
+    _ask(scenario, "assertion")
 
 
 @QUERIES.case(
@@ -234,11 +247,11 @@ def _(s: Scenario) -> None:
     executes=DELTA,
     is_negative=True,
 )
-def _(s: Scenario) -> None:
-    escape(s, PAY)
-    s.advance(2)
-    add_lie(s, Applied(fill(1)))
-    escape(s, PAY)
-    s.advance(4)
-    add_lie(s, Applied(fill(2)), segment=1)
-    _ask(s, "challenge")
+def _(scenario: Scenario) -> None:
+    escape(scenario, PAY)
+    scenario.advance(2)
+    add_lie(scenario, Applied(fill(1)))
+    escape(scenario, PAY)
+    scenario.advance(4)
+    add_lie(scenario, Applied(fill(2)), segment=1)
+    _ask(scenario, "challenge")

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import astuple, replace
 from hashlib import sha256
-from typing import Any, TypeAlias
+from typing import Any
 
 from sequencer_spec.claims import Claim, ClaimKind, ClaimProof, Sibling
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.generators.settlement_contract.scenario import ALICE, BOB, FREEZE_DELAY, Committee, Scenario
+from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.settlement_contract import (
     BASE_PRICE_WEI,
     GWEI,
@@ -21,8 +22,6 @@ from sequencer_spec.settlement_contract import (
     hash_checkpoint,
 )
 
-Rows: TypeAlias = Iterator[tuple[str, str, Scenario]]
-ENTRIES = "l1-contract#inbox-entries-and-fees"
 CLAIMS = (
     Claim(ClaimKind.WITHDRAWAL, fill(1), ALICE, 10),
     Claim(ClaimKind.WITHDRAWAL, fill(1), BOB, 15),
@@ -33,234 +32,453 @@ CLAIMS = (
 )
 
 
-def list_cases() -> list[Case]:
-    """Return the cases in the order of the rules."""
-    groups = (_sign, _accept, _count_signers, _append, _pay, _freeze, _exit, _hand_over)
-    return [Case(name, rules, s.input, s.is_negative) for group in groups for name, rules, s in group()]
-
-
-def _fund() -> Scenario:
-    """Return a contract that has anchored `CLAIMS`."""
-    return Scenario().deposit(100).anchor(CLAIMS)
+def list_cases() -> Iterator[Case]:
+    """Yield the cases in the order of the rules."""
+    yield from _list_digest_cases()
+    yield from _list_checkpoint_cases()
+    yield from _list_quorum_cases()
+    yield from _list_entry_cases()
+    yield from _list_fee_cases()
+    yield from _list_claim_proof_cases()
+    yield from _list_payment_cases()
+    yield from _list_freeze_cases()
+    yield from _list_exit_cases()
+    yield from _list_refund_cases()
+    yield from _list_handover_cases()
 
 
 def _change(value: Any) -> Any:
+    """Return a slightly different integer or byte string."""
     return value + 1 if isinstance(value, int) else bytes([value[0] ^ 1]) + value[1:]
 
 
-def _sign() -> Rows:
+def _list_digest_cases() -> Iterator[Case]:
+    """Yield cases that show what the signatures of a checkpoint cover."""
     for field in ("chain_id", "address"):
-        s = Scenario()
-        other = replace(s.contract, **{field: _change(getattr(s.contract, field))})
-        s.post(digest=hash_checkpoint(other, s.make_checkpoint()), refused="wrong signature").post()
-        yield f"A checkpoint that was signed for another {field} is rejected", "B1.1", s
-    s = Scenario().deposit(100)
-    checkpoint = s.make_checkpoint(CLAIMS)
+        scenario = Scenario(f"A checkpoint that was signed for another {field} is rejected", rules="B1.1")
+        other_value = _change(getattr(scenario.contract, field))
+        other_contract = replace(scenario.contract, **{field: other_value})
+        scenario.post(digest=hash_checkpoint(other_contract, scenario.make_checkpoint()), refused="wrong signature")
+        scenario.post()
+        yield scenario.to_case()
+
+    scenario = Scenario("The signatures cover every field of a checkpoint", rules="B1.1")
+    scenario.deposit(gwei=100)
+    checkpoint = scenario.make_checkpoint(CLAIMS)
     for field, value in checkpoint._asdict().items():
-        digest = hash_checkpoint(s.contract, checkpoint._replace(**{field: _change(value)}))
-        s.post(checkpoint, digest=digest, refused="wrong signature")
-    yield "The signatures cover every field of a checkpoint", "B1.1", s.post(checkpoint)
+        signed = checkpoint._replace(**{field: _change(value)})
+        scenario.post(checkpoint, digest=hash_checkpoint(scenario.contract, signed), refused="wrong signature")
+    scenario.post(checkpoint)
+    yield scenario.to_case()
 
 
-def _accept() -> Rows:
-    s = Scenario().anchor(epoch=1, refused="wrong epoch").anchor().anchor(epoch=0, refused="wrong epoch")
-    yield "Checkpoints are accepted only in order of epoch", "B2.1", s.anchor(epoch=2, refused="wrong epoch").anchor()
+def _list_checkpoint_cases() -> Iterator[Case]:
+    """Yield cases in which a checkpoint must agree with its predecessor and with the inbox."""
+    scenario = Scenario("Checkpoints are accepted only in order of epoch", rules="B2.1")
+    scenario.anchor(epoch=1, refused="wrong epoch")
+    scenario.anchor(epoch=0)
+    scenario.anchor(epoch=0, refused="wrong epoch")
+    scenario.anchor(epoch=2, refused="wrong epoch")
+    scenario.anchor(epoch=1)
+    yield scenario.to_case()
 
-    s = Scenario().anchor(height=10).anchor(height=9, refused="stale height").anchor(height=10, refused="stale height")
-    yield "The height must rise", "B2.2", s.anchor(height=11)
+    scenario = Scenario("The height must rise", rules="B2.2")
+    scenario.anchor(height=10)
+    scenario.anchor(height=9, refused="stale height")
+    scenario.anchor(height=10, refused="stale height")
+    scenario.anchor(height=11)
+    yield scenario.to_case()
 
-    s = Scenario().force().force().anchor().anchor(count=1, refused="stale inbox count")
-    yield "The inbox count may stay but not fall", "B2.2", s.anchor(count=2)
+    scenario = Scenario("The inbox count may stay but not fall", rules="B2.2")
+    scenario.force()
+    scenario.force()
+    scenario.anchor(count=2)
+    scenario.anchor(count=1, refused="stale inbox count")
+    scenario.anchor(count=2)
+    yield scenario.to_case()
 
-    s = Scenario().anchor(inbox_count=1, refused="unknown inbox count").force().force()
-    s.anchor(inbox_count=1, refused="wrong inbox hash").anchor(inbox_hash=fill(7), refused="wrong inbox hash")
-    yield "The inbox hash must be the contract's own at that count", "B2.3", s.anchor(count=1)
+    scenario = Scenario("The inbox hash must be the contract's own at that count", rules="B2.3")
+    scenario.anchor(inbox_count=1, refused="unknown inbox count")
+    scenario.force()
+    scenario.force()
+    scenario.anchor(inbox_count=1, refused="wrong inbox hash")
+    scenario.anchor(inbox_hash=fill(7), refused="wrong inbox hash")
+    scenario.anchor(count=1)
+    yield scenario.to_case()
 
-    s = Scenario().deposit(100).force().deposit(20).deposit(3)
+    scenario = Scenario("The total must be the sum of the covered deposits", rules="B2.4")
+    scenario.deposit(gwei=100)
+    scenario.force()
+    scenario.deposit(gwei=20)
+    scenario.deposit(gwei=3)
     for total in (119, 121, 123):
-        s.anchor(count=3, ether_total=total, refused="wrong total")
-    yield "The total must be the sum of the covered deposits", "B2.4", s.anchor(count=15)
+        scenario.anchor(count=3, ether_total=total, refused="wrong total")
+    scenario.anchor()
+    yield scenario.to_case()
 
-    s = Scenario()
+    scenario = Scenario("Each checkpoint names the committee that signs the next", rules="B2.5")
     following = Committee("w")
-    s.post(committee=following, refused="wrong committee").anchor(next_committee_hash=following.hash)
-    s.post(refused="wrong committee").post(committee=following)
-    yield "Each checkpoint names the committee that signs the next", "B2.5", s
+    scenario.post(committee=following, refused="wrong committee")
+    scenario.anchor(next_committee_hash=following.hash)
+    scenario.post(refused="wrong committee")
+    scenario.post(committee=following)
+    yield scenario.to_case()
 
-    s = Scenario().post(signers=[0], committee=Committee("v", (9, 1, 1, 1)), refused="wrong committee")
-    yield "The committee's hash covers the powers", "B2.5", s
-
-
-def _count_signers() -> Rows:
-    for subject, powers, too_few, enough in (
-        ("Two of four signers are", (1, 1, 1, 1), (0, 3), (1, 2, 3)),
-        ("Exactly two thirds of the power are", (1, 1, 1), (0, 1), (0, 1, 2)),
-        ("Most signers with too little power are", (1, 1, 1, 4), (0, 1, 2), (0, 3)),
-        ("No signers are", (1,), (), (0,)),
-    ):
-        s = Scenario(powers).post(signers=too_few, refused="no quorum").post(signers=enough)
-        yield f"{subject} no quorum", "B2.6", s
-    for subject, keys in (("first", (2, 1, 3)), ("middle", (0, 2, 3)), ("last", (0, 1, 2))):
-        s = Scenario().post(keys=keys, refused="wrong signature")
-        yield f"A checkpoint whose {subject} signature is by another member is rejected", "B2.6", s
-    s = Scenario().post(keys=(0, 0, 0), refused="wrong signature").post(keys=(1, 0, 3), refused="wrong signature")
-    yield "Repeated or reordered signatures are rejected", "B2.6", s
-
-    s = Scenario().post(signers=(0, 1, 3, 4), keys=(0, 1, 3), refused="unknown signer")
-    s.post(keys=(0, 1), refused="wrong number of signatures")
-    s.post(keys=(0, 1, 3, 2), refused="wrong number of signatures")
-    yield "The bitmap must name members, each with one signature", "B2.6", s
+    scenario = Scenario("The committee's hash covers the powers", rules="B2.5")
+    scenario.post(signers=[0], committee=Committee("v", powers=(9, 1, 1, 1)), refused="wrong committee")
+    yield scenario.to_case()
 
 
-def _append() -> Rows:
-    s = Scenario().deposit(0, refused="empty deposit").deposit(MAX_SUPPLY - 5).deposit(6, refused="supply overflow")
-    yield "A deposit must be positive and keep the sum within 62 bits", f"{ENTRIES}.1", s.deposit(5)
+def _list_quorum_cases() -> Iterator[Case]:
+    """Yield cases with too few signers, or with signatures that are not theirs."""
 
-    s = Scenario().force(0, refused="wrong item size").force(4_097, refused="wrong item size").force(4_096)
-    yield "A forced item has 1 to 4,096 bytes", f"{ENTRIES}.2 {ENTRIES}.3", s.force(1)
+    def case(name: str, *, powers: list[int], too_few: list[int], enough: list[int]) -> Case:
+        scenario = Scenario(name, rules="B2.6", powers=powers)
+        scenario.post(signers=too_few, refused="no quorum")
+        scenario.post(signers=enough)
+        return scenario.to_case()
 
-    s = (
-        Scenario()
-        .deposit(5, wei=5 * GWEI + BASE_PRICE_WEI - 1, refused="too little value")
-        .deposit(5)
-        .deposit(5, wei=10**18)
+    yield case("Two of four signers are no quorum", powers=[1, 1, 1, 1], too_few=[0, 3], enough=[1, 2, 3])
+    yield case("Exactly two thirds of the power are no quorum", powers=[1, 1, 1], too_few=[0, 1], enough=[0, 1, 2])
+    yield case(
+        "Most signers with too little power are no quorum", powers=[1, 1, 1, 4], too_few=[0, 1, 2], enough=[0, 3]
     )
-    yield "A deposit pays for one unit, and excess value is returned", f"{ENTRIES}.3", s
+    yield case("No signers are no quorum", powers=[1], too_few=[], enough=[0])
 
-    s = Scenario().force(wei=16 * BASE_PRICE_WEI - 1, refused="too little value").force(wei=16 * BASE_PRICE_WEI)
-    yield "A forced item pays for 16 units and one more per 32 bytes", f"{ENTRIES}.3", s.force(31).force(32)
+    signers = (0, 1, 3)
+    for index, position in name_positions(3).items():
+        scenario = Scenario(f"A checkpoint whose {position} signature is by another member is rejected", rules="B2.6")
+        scenario.post(signers=signers, keys=put(signers, [index], 2), refused="wrong signature")
+        yield scenario.to_case()
 
-    s = Scenario().force(count=15).deposit(1, count=16).deposit(1, refused="too little value").deposit(1, wei=10**18)
-    s.force(count=15).deposit(1, wei=10**18, count=15).force().deposit(1, wei=10**18)
-    yield "The price doubles with every 256 units of backlog", f"{ENTRIES}.3", s
+    scenario = Scenario("Repeated or reordered signatures are rejected", rules="B2.6")
+    scenario.post(signers=signers, keys=(0, 0, 0), refused="wrong signature")
+    scenario.post(signers=signers, keys=(1, 0, 3), refused="wrong signature")
+    yield scenario.to_case()
 
-    s = Scenario().force(count=17).wait(16).deposit(1, refused="too little value").wait(1).deposit(1)
-    s.deposit(1, refused="too little value").wait(900).force(count=16).force()
-    yield "The backlog shrinks by one unit per second, down to zero", f"{ENTRIES}.3", s
+    scenario = Scenario("The bitmap must name members, each with one signature", rules="B2.6")
+    scenario.post(signers=(*signers, 4), keys=signers, refused="unknown signer")
+    scenario.post(signers=signers, keys=(0, 1), refused="wrong number of signatures")
+    scenario.post(signers=signers, keys=(*signers, 2), refused="wrong number of signatures")
+    yield scenario.to_case()
 
-    s = Scenario().deposit(5).force().deposit(1).anchor(count=2).anchor().anchor()
-    yield "A checkpoint earns half of the fees of the entries that it is the first to cover", f"{ENTRIES}.4", s
+
+def _list_entry_cases() -> Iterator[Case]:
+    """Yield cases at the limits of deposits and forced items."""
+    scenario = Scenario(
+        "A deposit must be positive and keep the sum within 62 bits", rules="l1-contract#inbox-entries-and-fees.1"
+    )
+    scenario.deposit(gwei=0, refused="empty deposit")
+    scenario.deposit(gwei=MAX_SUPPLY - 5)
+    scenario.deposit(gwei=6, refused="supply overflow")
+    scenario.deposit(gwei=5)
+    yield scenario.to_case()
+
+    scenario = Scenario(
+        "A forced item has 1 to 4,096 bytes",
+        rules="l1-contract#inbox-entries-and-fees.2 l1-contract#inbox-entries-and-fees.3",
+    )
+    scenario.force(size=0, refused="wrong item size")
+    scenario.force(size=4_097, refused="wrong item size")
+    scenario.force(size=4_096)
+    scenario.force(size=1)
+    yield scenario.to_case()
 
 
-def _pay() -> Rows:
-    s = _fund().claim("withdraw", CLAIMS, 0).claim("withdraw", CLAIMS, 1).claim("withdraw", CLAIMS, 2)
-    yield "Anyone can have withdrawals paid, each recorded by id and payee", "B6.1 B6.2 B6.5", s
+def _list_fee_cases() -> Iterator[Case]:
+    """Yield cases that show what an inbox entry costs, and who earns its fee."""
+    rule = "l1-contract#inbox-entries-and-fees.3"
+    ether = 10**18
+    scenario = Scenario("A deposit pays for one unit, and excess value is returned", rules=rule)
+    scenario.deposit(gwei=5, wei=5 * GWEI + BASE_PRICE_WEI - 1, refused="too little value")
+    scenario.deposit(gwei=5)
+    scenario.deposit(gwei=5, wei=ether)
+    yield scenario.to_case()
 
-    s = _fund().claim("withdraw", CLAIMS, 3, "wrong root", kind=ClaimKind.WITHDRAWAL)
+    scenario = Scenario("A forced item pays for 16 units and one more per 32 bytes", rules=rule)
+    scenario.force(wei=16 * BASE_PRICE_WEI - 1, refused="too little value")
+    scenario.force(wei=16 * BASE_PRICE_WEI)
+    scenario.force(size=31)
+    scenario.force(size=32)
+    yield scenario.to_case()
+
+    scenario = Scenario("The price doubles with every 256 units of backlog", rules=rule)
+    scenario.force(count=15)
+    scenario.deposit(gwei=1, count=16)
+    scenario.deposit(gwei=1, refused="too little value")
+    scenario.deposit(gwei=1, wei=ether)
+    scenario.force(count=15)
+    scenario.deposit(gwei=1, wei=ether, count=15)
+    scenario.force()
+    scenario.deposit(gwei=1, wei=ether)
+    yield scenario.to_case()
+
+    scenario = Scenario("The backlog shrinks by one unit per second, down to zero", rules=rule)
+    scenario.force(count=17)
+    scenario.wait(seconds=16)
+    scenario.deposit(gwei=1, refused="too little value")
+    scenario.wait(seconds=1)
+    scenario.deposit(gwei=1)
+    scenario.deposit(gwei=1, refused="too little value")
+    scenario.wait(seconds=900)
+    scenario.force(count=16)
+    scenario.force()
+    yield scenario.to_case()
+
+    scenario = Scenario(
+        "A checkpoint earns half of the fees of the entries that it is the first to cover",
+        rules="l1-contract#inbox-entries-and-fees.4",
+    )
+    scenario.deposit(gwei=5)
+    scenario.force()
+    scenario.deposit(gwei=1)
+    scenario.anchor(count=2)
+    scenario.anchor()
+    scenario.anchor()
+    yield scenario.to_case()
+
+
+def _list_claim_proof_cases() -> Iterator[Case]:
+    """Yield cases in which a withdrawal must lead to the anchored root and total."""
+    scenario = Scenario("Anyone can have withdrawals paid, each recorded by id and payee", rules="B6.1 B6.2 B6.5")
+    scenario.fund(CLAIMS)
+    for index in (0, 1, 2):
+        scenario.claim("withdraw", CLAIMS, index=index)
+    yield scenario.to_case()
+
+    scenario = Scenario("A claim with any altered field is rejected", rules="B6.1")
+    scenario.fund(CLAIMS)
+    scenario.claim("withdraw", CLAIMS, index=3, kind=ClaimKind.WITHDRAWAL, refused="wrong root")
     for field in ("id", "payee", "amount"):
-        s.claim("withdraw", CLAIMS, 0, "wrong root", **{field: _change(getattr(CLAIMS[0], field))})
-    yield "A claim with any altered field is rejected", "B6.1", s
+        changes = {field: _change(getattr(CLAIMS[0], field))}
+        scenario.claim("withdraw", CLAIMS, index=0, refused="wrong root", **changes)
+    yield scenario.to_case()
 
     leaf = Leaf(*astuple(CLAIMS[2]))
     path = ClaimProof.build(CLAIMS, 2).path
-    for position, subject in enumerate(("first", "middle", "last")):
-        s = _fund()
-        step = path[position]
-        for changed in (
+    for index, position in name_positions(3).items():
+        scenario = Scenario(f"A path whose {position} step is altered is rejected", rules="B6.1")
+        scenario.fund(CLAIMS)
+        step = path[index]
+        for altered in (
             step._replace(digest=fill(7)),
             step._replace(total=step.total + 1),
             step._replace(is_left=not step.is_left),
         ):
-            s.call("withdraw", leaf, (*path[:position], changed, *path[position + 1 :]), refused="wrong root")
-        yield f"A path whose {subject} step is altered is rejected", "B6.1", s
+            scenario.call("withdraw", leaf, put(path, [index], altered), refused="wrong root")
+        yield scenario.to_case()
 
-    s = Scenario().deposit(100).anchor(CLAIMS[:3]).claim("withdraw", CLAIMS[:3], 0, "wrong sum")
-    yield "A path that leads to the root with another total is rejected", "B6.1", s
+    scenario = Scenario("A path that leads to the root with another total is rejected", rules="B6.1")
+    scenario.deposit(gwei=100)
+    scenario.anchor(CLAIMS[:3])
+    scenario.claim("withdraw", CLAIMS[:3], index=0, refused="wrong sum")
+    yield scenario.to_case()
 
-    path = Sibling(fill(7), 2**127, False), Sibling(fill(8), 2**127 + 100 - leaf.amount, False)
-    below = compute_root(leaf, path[:1])
-    root = sha256(b"\1" + below.digest + below.sum.to_bytes(16) + fill(8) + path[1].total.to_bytes(16)).digest()
-    s = Scenario().deposit(100).anchor(ether_root=root).call("withdraw", leaf, path, refused="sum overflow")
-    yield "A path whose sum wraps around to the total is rejected", "B6.1", s
+    scenario = Scenario("A path whose sum wraps around to the total is rejected", rules="B6.1")
+    lower = Sibling(fill(7), total=2**127, is_left=False)
+    upper = Sibling(fill(8), total=2**127 + 100 - leaf.amount, is_left=False)
+    left = compute_root(leaf, (lower,))
+    root = sha256(b"\1" + left.digest + left.sum.to_bytes(16) + upper.digest + upper.total.to_bytes(16)).digest()
+    scenario.deposit(gwei=100)
+    scenario.anchor(ether_root=root)
+    scenario.call("withdraw", leaf, (lower, upper), refused="sum overflow")
+    yield scenario.to_case()
 
+
+def _list_payment_cases() -> Iterator[Case]:
+    """Yield cases that limit how much of a proven claim is paid."""
     grown = (replace(CLAIMS[0], amount=35), replace(CLAIMS[1], amount=5), replace(CLAIMS[3], amount=60))
-    s = _fund().claim("withdraw", CLAIMS, 0).claim("withdraw", CLAIMS, 0, "already paid").claim("withdraw", CLAIMS, 1)
-    s.anchor(grown).claim("withdraw", grown, 0).claim("withdraw", grown, 1, "already paid")
-    yield "A claim is paid only as far as it has grown", "B6.2", s
+    scenario = Scenario("A claim is paid only as far as it has grown", rules="B6.2")
+    scenario.fund(CLAIMS)
+    scenario.claim("withdraw", CLAIMS, index=0)
+    scenario.claim("withdraw", CLAIMS, index=0, refused="already paid")
+    scenario.claim("withdraw", CLAIMS, index=1)
+    scenario.anchor(grown)
+    scenario.claim("withdraw", grown, index=0)
+    scenario.claim("withdraw", grown, index=1, refused="already paid")
+    yield scenario.to_case()
 
-    s = _fund().anchor(grown).claim("withdraw", CLAIMS, 0, "wrong root")
-    yield "A withdrawal of an earlier checkpoint is rejected", "B6.1", s
+    scenario = Scenario("A withdrawal of an earlier checkpoint is rejected", rules="B6.1")
+    scenario.fund(CLAIMS)
+    scenario.anchor(grown)
+    scenario.claim("withdraw", CLAIMS, index=0, refused="wrong root")
+    yield scenario.to_case()
 
-    s = _fund().call("withdraw", leaf, ClaimProof.build(CLAIMS, 2).path, reenters=BOB)
-    yield "A payee that repeats the call while it is being paid gets the amount once", "B6.3", s
+    scenario = Scenario("A payee that repeats the call while it is being paid gets the amount once", rules="B6.3")
+    scenario.fund(CLAIMS)
+    proof = ClaimProof.build(CLAIMS, 2)
+    scenario.call("withdraw", astuple(proof.claim), proof.path, reenters=BOB)
+    yield scenario.to_case()
 
-    false = (replace(CLAIMS[0], id=fill(8), amount=91), replace(CLAIMS[3], amount=9))
+    scenario = Scenario("A false tree cannot reach the deposits that wait", rules="B6.4")
+    excessive = (replace(CLAIMS[0], id=fill(8), amount=91), replace(CLAIMS[3], amount=9))
     exact = (replace(CLAIMS[0], id=fill(8), amount=90), replace(CLAIMS[3], amount=10))
-    s = _fund().claim("withdraw", CLAIMS, 0).deposit(500).anchor(false, count=1)
-    s.claim("withdraw", false, 0, "insolvent").anchor(exact, count=1).claim("withdraw", exact, 0)
-    yield "A false tree cannot reach the deposits that wait", "B6.4", s
+    scenario.fund(CLAIMS)
+    scenario.claim("withdraw", CLAIMS, index=0)
+    scenario.deposit(gwei=500)
+    scenario.anchor(excessive, count=1)
+    scenario.claim("withdraw", excessive, index=0, refused="insolvent")
+    scenario.anchor(exact, count=1)
+    scenario.claim("withdraw", exact, index=0)
+    yield scenario.to_case()
 
-    s = _fund()
+    scenario = Scenario("Before the freeze, only withdrawals are paid and nobody can exit", rules="B6.5 B10.1")
+    scenario.fund(CLAIMS)
     for index in (3, 4, 5):
-        s.claim("withdraw", CLAIMS, index, "not a withdrawal")
-    s.claim("exit", CLAIMS, 3, "not frozen").claim("exit", CLAIMS, 0, "not frozen")
-    yield "Before the freeze, only withdrawals are paid and nobody can exit", "B6.5 B10.1", s
+        scenario.claim("withdraw", CLAIMS, index=index, refused="not a withdrawal")
+    scenario.claim("exit", CLAIMS, index=3, refused="not frozen")
+    scenario.claim("exit", CLAIMS, index=0, refused="not frozen")
+    yield scenario.to_case()
 
 
-def _freeze() -> Rows:
-    s = Scenario().wait(2 * FREEZE_DELAY).call("freeze", refused="too early").deposit(5).wait(FREEZE_DELAY - 1)
-    s.deposit(5).call("freeze", refused="too early").wait(1).call("freeze", sender=BOB)
-    yield "The oldest waiting entry starts the freeze delay", "B9.1 B9.2", s
+def _list_freeze_cases() -> Iterator[Case]:
+    """Yield cases that show when the contract can be frozen, and what it then refuses."""
+    scenario = Scenario("The oldest waiting entry starts the freeze delay", rules="B9.1 B9.2")
+    scenario.wait(2 * FREEZE_DELAY)
+    scenario.call("freeze", refused="too early")
+    scenario.deposit(gwei=5)
+    scenario.wait(FREEZE_DELAY - 1)
+    scenario.deposit(gwei=5)
+    scenario.call("freeze", refused="too early")
+    scenario.wait(seconds=1)
+    scenario.call("freeze", sender=BOB)
+    yield scenario.to_case()
 
-    s = Scenario().deposit(5).wait(FREEZE_DELAY).anchor().call("freeze", refused="too early")
-    s.wait(FREEZE_DELAY - 1).call("freeze", refused="too early").wait(1).call("freeze")
-    yield "A checkpoint that covers all entries starts the delay with its own", "B9.1 B9.2", s
+    scenario = Scenario("A checkpoint that covers all entries starts the delay with its own", rules="B9.1 B9.2")
+    scenario.deposit(gwei=5)
+    scenario.wait(FREEZE_DELAY)
+    scenario.anchor()
+    scenario.call("freeze", refused="too early")
+    scenario.wait(FREEZE_DELAY - 1)
+    scenario.call("freeze", refused="too early")
+    scenario.wait(seconds=1)
+    scenario.call("freeze")
+    yield scenario.to_case()
 
-    s = Scenario().force().wait(FREEZE_DELAY - 1).anchor(count=0).wait(1).anchor(count=0).call("freeze")
-    yield "Checkpoints that ignore an entry do not postpone the freeze", "B9.2", s
+    scenario = Scenario("Checkpoints that ignore an entry do not postpone the freeze", rules="B9.2")
+    scenario.force()
+    scenario.wait(FREEZE_DELAY - 1)
+    scenario.anchor(count=0)
+    scenario.wait(seconds=1)
+    scenario.anchor(count=0)
+    scenario.call("freeze")
+    yield scenario.to_case()
 
-    s = _fund().freeze().wait(10**8).deposit(5, refused="frozen").force(refused="frozen").anchor(refused="frozen")
-    yield "A frozen contract accepts no entry and no checkpoint", "B9.3", s.call("freeze", refused="frozen")
+    scenario = Scenario("A frozen contract accepts no entry and no checkpoint", rules="B9.3")
+    scenario.fund(CLAIMS)
+    scenario.freeze()
+    scenario.wait(seconds=10**8)
+    scenario.deposit(gwei=5, refused="frozen")
+    scenario.force(refused="frozen")
+    scenario.anchor(refused="frozen")
+    scenario.call("freeze", refused="frozen")
+    yield scenario.to_case()
 
 
-def _exit() -> Rows:
-    s = _fund().claim("withdraw", CLAIMS, 0).freeze().claim("exit", CLAIMS, 0, "already paid")
-    s.claim("withdraw", CLAIMS, 1)
+def _list_exit_cases() -> Iterator[Case]:
+    """Yield cases in which a frozen contract pays claims."""
+    scenario = Scenario("After the freeze, every kind of claim is paid once", rules="B10.1 B6.2")
+    scenario.fund(CLAIMS)
+    scenario.claim("withdraw", CLAIMS, index=0)
+    scenario.freeze()
+    scenario.claim("exit", CLAIMS, index=0, refused="already paid")
+    scenario.claim("withdraw", CLAIMS, index=1)
     for index in (2, 3, 4, 5):
-        s.claim("exit", CLAIMS, index)
-    yield "After the freeze, every kind of claim is paid once", "B10.1 B6.2", s
+        scenario.claim("exit", CLAIMS, index=index)
+    yield scenario.to_case()
 
-    last = (replace(CLAIMS[3], payee=BOB, amount=100),)
-    s = _fund().anchor(last).freeze().claim("exit", CLAIMS, 3, "wrong root").claim("exit", last, 0)
-    yield "Only the claims of the last checkpoint can exit", "B10.2", s
+    scenario = Scenario("Only the claims of the last checkpoint can exit", rules="B10.2")
+    last_claims = (replace(CLAIMS[3], payee=BOB, amount=100),)
+    scenario.fund(CLAIMS)
+    scenario.anchor(last_claims)
+    scenario.freeze()
+    scenario.claim("exit", CLAIMS, index=3, refused="wrong root")
+    scenario.claim("exit", last_claims, index=0)
+    yield scenario.to_case()
 
-    s = _fund().deposit(7).deposit(8, sender=BOB).refund(2, refused="not frozen").freeze().refund(3).refund(2)
-    yield "After the freeze, a waiting deposit is refunded once", "B10.3", s.refund(2, refused="already refunded")
 
-    s = _fund().deposit(7).freeze().refund(2, reenters=ALICE)
-    yield "A sender that repeats the call while it is being refunded gets the amount once", "B10.3", s
+def _list_refund_cases() -> Iterator[Case]:
+    """Yield cases in which a frozen contract returns the deposits that no checkpoint covers."""
+    scenario = Scenario("After the freeze, a waiting deposit is refunded once", rules="B10.3")
+    scenario.fund(CLAIMS)
+    scenario.deposit(gwei=7)
+    scenario.deposit(gwei=8, sender=BOB)
+    scenario.refund(index=2, refused="not frozen")
+    scenario.freeze()
+    scenario.refund(index=3)
+    scenario.refund(index=2)
+    scenario.refund(index=2, refused="already refunded")
+    yield scenario.to_case()
 
-    s = _fund().force(44).deposit(7).freeze().refund(0, refused="not waiting")
+    scenario = Scenario("A sender that repeats the call while it is being refunded gets the amount once", rules="B10.3")
+    scenario.fund(CLAIMS)
+    scenario.deposit(gwei=7)
+    scenario.freeze()
+    scenario.refund(index=2, reenters=ALICE)
+    yield scenario.to_case()
+
+    scenario = Scenario("No other entry is refunded", rules="B10.4")
+    scenario.fund(CLAIMS)
+    scenario.force(size=44)
+    scenario.deposit(gwei=7)
+    scenario.freeze()
+    scenario.refund(index=0, refused="not waiting")
     for index in (1, 2, 4):
-        s.refund(index, refused="not a deposit")
-    entry = s.contract.entries[3]
-    for index, claimed in ((3, entry.replace(ALICE, BOB)), (3, entry[:-1] + b"\x09"), (2, entry), (5, entry)):
-        s.call("refund", index, claimed, refused="wrong entry")
-    yield "No other entry is refunded", "B10.4", s
+        scenario.refund(index, refused="not a deposit")
+    deposit = scenario.contract.entries[3]
+    scenario.call("refund", 3, deposit.replace(ALICE, BOB), refused="wrong entry")
+    scenario.call("refund", 3, deposit[:-1] + b"\x09", refused="wrong entry")
+    for wrong_index in (2, 5):
+        scenario.call("refund", wrong_index, deposit, refused="wrong entry")
+    yield scenario.to_case()
 
 
-def _hand_over() -> Rows:
+def _list_handover_cases() -> Iterator[Case]:
+    """Yield cases in which a committee hands the contract to a successor network."""
     successor = Committee("w")
-    s = _fund().hand_over(successor, signers=(0, 1), refused="no quorum")
-    s.hand_over(successor, committee=successor, refused="wrong committee")
-    yield "A handover needs a quorum of the expected committee", "U5.1", s
+    scenario = Scenario("A handover needs a quorum of the expected committee", rules="U5.1")
+    scenario.fund(CLAIMS)
+    scenario.hand_over(successor, signers=(0, 1), refused="no quorum")
+    scenario.hand_over(successor, committee=successor, refused="wrong committee")
+    yield scenario.to_case()
 
-    s = _fund()
-    changes: list[dict[str, Any]] = [{"chain_id": 1}, {"address": BOB}, {"epochs": 0}, {"epochs": 2}]
-    digests = [hash_approval(replace(s.contract, **change), fill(9), successor.hash) for change in changes]
-    digests += [hash_approval(s.contract, fill(8), successor.hash), hash_approval(s.contract, fill(9), fill(8))]
-    for digest in digests:
-        s.hand_over(successor, digest=digest, refused="wrong signature")
-    yield "Approvals for another chain, contract, epoch, network or committee are rejected", "U5.1", s
+    scenario = Scenario("Approvals for another chain, contract, epoch, network or committee are rejected", rules="U5.1")
+    scenario.fund(CLAIMS)
+    contract = scenario.contract
+    network = fill(9)
+    for digest in (
+        hash_approval(replace(contract, chain_id=1), network, successor.hash),
+        hash_approval(replace(contract, address=BOB), network, successor.hash),
+        hash_approval(replace(contract, epochs=0), network, successor.hash),
+        hash_approval(replace(contract, epochs=2), network, successor.hash),
+        hash_approval(contract, fill(8), successor.hash),
+        hash_approval(contract, network, fill(8)),
+    ):
+        scenario.hand_over(successor, digest=digest, refused="wrong signature")
+    yield scenario.to_case()
 
-    s = _fund()
-    s.hand_over(s.committee, refused="same committee").freeze().hand_over(successor, refused="frozen")
-    yield "A handover to the same committee or after the freeze is rejected", "U5.2", s
+    scenario = Scenario("A handover to the same committee or after the freeze is rejected", rules="U5.2")
+    scenario.fund(CLAIMS)
+    scenario.hand_over(scenario.committee, refused="same committee")
+    scenario.freeze()
+    scenario.hand_over(successor, refused="frozen")
+    yield scenario.to_case()
 
-    s = _fund().hand_over(successor).post(refused="wrong committee").claim("withdraw", CLAIMS, 0)
-    s.post(s.make_checkpoint(height=s.contract.height), committee=successor, refused="stale height")
-    s.post(committee=successor)
-    yield "After a handover the claims and the anchored height remain", "U5.1 U5.3", s
+    scenario = Scenario("After a handover the claims and the anchored height remain", rules="U5.1 U5.3")
+    scenario.fund(CLAIMS)
+    scenario.hand_over(successor)
+    scenario.post(refused="wrong committee")
+    scenario.claim("withdraw", CLAIMS, index=0)
+    stale = scenario.make_checkpoint(height=scenario.contract.height)
+    scenario.post(stale, committee=successor, refused="stale height")
+    scenario.post(committee=successor)
+    yield scenario.to_case()
 
-    s = _fund().wait(FREEZE_DELAY - 1).hand_over(successor).wait(1).call("freeze").claim("exit", CLAIMS, 3)
-    yield "A handover does not postpone the freeze", "U5.3", s
+    scenario = Scenario("A handover does not postpone the freeze", rules="U5.3")
+    scenario.fund(CLAIMS)
+    scenario.wait(FREEZE_DELAY - 1)
+    scenario.hand_over(successor)
+    scenario.wait(seconds=1)
+    scenario.call("freeze")
+    scenario.claim("exit", CLAIMS, index=3)
+    yield scenario.to_case()

@@ -11,7 +11,7 @@ from eth_hash.auto import keccak
 
 from sequencer_spec.claims import Claim, ClaimProof, compute_sum_root
 from sequencer_spec.ethereum import get_address
-from sequencer_spec.generators.case import Json, to_hex
+from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.samples import fill, get_seed
 from sequencer_spec.generators.settlement_contract.calls import L1, encode_call
 from sequencer_spec.hashing import ZERO_DIGEST
@@ -48,7 +48,9 @@ class Committee:
 class Scenario:
     """One case. The option `refused` of a call is the model's reason for rejecting it."""
 
-    def __init__(self, powers: Sequence[int] = (1, 1, 1, 1)) -> None:
+    def __init__(self, name: str, *, rules: str, powers: Sequence[int] = (1, 1, 1, 1)) -> None:
+        self._name = name
+        self._rules = rules
         self.committee = Committee("v", powers)
         self.time = 1_700_000_000
         self.is_negative = False
@@ -64,6 +66,10 @@ class Scenario:
         self._l1 = L1(self.input)
         self.contract: Contract = self._l1.contract
 
+    def to_case(self) -> Case:
+        """Return the case that consists of the calls so far."""
+        return Case(self._name, self._rules, self.input, self.is_negative)
+
     def call(
         self,
         name: str,
@@ -73,7 +79,7 @@ class Scenario:
         refused: str = "",
         count: int = 1,
         reenters: bytes = b"",
-    ) -> Scenario:
+    ) -> None:
         """Add a call. The account `reenters` repeats it when it is paid."""
         data = encode_call(name, *arguments)
         call: Json = {"text": f"{name}: {refused or 'accepted'}", "from": to_hex(sender), "value": str(wei)}
@@ -86,22 +92,20 @@ class Scenario:
         self._l1.run(call)
         assert self._l1.rejection == refused, f"{call['text']}, but the model says {self._l1.rejection!r}"
         self.is_negative |= bool(refused)
-        return self
 
-    def wait(self, seconds: int) -> Scenario:
+    def wait(self, seconds: int) -> None:
         """Let time pass before the next call."""
         self.time += seconds
-        return self
 
-    def deposit(self, gwei: int, **options: Any) -> Scenario:
+    def deposit(self, gwei: int, **options: Any) -> None:
         """Deposit from Alice, by default with exactly the amount and the lowest fee as the value."""
         options = {"sender": ALICE, "wei": gwei * GWEI + BASE_PRICE_WEI, **options}
-        return self.call("deposit", 1, fill(0x11), gwei, **options)
+        self.call("deposit", 1, fill(0x11), gwei, **options)
 
-    def force(self, size: int = 1, **options: Any) -> Scenario:
+    def force(self, size: int = 1, **options: Any) -> None:
         """Force an item from Alice, by default with a value of one ether."""
         options = {"sender": ALICE, "wei": 10**18, **options}
-        return self.call("force", b"\x07" * size, **options)
+        self.call("force", b"\x07" * size, **options)
 
     def make_checkpoint(self, claims: Sequence[Claim] = (), count: int | None = None, **changes: Any) -> Checkpoint:
         """Return the next checkpoint, which covers `count` entries or all of them."""
@@ -127,28 +131,34 @@ class Scenario:
         committee: Committee | None = None,
         digest: bytes = b"",
         refused: str = "",
-    ) -> Scenario:
+    ) -> None:
         """Post a checkpoint. The signatures are on `digest` if that is given."""
         checkpoint = checkpoint or self.make_checkpoint()
         quorum = (committee or self.committee).sign(digest or hash_checkpoint(self.contract, checkpoint), signers, keys)
-        return self.call("postCheckpoint", checkpoint, *quorum, refused=refused)
+        self.call("postCheckpoint", checkpoint, *quorum, refused=refused)
 
-    def anchor(self, claims: Sequence[Claim] = (), refused: str = "", **changes: Any) -> Scenario:
+    def anchor(self, claims: Sequence[Claim] = (), refused: str = "", **changes: Any) -> None:
         """Post the result of `make_checkpoint`."""
-        return self.post(self.make_checkpoint(claims, **changes), refused=refused)
+        self.post(self.make_checkpoint(claims, **changes), refused=refused)
 
-    def claim(self, name: str, claims: Sequence[Claim], index: int, refused: str = "", **changes: Any) -> Scenario:
+    def fund(self, claims: Sequence[Claim]) -> None:
+        """Deposit the total of the claims, and anchor them. This adds the inbox entries 0 and 1."""
+        self.deposit(gwei=sum(claim.amount for claim in claims))
+        self.anchor(claims)
+
+    def claim(self, name: str, claims: Sequence[Claim], *, index: int, refused: str = "", **changes: Any) -> None:
         """Call `withdraw` or `exit` with the path of one of the claims, to which `changes` apply."""
         proof = ClaimProof.build(claims, index)
-        return self.call(name, astuple(replace(proof.claim, **changes)), proof.path, refused=refused)
+        self.call(name, astuple(replace(proof.claim, **changes)), proof.path, refused=refused)
 
-    def freeze(self) -> Scenario:
+    def freeze(self) -> None:
         """Wait for the freeze delay, and freeze the contract."""
-        return self.wait(FREEZE_DELAY).call("freeze")
+        self.wait(FREEZE_DELAY)
+        self.call("freeze")
 
-    def refund(self, index: int, **options: Any) -> Scenario:
+    def refund(self, index: int, **options: Any) -> None:
         """Ask for the refund of the inbox entry with this index."""
-        return self.call("refund", index, self.contract.entries[index], **options)
+        self.call("refund", index, self.contract.entries[index], **options)
 
     def hand_over(
         self,
@@ -157,11 +167,11 @@ class Scenario:
         committee: Committee | None = None,
         digest: bytes = b"",
         refused: str = "",
-    ) -> Scenario:
+    ) -> None:
         """Hand the contract to the network `fill(9)`. The approvals are on `digest` if that is given."""
         digest = digest or hash_approval(self.contract, fill(9), successor.hash)
         quorum = (committee or self.committee).sign(digest, signers)
-        return self.call("handOver", fill(9), successor.hash, *quorum, refused=refused)
+        self.call("handOver", fill(9), successor.hash, *quorum, refused=refused)
 
 
 def _assemble(data: bytes) -> bytes:
