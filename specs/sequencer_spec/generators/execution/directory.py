@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
-from eth_hash.auto import keccak
-
 from sequencer_spec.encoding import U32_MAX, encode
-from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.execution.claims import WITHDRAWALS_ENABLED_KEY
 from sequencer_spec.execution.security.execution import make_true_assertion
 from sequencer_spec.generators.execution.client_legs import execute
@@ -27,25 +25,25 @@ from sequencer_spec.generators.execution.network import (
     make_rollup,
 )
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
+from sequencer_spec.generators.execution.staking import run
+from sequencer_spec.generators.execution.wrappers import ALICE_ADDRESS, encode_plain, make_contract_state
 from sequencer_spec.generators.inbox import deposit
-from sequencer_spec.generators.samples import get_key, get_seed, make_transaction, sign_as_sender
+from sequencer_spec.generators.samples import get_key, get_seed, make_transaction
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import HeartbeatAttestation
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest, compute_possession_bytes
 from sequencer_spec.types.genesis import Genesis, Plugin, RegistrationRules, Security
 
 NEW = ZETA + 1
-OPEN = RegistrationRules(None, (1,), 20_000_000, 16 << 30)
+"""The id of the first rollup that a case registers."""
+OPEN = RegistrationRules(accounts=None, call_groups=(1,), gas_per_second=20_000_000, state_bytes=16 << 30)
 OPTIMISTIC: dict[str, Any] = {"seats": (BOB,), "gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
 VALIDITY = OPTIMISTIC | {"security": Security.VALIDITY}
 SECURED: dict[str, Any] = {"executor_bond": 1_000_000, "challenge_ms": 1_000}
 REFUSED = "NO:system:NOT_ALLOWED@*"
 CONTRACT = bytes(19) + b"\x01"
-STANDARD_STATE = (
-    (f"a/{CONTRACT.hex()}", (1).to_bytes(8) + bytes(32) + keccak(b"\x00")),
-    (f"c/{keccak(bytes(1)).hex()}/0", b"\x00"),
-    (WITHDRAWALS_ENABLED_KEY, b"\x01"),
-)
+STANDARD_STATE = (*make_contract_state(CONTRACT, b"\x00").items(), (WITHDRAWALS_ENABLED_KEY, b"\x01"))
+PLUGIN = Plugin(version="1", has_balances=False)
 
 
 def make_network(last_id: int = 0, registration: RegistrationRules = OPEN, **options: Any) -> Genesis:
@@ -55,327 +53,353 @@ def make_network(last_id: int = 0, registration: RegistrationRules = OPEN, **opt
         replace(rollup, executors=tuple(replace(executor, account=BOB) for executor in rollup.executors))
         for rollup in genesis.rollups
     ]
-    rollups += [make_rollup(last_id, "last", "data", {})] if last_id else []
+    if last_id:
+        rollups.append(make_rollup(last_id, "last", "data", {}))
     return replace(genesis, rollups=tuple(rollups), ethereum_state=STANDARD_STATE, registration=registration)
 
 
 DIRECTORY = Suite(make_network)
 
 
-def register(s: Scenario, name: str, vm: str, expect: str = "COMMIT", payer: bytes = ALICE, **fields: Any) -> None:
+def register(
+    scenario: Scenario, name: str, vm: str, expect: str = "COMMIT", payer: bytes = ALICE, **fields: Any
+) -> None:
     """Add an item that registers a rollup."""
-    call = op("register", encode(RollupRequest(name, vm, **fields)))
-    s.bundle(leg(0, call, signer=payer), payer=payer, expect=expect)
+    run(scenario, payer, "register", encode(RollupRequest(name, vm, **fields)), expect=expect)
 
 
 def set_executor(
-    s: Scenario, rollup: int, seat: int, key: str, expect: str = "COMMIT", payer: bytes = BOB, owner: bytes = b""
+    scenario: Scenario, rollup: int, seat: int, key: str, expect: str = "COMMIT", payer: bytes = BOB, owner: bytes = b""
 ) -> None:
     """Add an item that sets a key, whose proof names `owner` or else the payer."""
-    proof = sign(get_seed(key), compute_possession_bytes(s.genesis.network_id, owner or payer, get_key(key)))
-    call = op("set_executor", encode(ExecutorKey(rollup, seat, get_key(key), proof)))
-    s.bundle(leg(0, call, signer=payer), payer=payer, expect=expect)
+    proof = sign(get_seed(key), compute_possession_bytes(scenario.genesis.network_id, owner or payer, get_key(key)))
+    run(scenario, payer, "set_executor", encode(ExecutorKey(rollup, seat, get_key(key), proof)), expect=expect)
+
+
+def _assert_segment(scenario: Scenario, segment: int, expect: str = "COMMIT") -> None:
+    """Certify the true assertion on a segment of the first registered rollup."""
+    scenario.certify(make_true_assertion(scenario.state, NEW, segment), "assertion", expect=expect)
 
 
 @DIRECTORY.case("embedded rollups start with the next epoch", "A50.1 A50.2 A50.3 A51.3 A53.1")
-def _(s: Scenario) -> None:
-    register(s, "news", "data")
-    register(s, "notes", "key_value", state_quota=(512 << 20) + 1)
-    s.advance(2)
-    s.bundle(leg(NEW, entries=[b"early"]), expect="UNKNOWN_ROLLUP")
-    s.advance(restart=True)
-    s.bundle(leg(NEW, entries=[b"first"]), put(NEW + 1))
-    s.advance(3, restart=True)
+def _(scenario: Scenario) -> None:
+    register(scenario, "news", vm="data")
+    register(scenario, "notes", vm="key_value", state_quota=(512 << 20) + 1)
+    scenario.advance(2)
+    scenario.bundle(leg(NEW, entries=[b"early"]), expect="UNKNOWN_ROLLUP")
+    scenario.advance(restart=True)
+    scenario.bundle(leg(NEW, entries=[b"first"]), put(NEW + 1))
+    scenario.advance(3, restart=True)
 
 
 @DIRECTORY.case("a registered rollup has the state quota that it paid for", "A53.1")
-def _(s: Scenario) -> None:
-    register(s, "notes", "key_value", state_quota=50)
-    s.advance(3)
-    s.bundle(put(NEW, "kv/a"))
-    s.bundle(put(NEW, "kv/b"), expect="STATE_FULL")
+def _(scenario: Scenario) -> None:
+    register(scenario, "notes", vm="key_value", state_quota=50)
+    scenario.advance(3)
+    scenario.bundle(put(NEW, "kv/a"))
+    scenario.bundle(put(NEW, "kv/b"), expect="STATE_FULL")
 
 
 @DIRECTORY.case("an external rollup starts once every seat has a key", "A50.2 A50.3 A52.3 A53.1")
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", seats=(BOB, ALICE))
-    set_executor(s, NEW, 0, "new-a")
-    s.advance(3)
-    s.bundle(put(NEW), within=20, expect="UNKNOWN_ROLLUP")
-    set_executor(s, NEW, 1, "new-b", payer=ALICE)
-    register(s, "news", "data")
-    s.advance(restart=True)
-    s.advance(2)
-    s.yes(s.bundle(put(ALPHA), put(NEW)), NEW)
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", seats=(BOB, ALICE))
+    set_executor(scenario, NEW, seat=0, key="new-a")
+    scenario.advance(3)
+    scenario.bundle(put(NEW), within=20, expect="UNKNOWN_ROLLUP")
+    set_executor(scenario, NEW, seat=1, key="new-b", payer=ALICE)
+    register(scenario, "news", vm="data")
+    scenario.advance(restart=True)
+    scenario.advance(2)
+    bundle = scenario.bundle(put(ALPHA), put(NEW))
+    scenario.yes(bundle, NEW)
 
 
 @DIRECTORY.case("a new rollup cannot export more than it has received", "A53.2")
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", seats=(BOB,))
-    set_executor(s, NEW, 0, "new-a")
-    s.advance(3)
-    s.yes(s.bundle(leg(ALPHA, op("burn", "usd", 5)), leg(NEW, op("mint", "usd", ALICE, 5))), NEW)
-    theft = s.bundle(leg(NEW, op("burn", "usd", 6)), leg(ALPHA, op("mint", "usd", ALICE, 6)), expect="RESERVE:new")
-    s.yes(theft, NEW, is_false=True)
-    s.yes(s.bundle(leg(NEW, op("burn", "usd", 5)), leg(ALPHA, op("mint", "usd", ALICE, 5))), NEW)
-    s.advance(2)
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", seats=(BOB,))
+    set_executor(scenario, NEW, seat=0, key="new-a")
+    scenario.advance(3)
+    funding = scenario.bundle(leg(ALPHA, op("burn", "usd", 5)), leg(NEW, op("mint", "usd", ALICE, 5)))
+    scenario.yes(funding, NEW)
+    theft = scenario.bundle(
+        leg(NEW, op("burn", "usd", 6)), leg(ALPHA, op("mint", "usd", ALICE, 6)), expect="RESERVE:new"
+    )
+    scenario.yes(theft, NEW, is_false=True)
+    export = scenario.bundle(leg(NEW, op("burn", "usd", 5)), leg(ALPHA, op("mint", "usd", ALICE, 5)))
+    scenario.yes(export, NEW)
+    scenario.advance(2)
 
 
 @DIRECTORY.case("only bundles from its first height on can send to a new rollup", "A53.3")
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", state_quota=1_000)
-    s.advance(2)
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", state_quota=1_000)
+    scenario.advance(2)
     send = leg(ALPHA, op("send", NEW, "usd", BOB, 5))
-    blocker = s.bundle(leg(ALPHA, op("transfer", "usd", BOB, 1)), put(DELTA))
-    s.bundle(send, expect="NO:alpha:BAD_DESTINATION@*", at=4)
-    s.advance()
-    s.yes(blocker)
-    s.bundle(send)
-    s.advance()
-    s.expected_credits = {4: [5]}
+    blocker = scenario.bundle(leg(ALPHA, op("transfer", "usd", BOB, 1)), put(DELTA))
+    scenario.bundle(send, expect="NO:alpha:BAD_DESTINATION@*", at=4)
+    scenario.advance()
+    scenario.yes(blocker)
+    scenario.bundle(send)
+    scenario.advance()
+    scenario.expected_credits = {4: [5]}
 
 
 @DIRECTORY.case("a false YES sends nothing to a rollup that started after the bundle", "A19.2", is_negative=True)
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", state_quota=1_000)
-    s.advance(2)
-    bundle = s.bundle(leg(DELTA, op("send", NEW, "usd", BOB, 5)))
-    s.advance()
-    s.yes(bundle, is_false=True)
-    s.expected_credits = {}
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", state_quota=1_000)
+    scenario.advance(2)
+    bundle = scenario.bundle(leg(DELTA, op("send", NEW, "usd", BOB, 5)))
+    scenario.advance()
+    scenario.yes(bundle, is_false=True)
+    scenario.expected_credits = {}
 
 
 @DIRECTORY.case("Ethereum rollups get a derived chain id and the standard state", "A51.3 A53.1")
-def _(s: Scenario) -> None:
-    terms: dict[str, Any] = {"seats": (BOB,), "gas_per_second": 4_000_000}
-    register(s, "one", "evm", funded_address=b"\x11" * 20, **terms)
-    register(s, "two", "evm", funded_address=CONTRACT, **terms)
-    register(s, "three", "geth", **terms)
-    register(s, "four", "counter", seats=(BOB,), plugin=Plugin("1", False), recovery_address=b"\x22" * 20)
+def _(scenario: Scenario) -> None:
+    register(scenario, "one", vm="evm", seats=(BOB,), gas_per_second=4_000_000, funded_address=b"\x11" * 20)
+    register(scenario, "two", vm="evm", seats=(BOB,), gas_per_second=4_000_000, funded_address=CONTRACT)
+    register(scenario, "three", vm="geth", seats=(BOB,), gas_per_second=4_000_000)
+    register(scenario, "four", vm="counter", seats=(BOB,), plugin=PLUGIN, recovery_address=b"\x22" * 20)
     for index in range(4):
-        set_executor(s, NEW + index, 0, f"key {index}")
-    s.advance(2)
-    s.advance(restart=True)
+        set_executor(scenario, NEW + index, seat=0, key=f"key {index}")
+    scenario.advance(2)
+    scenario.advance(restart=True)
 
 
 @DIRECTORY.case("a client rollup takes client legs once it has started", "A51.1 A53.1 A58")
-def _(s: Scenario) -> None:
-    register(s, "new", "client", seats=(BOB,), gas_per_second=50_000_000)
-    set_executor(s, NEW, 0, "new-a")
-    plain = s.bundle(execute(rollup=NEW), expect="UNKNOWN_ROLLUP")
-    while NEW not in s.state.base:
-        s.advance()
-    s.repeat(plain)
-    s.advance(restart=True)
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="client", seats=(BOB,), gas_per_second=50_000_000)
+    set_executor(scenario, NEW, seat=0, key="new-a")
+    plain = scenario.bundle(execute(rollup=NEW), expect="UNKNOWN_ROLLUP")
+    while NEW not in scenario.state.base:
+        scenario.advance()
+    scenario.repeat(plain)
+    scenario.advance(restart=True)
 
 
 @DIRECTORY.case("a request that no node could serve is malformed", "A51.1")
-def _(s: Scenario) -> None:
-    gas = 4_000_000
-    plugin = Plugin("1", False)
-    requests: list[tuple[str, dict[str, Any]]] = [
-        ("evm", {"gas_per_second": gas, "state_quota": 1}),
-        ("geth", {"gas_per_second": gas, "state_quota": 1}),
-        ("counter", {"plugin": plugin, "state_quota": 1}),
-        ("counter", {"seats": (BOB,)}),
-        ("transfer", {"seats": (BOB,), "plugin": plugin}),
-        ("transfer", {"seats": (BOB,) * 17}),
-        ("transfer", {}),
-        ("transfer", {"seats": (BOB,), "state_quota": 1}),
-        ("transfer", {"seats": (BOB,), "gas_per_second": gas}),
-        ("transfer", {"seats": (BOB,), "funded_address": CONTRACT}),
-        ("evm", {"seats": (BOB,), "gas_per_second": gas - 1}),
-        ("evm", {"seats": (BOB,), "gas_per_second": gas, "funded_address": b"short"}),
-        ("transfer", {"state_quota": 1, "call_group": 1}),
-        ("transfer", {"state_quota": 1, "gas_per_second": gas, "security": Security.OPTIMISTIC}),
-        ("transfer", {"seats": (BOB,), "security": Security.OPTIMISTIC}),
-        ("counter", {"plugin": plugin, **OPTIMISTIC}),
-        ("geth", OPTIMISTIC),
-        ("client", OPTIMISTIC),
-        ("client", {"gas_per_second": gas, "state_quota": 1}),
-        ("client", {"seats": (BOB,), "gas_per_second": gas - 1}),
-        ("client", {"seats": (BOB,), "gas_per_second": gas, "funded_address": CONTRACT}),
-        ("client", {"seats": (BOB,), "gas_per_second": gas, "plugin": plugin}),
-        ("amm", VALIDITY),
-        ("data", {"seats": (BOB,)}),
-        ("data", {"recovery_address": b"short"}),
-        ("data", {"fee_recipient": CONTRACT}),
-        ("evm", {"state_quota": 1, "fee_recipient": b"short"}),
-    ]
-    for vm, fields in requests:
-        register(s, "new", vm, "MALFORMED", **fields)
-    register(s, "system", "data", "MALFORMED")
+def _(scenario: Scenario) -> None:
+    min_gas = 4_000_000
+    refuse = partial(register, scenario, "new", expect="MALFORMED")
+
+    # A rollup without seats is embedded, so it has no gas rate, no geth and no plug-in.
+    refuse(vm="evm", gas_per_second=min_gas, state_quota=1)
+    refuse(vm="geth", gas_per_second=min_gas, state_quota=1)
+    refuse(vm="counter", plugin=PLUGIN, state_quota=1)
+
+    # A field is missing, out of range, or meant for another kind of rollup.
+    refuse(vm="counter", seats=(BOB,))
+    refuse(vm="transfer", seats=(BOB,), plugin=PLUGIN)
+    refuse(vm="transfer", seats=(BOB,) * 17)
+    refuse(vm="transfer")
+    refuse(vm="transfer", seats=(BOB,), state_quota=1)
+    refuse(vm="transfer", seats=(BOB,), gas_per_second=min_gas)
+    refuse(vm="transfer", seats=(BOB,), funded_address=CONTRACT)
+    refuse(vm="evm", seats=(BOB,), gas_per_second=min_gas - 1)
+    refuse(vm="evm", seats=(BOB,), gas_per_second=min_gas, funded_address=b"short")
+    refuse(vm="transfer", state_quota=1, call_group=1)
+
+    # An optimistic rollup needs seats, a gas rate and a VM that validators can run.
+    refuse(vm="transfer", state_quota=1, gas_per_second=min_gas, security=Security.OPTIMISTIC)
+    refuse(vm="transfer", seats=(BOB,), security=Security.OPTIMISTIC)
+    refuse(vm="counter", plugin=PLUGIN, **OPTIMISTIC)
+    refuse(vm="geth", **OPTIMISTIC)
+    refuse(vm="client", **OPTIMISTIC)
+
+    # A client rollup needs seats and a gas rate, and has neither ether nor a plug-in.
+    refuse(vm="client", gas_per_second=min_gas, state_quota=1)
+    refuse(vm="client", seats=(BOB,), gas_per_second=min_gas - 1)
+    refuse(vm="client", seats=(BOB,), gas_per_second=min_gas, funded_address=CONTRACT)
+    refuse(vm="client", seats=(BOB,), gas_per_second=min_gas, plugin=PLUGIN)
+
+    refuse(vm="amm", **VALIDITY)
+    refuse(vm="data", seats=(BOB,))
+    refuse(vm="data", recovery_address=b"short")
+    refuse(vm="data", fee_recipient=CONTRACT)
+    refuse(vm="evm", state_quota=1, fee_recipient=b"short")
+    register(scenario, "system", vm="data", expect="MALFORMED")
 
 
 @DIRECTORY.case("names and state quotas are handed out once", "A51.2", registration_fee=1_000)
-def _(s: Scenario) -> None:
-    register(s, "alpha", "data", "NO:system:NAME_TAKEN@*")
-    register(s, "new", "transfer", seats=(BOB,))
-    register(s, "new", "data", "NO:system:NAME_TAKEN@*", BOB)
-    free = 16 << 30
-    register(s, "large", "amm", "NO:system:QUOTA_FULL@*", state_quota=free + 1)
-    register(s, "large", "amm", state_quota=free)
-    register(s, "small", "amm", "NO:system:QUOTA_FULL@*", state_quota=1)
+def _(scenario: Scenario) -> None:
+    register(scenario, "alpha", vm="data", expect="NO:system:NAME_TAKEN@*")
+    register(scenario, "new", vm="transfer", seats=(BOB,))
+    register(scenario, "new", vm="data", payer=BOB, expect="NO:system:NAME_TAKEN@*")
+    register(scenario, "large", vm="amm", state_quota=OPEN.state_bytes + 1, expect="NO:system:QUOTA_FULL@*")
+    register(scenario, "large", vm="amm", state_quota=OPEN.state_bytes)
+    register(scenario, "small", vm="amm", state_quota=1, expect="NO:system:QUOTA_FULL@*")
 
 
 @DIRECTORY.case(
-    "only the accounts that the genesis allows can register", "A51.2", registration=RegistrationRules((BOB,))
+    "only the accounts that the genesis allows can register", "A51.2", registration=RegistrationRules(accounts=(BOB,))
 )
-def _(s: Scenario) -> None:
-    register(s, "news", "data", "NO:system:NOT_ALLOWED@*")
-    register(s, "news", "data", payer=BOB)
+def _(scenario: Scenario) -> None:
+    register(scenario, "news", vm="data", expect=REFUSED)
+    register(scenario, "news", vm="data", payer=BOB)
 
 
 @DIRECTORY.case("the registration fee is due for each seat", "A51.2 A51.3", fee_balances={ALICE: 2_500_000})
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", "NO:system:INSUFFICIENT@*", seats=(BOB,) * 3)
-    register(s, "new", "transfer", seats=(BOB,) * 2)
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", seats=(BOB,) * 3, expect="NO:system:INSUFFICIENT@*")
+    register(scenario, "new", vm="transfer", seats=(BOB,) * 2)
 
 
 @DIRECTORY.case("the last rollup id can be taken once", "A51.2", last_id=U32_MAX - 1)
-def _(s: Scenario) -> None:
-    register(s, "one", "data")
-    register(s, "two", "data", "NO:system:DIRECTORY_FULL@*")
+def _(scenario: Scenario) -> None:
+    register(scenario, "one", vm="data")
+    register(scenario, "two", vm="data", expect="NO:system:DIRECTORY_FULL@*")
 
 
 @DIRECTORY.case("a certificate under a replaced key fails from the next epoch on", "A50.1 A52.3")
-def _(s: Scenario) -> None:
-    set_executor(s, EPSILON, 0, "epsilon-b")
-    set_executor(s, EPSILON, 0, "epsilon-c")
-    s.advance(2, restart=True)
-    first = s.bundle(put(EPSILON, "kv/a"))
-    second = s.bundle(put(EPSILON, "kv/b"))
-    s.yes(first, EPSILON, signers={0: 2}, expect="BAD_SIGNATURE")
-    s.yes(first, EPSILON)
-    s.advance()
-    s.yes(second, EPSILON, expect="BAD_SIGNATURE")
-    s.yes(second, EPSILON, signers={0: 1}, expect="BAD_SIGNATURE")
-    s.advance(restart=True)
-    s.yes(second, EPSILON, signers={0: 2})
+def _(scenario: Scenario) -> None:
+    with_key_b = {0: 1}
+    with_key_c = {0: 2}
+    set_executor(scenario, EPSILON, seat=0, key="epsilon-b")
+    set_executor(scenario, EPSILON, seat=0, key="epsilon-c")
+    scenario.advance(2, restart=True)
+    first = scenario.bundle(put(EPSILON, "kv/a"))
+    second = scenario.bundle(put(EPSILON, "kv/b"))
+    scenario.yes(first, EPSILON, signers=with_key_c, expect="BAD_SIGNATURE")
+    scenario.yes(first, EPSILON)
+    scenario.advance()
+    scenario.yes(second, EPSILON, expect="BAD_SIGNATURE")
+    scenario.yes(second, EPSILON, signers=with_key_b, expect="BAD_SIGNATURE")
+    scenario.advance(restart=True)
+    scenario.yes(second, EPSILON, signers=with_key_c)
 
 
 @DIRECTORY.case("a verdict that the log has stored outlives its key", "A52.4")
-def _(s: Scenario) -> None:
-    set_executor(s, EPSILON, 0, "epsilon-b")
-    register(s, "news", "data")
-    bundle = s.bundle(put(DELTA), put(EPSILON), at=4)
-    s.yes(bundle, EPSILON)
-    s.advance(3)
-    s.yes(bundle, DELTA)
+def _(scenario: Scenario) -> None:
+    set_executor(scenario, EPSILON, seat=0, key="epsilon-b")
+    register(scenario, "news", vm="data")
+    bundle = scenario.bundle(put(DELTA), put(EPSILON), at=4)
+    scenario.yes(bundle, EPSILON)
+    scenario.advance(3)
+    scenario.yes(bundle, DELTA)
 
 
 @DIRECTORY.case("only a seat's account sets its key, and no key serves twice", "A52.1 A52.2")
-def _(s: Scenario) -> None:
-    set_executor(s, DELTA, 0, "fresh", "BAD_SIGNATURE", owner=ALICE)
-    s.bundle(leg(0, op("set_executor", encode(ExecutorKey(DELTA, 0, bytes(32), bytes(64))))), expect="MALFORMED")
-    for rollup, seat in ((DELTA, 3), (ALPHA, 0), (NEW, 0)):
-        set_executor(s, rollup, seat, "fresh", "NO:system:UNKNOWN_SEAT@*")
-    set_executor(s, DELTA, 0, "fresh", "NO:system:NOT_ALLOWED@*", ALICE)
-    set_executor(s, DELTA, 0, "fresh")
+def _(scenario: Scenario) -> None:
+    set_executor(scenario, DELTA, seat=0, key="fresh", owner=ALICE, expect="BAD_SIGNATURE")
+    zero_key = ExecutorKey(DELTA, 0, bytes(32), bytes(64))
+    run(scenario, ALICE, "set_executor", encode(zero_key), expect="MALFORMED")
+    set_executor(scenario, DELTA, seat=3, key="fresh", expect="NO:system:UNKNOWN_SEAT@*")
+    set_executor(scenario, ALPHA, seat=0, key="fresh", expect="NO:system:UNKNOWN_SEAT@*")
+    set_executor(scenario, NEW, seat=0, key="fresh", expect="NO:system:UNKNOWN_SEAT@*")
+    set_executor(scenario, DELTA, seat=0, key="fresh", payer=ALICE, expect=REFUSED)
+    set_executor(scenario, DELTA, seat=0, key="fresh")
     for key in ("fresh", "delta-a", "zeta-a", "v0"):
-        set_executor(s, DELTA, 1, key, "NO:system:KEY_TAKEN@*")
+        set_executor(scenario, DELTA, seat=1, key=key, expect="NO:system:KEY_TAKEN@*")
 
 
 @DIRECTORY.case("a full system state still lets each seat get one key per epoch", "A52.5", room=0)
-def _(s: Scenario) -> None:
-    set_executor(s, DELTA, 0, "first")
-    set_executor(s, DELTA, 0, "second", "STATE_FULL")
-    register(s, "news", "data", "STATE_FULL", BOB)
-    s.advance(3)
-    set_executor(s, DELTA, 0, "second")
+def _(scenario: Scenario) -> None:
+    set_executor(scenario, DELTA, seat=0, key="first")
+    set_executor(scenario, DELTA, seat=0, key="second", expect="STATE_FULL")
+    register(scenario, "news", vm="data", payer=BOB, expect="STATE_FULL")
+    scenario.advance(3)
+    set_executor(scenario, DELTA, seat=0, key="second")
 
 
-def _run(s: Scenario, name: str, *arguments: Any, payer: bytes = ALICE, expect: str = "COMMIT") -> None:
-    s.bundle(leg(0, op(name, *arguments), signer=payer), payer=payer, expect=expect)
-
-
-def _pay_ether(s: Scenario, nonce: int, expect: str = "COMMIT") -> None:
-    transaction = sign_as_sender(
-        make_transaction(chain_id=s.state.amended_genesis.get_rollup(NEW).chain_id, nonce=nonce)
-    )
-    s.add(encode((7, EvmTerms(0), [transaction.raw])), "a payment on the new chain", expect)
+def _pay_ether(scenario: Scenario, nonce: int) -> None:
+    chain_id = scenario.state.amended_genesis.get_rollup(NEW).chain_id
+    scenario.add(encode_plain(make_transaction(chain_id=chain_id, nonce=nonce)), "a payment on the new chain")
 
 
 @DIRECTORY.case("an embedded EVM rollup keeps its gas budget for good", "A51.2 A51.3 A53.4", unbonding_ms=5_000)
-def _(s: Scenario) -> None:
-    register(s, "one", "evm", REFUSED, state_quota=1, call_group=2)
-    register(s, "one", "evm", state_quota=1 << 30, call_group=1, funded_address=make_transaction().sender)
-    register(s, "two", "evm", state_quota=1, call_group=1, fee_recipient=CONTRACT)
-    register(s, "three", "evm", "NO:system:QUOTA_FULL@*", state_quota=1)
-    s.advance(3)
-    _pay_ether(s, 0)
-    s.advance(3, restart=True)
-    _pay_ether(s, 1)
-    register(s, "three", "evm", "NO:system:QUOTA_FULL@*", state_quota=1)
+def _(scenario: Scenario) -> None:
+    register(scenario, "one", vm="evm", state_quota=1, call_group=2, expect=REFUSED)
+    register(scenario, "one", vm="evm", state_quota=1 << 30, call_group=1, funded_address=ALICE_ADDRESS)
+    register(scenario, "two", vm="evm", state_quota=1, call_group=1, fee_recipient=CONTRACT)
+    register(scenario, "three", vm="evm", state_quota=1, expect="NO:system:QUOTA_FULL@*")
+    scenario.advance(3)
+    _pay_ether(scenario, nonce=0)
+    scenario.advance(3, restart=True)
+    _pay_ether(scenario, nonce=1)
+    register(scenario, "three", vm="evm", state_quota=1, expect="NO:system:QUOTA_FULL@*")
 
 
 @DIRECTORY.case("with an L1, the ether of a new chain comes from deposits", "A51.2 A53.4", has_l1=True)
-def _(s: Scenario) -> None:
-    register(s, "one", "evm", REFUSED, state_quota=1 << 20, funded_address=CONTRACT)
-    register(s, "one", "evm", REFUSED, funded_address=CONTRACT, **OPTIMISTIC)
-    register(s, "one", "evm", state_quota=1 << 20)
-    register(s, "attested", "evm", seats=(BOB,), gas_per_second=4_000_000, funded_address=CONTRACT)
-    s.advance(3)
-    with s.inbox_range():
-        s.entry(deposit(NEW, bytes(12) + make_transaction().sender, 10**9), "a deposit")
-    _pay_ether(s, 0)
-    s.advance(3, restart=True)
+def _(scenario: Scenario) -> None:
+    register(scenario, "one", vm="evm", state_quota=1 << 20, funded_address=CONTRACT, expect=REFUSED)
+    register(scenario, "one", vm="evm", funded_address=CONTRACT, **OPTIMISTIC, expect=REFUSED)
+    register(scenario, "one", vm="evm", state_quota=1 << 20)
+    register(scenario, "attested", vm="evm", seats=(BOB,), gas_per_second=4_000_000, funded_address=CONTRACT)
+    scenario.advance(3)
+    with scenario.inbox_range():
+        scenario.entry(deposit(NEW, bytes(12) + ALICE_ADDRESS, 10**9), "a deposit")
+    _pay_ether(scenario, nonce=0)
+    scenario.advance(3, restart=True)
 
 
-@DIRECTORY.case("a genesis without gas admits no secured rollup", "A51.2", registration=RegistrationRules(None, (), 0))
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", REFUSED, **OPTIMISTIC)
-    register(s, "new", "transfer", seats=(BOB,))
+@DIRECTORY.case(
+    "a genesis without gas admits no secured rollup",
+    "A51.2",
+    registration=RegistrationRules(accounts=None, gas_per_second=0),
+)
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", **OPTIMISTIC, expect=REFUSED)
+    register(scenario, "new", vm="transfer", seats=(BOB,))
 
 
 @DIRECTORY.case(
     "the registration rules limit the places, which stay taken",
     "A51.2 A51.3",
     unbonding_ms=2_000,
-    registration=RegistrationRules(None, state_bytes=1 << 40, places=300),
+    registration=RegistrationRules(accounts=None, state_bytes=1 << 40, places=300),
 )
-def _(s: Scenario) -> None:
-    register(s, "large", "amm", state_quota=299 << 29)
-    register(s, "news", "data")
-    register(s, "late", "data", "NO:system:DIRECTORY_FULL@*")
-    s.advance(6)
-    s.bundle(put(NEW))
-    register(s, "late", "data", "NO:system:DIRECTORY_FULL@*")
+def _(scenario: Scenario) -> None:
+    bytes_per_place = 512 << 20
+    register(scenario, "large", vm="amm", state_quota=299 * bytes_per_place)
+    register(scenario, "news", vm="data")
+    register(scenario, "late", vm="data", expect="NO:system:DIRECTORY_FULL@*")
+    scenario.advance(6)
+    scenario.bundle(put(NEW))
+    register(scenario, "late", vm="data", expect="NO:system:DIRECTORY_FULL@*")
 
 
 @DIRECTORY.case("secured rollups register, and users escape from them", "A53.4", **SECURED)
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", **OPTIMISTIC)
-    register(s, "chain", "evm", **OPTIMISTIC)
-    register(s, "proven", "transfer", **VALIDITY)
-    for index, name in enumerate(("new", "chain", "proven")):
-        set_executor(s, NEW + index, 0, f"{name}-a")
-    s.advance(3)
-    s.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5), op("send", NEW + 2, "usd", ALICE, 6)))
-    s.advance(3, restart=True)
-    s.certify(make_true_assertion(s.state, NEW, 0), "assertion", expect="UNBONDED")
-    _run(s, "bond", 1_000_000, payer=BOB)
-    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
-    s.bundle(leg(NEW, op("send", ALPHA, "usd", ALICE, 5)), within=0)
-    s.advance(2)
-    s.certify(make_true_assertion(s.state, NEW, 1), "assertion")
-    s.advance(3)
-    s.expected_credits = {4: [5, 6], 11: [5]}
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", **OPTIMISTIC)
+    register(scenario, "chain", vm="evm", **OPTIMISTIC)
+    register(scenario, "proven", vm="transfer", **VALIDITY)
+    for rollup, name in enumerate(("new", "chain", "proven"), start=NEW):
+        set_executor(scenario, rollup, seat=0, key=f"{name}-a")
+    scenario.advance(3)
+    scenario.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5), op("send", NEW + 2, "usd", ALICE, 6)))
+    scenario.advance(3, restart=True)
+    _assert_segment(scenario, 0, expect="UNBONDED")
+    run(scenario, BOB, "bond", 1_000_000)
+    _assert_segment(scenario, 0)
+    scenario.bundle(leg(NEW, op("send", ALPHA, "usd", ALICE, 5)), within=0)
+    scenario.advance(2)
+    _assert_segment(scenario, 1)
+    scenario.advance(3)
+    scenario.expected_credits = {4: [5, 6], 11: [5]}
 
 
 @DIRECTORY.case("a seat passes to the account that has accepted it", "A52.6 A52.7")
-def _(s: Scenario) -> None:
-    _run(s, "transfer_seat", EPSILON, 0, ALICE, expect=REFUSED)
-    _run(s, "transfer_seat", EPSILON, 1, ALICE, payer=BOB, expect="NO:system:UNKNOWN_SEAT@*")
-    _run(s, "transfer_seat", EPSILON, 0, ALICE, 0, payer=BOB, expect="NO:system:BAD_ARGUMENT@*")
-    _run(s, "transfer_seat", EPSILON, 0, b"short", payer=BOB, expect="NO:system:BAD_ARGUMENT@*")
-    _run(s, "transfer_seat", EPSILON, 0, ALICE, payer=BOB)
-    s.advance(3)
-    set_executor(s, EPSILON, 0, "epsilon-b", payer=ALICE)
-    set_executor(s, EPSILON, 0, "epsilon-c")
-    s.advance(3, restart=True)
-    s.yes(s.bundle(put(EPSILON)), EPSILON, signers={0: 1})
-    set_executor(s, EPSILON, 0, "epsilon-d", REFUSED)
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "transfer_seat", EPSILON, 0, ALICE, fails="NOT_ALLOWED")
+    run(scenario, BOB, "transfer_seat", EPSILON, 1, ALICE, fails="UNKNOWN_SEAT")
+    run(scenario, BOB, "transfer_seat", EPSILON, 0, ALICE, 0, fails="BAD_ARGUMENT")
+    run(scenario, BOB, "transfer_seat", EPSILON, 0, b"short", fails="BAD_ARGUMENT")
+    run(scenario, BOB, "transfer_seat", EPSILON, 0, ALICE)
+    scenario.advance(3)
+    set_executor(scenario, EPSILON, seat=0, key="epsilon-b", payer=ALICE)
+    set_executor(scenario, EPSILON, seat=0, key="epsilon-c", payer=BOB)
+    scenario.advance(3, restart=True)
+    bundle = scenario.bundle(put(EPSILON))
+    scenario.yes(bundle, EPSILON, signers={0: 1})
+    set_executor(scenario, EPSILON, seat=0, key="epsilon-d", payer=BOB, expect=REFUSED)
+
+
+def _assert_false_yes(scenario: Scenario) -> None:
+    """Let Bob's seat certify a false YES, and assert its segment. He is slashed once that is final."""
+    failing = scenario.bundle(fail(NEW))
+    scenario.yes(failing, NEW, is_false=True)
+    scenario.advance(2)
+    _assert_segment(scenario, 0)
 
 
 @DIRECTORY.case(
@@ -385,115 +409,120 @@ def _(s: Scenario) -> None:
     fee_balances=dict.fromkeys((ALICE, BOB, CAROL), 10**9),
     **SECURED,
 )
-def _(s: Scenario) -> None:
-    for rollup, name in enumerate(("new", "other"), NEW):
-        register(s, name, "transfer", **OPTIMISTIC | {"seats": (BOB, ALICE)})
-        set_executor(s, rollup, 0, f"{name}-a")
-        set_executor(s, rollup, 1, f"{name}-b", payer=ALICE)
-    s.advance(3)
+def _(scenario: Scenario) -> None:
+    other = NEW + 1
+    names = {NEW: "new", other: "other"}
+    for rollup, name in names.items():
+        register(scenario, name, vm="transfer", **OPTIMISTIC | {"seats": (BOB, ALICE)})
+        set_executor(scenario, rollup, seat=0, key=f"{name}-a")
+        set_executor(scenario, rollup, seat=1, key=f"{name}-b", payer=ALICE)
+    scenario.advance(3)
     for account in (BOB, CAROL):
-        _run(s, "bond", 1_000_000, payer=account)
-    s.yes(s.bundle(fail(NEW)), NEW, is_false=True)
-    s.advance(2)
-    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
-    _run(s, "transfer_seat", NEW, 0, CAROL, expect=REFUSED)
-    s.advance(2)
-    _run(s, "transfer_seat", NEW, 0, CAROL, payer=BOB, expect=REFUSED)
-    for rollup, name in enumerate(("new", "other"), NEW):
-        _run(s, "transfer_seat", rollup, 0, CAROL)
-        set_executor(s, rollup, 0, f"{name}-c", payer=CAROL)
-    s.advance(3)
-    s.certify(HeartbeatAttestation(NEW, 1), "heartbeat", signers={0: 2}, expect="BAD_SIGNATURE")
-    s.yes(s.bundle(put(NEW + 1)), NEW + 1, signers={0: 2})
+        run(scenario, account, "bond", 1_000_000)
+    _assert_false_yes(scenario)
+    run(scenario, ALICE, "transfer_seat", NEW, 0, CAROL, fails="NOT_ALLOWED")
+    scenario.advance(2)
+
+    # Bob is now slashed, so Alice controls his seats.
+    run(scenario, BOB, "transfer_seat", NEW, 0, CAROL, fails="NOT_ALLOWED")
+    for rollup, name in names.items():
+        run(scenario, ALICE, "transfer_seat", rollup, 0, CAROL)
+        set_executor(scenario, rollup, seat=0, key=f"{name}-c", payer=CAROL)
+    scenario.advance(3)
+    scenario.certify(HeartbeatAttestation(NEW, 1), "heartbeat", signers={0: 2}, expect="BAD_SIGNATURE")
+    bundle = scenario.bundle(put(other))
+    scenario.yes(bundle, other, signers={0: 2})
 
 
 @DIRECTORY.case("bundles cannot take the room of deliveries", "A19", max_pending_items_per_rollup=4)
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for _ in range(4):
-        s.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)), expect="PENDING")
-    s.bundle(leg(ALPHA, *(op("send", DELTA, "usd", to, n) for n, to in enumerate((BOB, CAROL, BOB, CAROL), 1))))
-    s.expected_credits = {1: [2]}
+        scenario.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)), expect="PENDING")
+    recipients = (BOB, CAROL, BOB, CAROL)
+    sends = [op("send", DELTA, "usd", recipient, amount) for amount, recipient in enumerate(recipients, start=1)]
+    scenario.bundle(leg(ALPHA, *sends))
+    scenario.expected_credits = {1: [2]}
 
 
 @DIRECTORY.case(
     "a slashed owner keeps control of an attested seat, and of a rollup without another owner", "A52.6", **SECURED
 )
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", **OPTIMISTIC)
-    register(s, "attested", "transfer", seats=(BOB, ALICE))
-    set_executor(s, NEW, 0, "new-a")
-    s.advance(3)
-    _run(s, "bond", 1_000_000, payer=BOB)
-    s.yes(s.bundle(fail(NEW)), NEW, is_false=True)
-    s.advance(2)
-    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
-    s.advance(2)
-    assert s.state.staking.stakes[BOB].is_slashed
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", **OPTIMISTIC)
+    register(scenario, "attested", vm="transfer", seats=(BOB, ALICE))
+    set_executor(scenario, NEW, seat=0, key="new-a")
+    scenario.advance(3)
+    run(scenario, BOB, "bond", 1_000_000)
+    _assert_false_yes(scenario)
+    scenario.advance(2)
+    assert scenario.state.staking.stakes[BOB].is_slashed
     for rollup in (NEW, NEW + 1):
-        _run(s, "transfer_seat", rollup, 0, CAROL, payer=BOB)
+        run(scenario, BOB, "transfer_seat", rollup, 0, CAROL)
+
+
+def _start_secured_rollups(scenario: Scenario) -> int:
+    """Start `NEW` as an optimistic rollup beside a validity rollup, and return the id of the latter."""
+    proven = NEW + 1
+    register(scenario, "new", vm="transfer", **OPTIMISTIC)
+    register(scenario, "proven", vm="transfer", **VALIDITY)
+    set_executor(scenario, NEW, seat=0, key="new-a")
+    set_executor(scenario, proven, seat=0, key="proven-a")
+    scenario.advance(3)
+    run(scenario, BOB, "bond", 1_000_000)
+    return proven
 
 
 @DIRECTORY.case(
     "a secured send to a validity rollup or an unknown one counts until it is final", "A19 A28.7 W7", **SECURED
 )
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", **OPTIMISTIC)
-    register(s, "proven", "transfer", **VALIDITY)
-    set_executor(s, NEW, 0, "new-a")
-    set_executor(s, NEW + 1, 0, "proven-a")
-    s.advance(3)
-    _run(s, "bond", 1_000_000, payer=BOB)
-    for destination in (ALPHA, NEW + 1, NEW + 2):
-        s.bundle(leg(NEW, op("send", destination, "usd", ALICE, 5)), within=0)
-    register(s, "later", "transfer", state_quota=1 << 20)
-    s.advance(2)
-    assert +s.state.transfers.in_flight == {(NEW, NEW + 1): 1, (NEW, NEW + 2): 1}
-    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
-    s.advance(4, restart=True)
-    assert not +s.state.transfers.in_flight
+def _(scenario: Scenario) -> None:
+    proven = _start_secured_rollups(scenario)
+    unknown = proven + 1
+    for destination in (ALPHA, proven, unknown):
+        scenario.bundle(leg(NEW, op("send", destination, "usd", ALICE, 5)), within=0)
+    register(scenario, "later", vm="transfer", state_quota=1 << 20)
+    scenario.advance(2)
+    assert sorted(scenario.state.transfers.in_flight.elements()) == [(NEW, proven), (NEW, unknown)]
+    _assert_segment(scenario, 0)
+    scenario.advance(4, restart=True)
+    assert not any(scenario.state.transfers.in_flight.values())
 
 
 @DIRECTORY.case(
     "transfers from a secured rollup wait while a validity rollup has many unproven steps",
     "Z8.3",
     has_l1=True,
-    executes=None,
     **SECURED,
 )
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", **OPTIMISTIC)
-    register(s, "proven", "transfer", **VALIDITY)
-    set_executor(s, NEW, 0, "new-a")
-    set_executor(s, NEW + 1, 0, "proven-a")
-    s.advance(3)
-    _run(s, "bond", 1_000_000, payer=BOB)
+def _(scenario: Scenario) -> None:
+    proven = _start_secured_rollups(scenario)
     for _ in range(8):
-        with s.inbox_range():
+        with scenario.inbox_range():
             for _ in range(64):
-                s.entry(deposit(NEW + 1, BOB, 1), "deposit")
-        s.advance()
-    with s.inbox_range():
-        s.entry(deposit(NEW, ALICE, 5), "deposit")
+                scenario.entry(deposit(proven, BOB, 1), "deposit")
+        scenario.advance()
+    with scenario.inbox_range():
+        scenario.entry(deposit(NEW, ALICE, 5), "deposit")
     for amount in (2, 3):
-        s.bundle(leg(NEW, op("send", NEW + 1, "eth", ALICE, amount)), within=0)
-    s.advance(2)
-    s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
-    s.advance(5)
-    assert len(s.state.transfers.queues[NEW + 1].values) == 2
+        scenario.bundle(leg(NEW, op("send", proven, "eth", ALICE, amount)), within=0)
+    scenario.advance(2)
+    _assert_segment(scenario, 0)
+    scenario.advance(5)
+    assert len(scenario.state.transfers.queues[proven].values) == 2
 
 
 @DIRECTORY.case("a send to a data rollup fails for its destination, and not for a quota", "A28")
-def _(s: Scenario) -> None:
-    register(s, "news", "data")
-    s.advance(3)
-    s.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5)), expect="NO:alpha:BAD_DESTINATION@*")
+def _(scenario: Scenario) -> None:
+    register(scenario, "news", vm="data")
+    scenario.advance(3)
+    scenario.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5)), expect="NO:alpha:BAD_DESTINATION@*")
 
 
 @DIRECTORY.case(
     "the registration fee may take the whole fee balance", "A51.2", fee_balances={ALICE: 1_001_000}, **FLAT_FEES
 )
-def _(s: Scenario) -> None:
-    register(s, "news", "data")
+def _(scenario: Scenario) -> None:
+    register(scenario, "news", vm="data")
 
 
 def _make_rich_network() -> Genesis:
@@ -501,15 +530,15 @@ def _make_rich_network() -> Genesis:
 
 
 @DIRECTORY.case("a supply of 2^62 excludes only validity rollups", "A51.2", make=_make_rich_network)
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", REFUSED, **VALIDITY)
-    register(s, "new", "transfer", **OPTIMISTIC)
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", **VALIDITY, expect=REFUSED)
+    register(scenario, "new", vm="transfer", **OPTIMISTIC)
 
 
 @DIRECTORY.case("verdicts and the roots of a closing block outlast a change of the directory", "A50.1 A8.9 A11.6")
-def _(s: Scenario) -> None:
-    register(s, "news", "data")
-    s.bundle(put(ALPHA), put(EPSILON), within=6, expect="TIMEOUT:epsilon")
-    s.advance(2)
-    s.roots(2)
-    s.advance(4)
+def _(scenario: Scenario) -> None:
+    register(scenario, "news", vm="data")
+    scenario.bundle(put(ALPHA), put(EPSILON), within=6, expect="TIMEOUT:epsilon")
+    scenario.advance(2)
+    scenario.roots(of_height=2)
+    scenario.advance(4)

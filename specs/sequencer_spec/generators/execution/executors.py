@@ -10,100 +10,108 @@ EXECUTOR = Suite(has_executors=True, executes=DELTA)
 
 
 @EXECUTOR.case("an executor applies a bundle only when it commits", "A11.1 A11.4")
-def _(s: Scenario) -> None:
-    bundle = s.bundle(leg(DELTA, op("transfer", "usd", BOB, 5)), put(ALPHA))
-    s.advance()
-    s.advance(restart=True)
-    s.yes(bundle)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(leg(DELTA, op("transfer", "usd", BOB, 5)), put(ALPHA))
+    scenario.advance()
+    scenario.advance(restart=True)
+    scenario.yes(bundle)
 
 
 @EXECUTOR.case("an executor applies nothing of a bundle that another rollup refuses", "A11.2")
-def _(s: Scenario) -> None:
-    bundle = s.bundle(fail(EPSILON), put(DELTA), expect="NO:epsilon:*")
-    s.yes(bundle)
-    s.no(bundle, EPSILON)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(fail(EPSILON), put(DELTA), expect="NO:epsilon:*")
+    scenario.yes(bundle, DELTA)
+    scenario.no(bundle, EPSILON)
 
 
 @EXECUTOR.case("an executor times a bundle out at the same height as a validator", "A8.9")
-def _(s: Scenario) -> None:
-    s.hold(within=6, expect="TIMEOUT:delta", at=7)
-    s.advance(6)
+def _(scenario: Scenario) -> None:
+    scenario.hold(within=6, expect="TIMEOUT:delta", at=7)
+    scenario.advance(6)
 
 
 @EXECUTOR.case("an executor applies sends and deliveries", "A19.1 A19.5")
-def _(s: Scenario) -> None:
-    s.yes(s.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", DELTA, "usd", BOB, 6))))
-    s.advance()
-    s.roots(1)
-    s.expected_credits = {1: [5, 6]}
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", DELTA, "usd", BOB, 6)))
+    scenario.yes(bundle)
+    scenario.advance()
+    scenario.roots(of_height=1)
+    scenario.expected_credits = {1: [5, 6]}
 
 
 @EXECUTOR.case(
     "a false YES freezes the rollup, and the dispute survives a restart", "A12.1 A12.3 A12.5 A12.7", is_negative=True
 )
-def _(s: Scenario) -> None:
-    bundle = s.bundle(put(DELTA), fail(DELTA), put(ALPHA))
-    s.advance()
-    s.yes(bundle, is_false=True)
-    s.advance(restart=True)
-    s.yes(s.hold("kv/b"))
+def _(scenario: Scenario) -> None:
+    failing = scenario.bundle(put(DELTA), fail(DELTA), put(ALPHA))
+    scenario.advance()
+    scenario.yes(failing, is_false=True)
+    scenario.advance(restart=True)
+    later = scenario.hold("kv/b")
+    scenario.yes(later)
 
 
 @EXECUTOR.case(
     "false outputs freeze the rollup, and embedded legs still use them", "A12.1 A12.4 A12.5", is_negative=True
 )
-def _(s: Scenario) -> None:
-    s.yes(
-        s.bundle(leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value"))),
-        outputs=[(0, "value", 8)],
-        is_false=True,
-    )
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")))
+    scenario.yes(bundle, outputs=[(0, "value", 8)], is_false=True)
 
 
 @EXECUTOR.case("a false NO or a false reason is disputed without a freeze", "A12.5")
-def _(s: Scenario) -> None:
-    s.no(s.hold(expect="NO:delta:*"), is_false=True)
-    s.no(s.bundle(fail(DELTA), expect="NO:delta:VM_ERROR@legs[0]"), reason="VM_ERROR@legs[0]", is_false=True)
+def _(scenario: Scenario) -> None:
+    valid = scenario.hold(expect="NO:delta:*")
+    scenario.no(valid, is_false=True)
+    failing = scenario.bundle(fail(DELTA), expect="NO:delta:VM_ERROR@legs[0]")
+    scenario.no(failing, reason="VM_ERROR@legs[0]", is_false=True)
 
 
 @EXECUTOR.case("a false YES is disputed when its bundle aborts, without a freeze", "A12.5")
-def _(s: Scenario) -> None:
-    bundle = s.bundle(fail(EPSILON), fail(DELTA), expect="NO:epsilon:*")
-    s.yes(bundle, is_false=True)
-    s.advance(restart=True)
-    s.no(bundle, EPSILON)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(fail(EPSILON), fail(DELTA), expect="NO:epsilon:*")
+    scenario.yes(bundle, DELTA, is_false=True)
+    scenario.advance(restart=True)
+    scenario.no(bundle, EPSILON)
 
 
 @EXECUTOR.case("false roots are disputed, but they enter the commitment", "A12.6 A11.6", is_negative=True)
-def _(s: Scenario) -> None:
-    s.yes(s.hold())
-    s.advance()
-    s.roots(1)
-    s.advance(restart=True)
-    s.roots(2, state_root=bytes(32))
+def _(scenario: Scenario) -> None:
+    bundle = scenario.hold()
+    scenario.yes(bundle)
+    scenario.advance()
+    scenario.roots(of_height=1)
+    scenario.advance(restart=True)
+    scenario.roots(of_height=2, state_root=bytes(32))
 
 
 @EXECUTOR.case("a false verdict that never counted is not disputed", "A12.5")
-def _(s: Scenario) -> None:
-    s.bundle(put(DELTA), expect="PENDING")
-    bundle = s.bundle(fail(EPSILON), put(DELTA), expect="NO:epsilon:*")
-    s.no(bundle, assumption=bytes(32))
-    s.no(bundle, EPSILON)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(DELTA), expect="PENDING")
+    bundle = scenario.bundle(fail(EPSILON), put(DELTA), expect="NO:epsilon:*")
+    scenario.no(bundle, DELTA, assumption=bytes(32))
+    scenario.no(bundle, EPSILON)
 
 
 @EXECUTOR.case("after 16 disputes of one kind, a new signer and a freeze are still disputed", "A12.1 A12.5")
-def _(s: Scenario) -> None:
-    for signers in (*[{0: 0, 1: 1}] * 16, {1: 1, 2: 2}):
-        bundle = s.bundle(fail(DELTA), put(ALPHA, value=ref(0, "absent")), expect="NO:alpha:NO_OUTPUT*")
-        s.yes(bundle, is_false=True, signers=signers)
-    s.yes(s.bundle(fail(DELTA)), is_false=True)
+def _(scenario: Scenario) -> None:
+    def lie_without_freeze(signers: dict[int, int]) -> None:
+        aborting = scenario.bundle(fail(DELTA), put(ALPHA, value=ref(0, "absent")), expect="NO:alpha:NO_OUTPUT*")
+        scenario.yes(aborting, is_false=True, signers=signers)
+
+    for _ in range(16):
+        lie_without_freeze(signers={0: 0, 1: 1})
+    lie_without_freeze(signers={1: 1, 2: 2})
+    freezing = scenario.bundle(fail(DELTA))
+    scenario.yes(freezing, is_false=True)
 
 
 @EXECUTOR.case(
     "an executor of a registered rollup starts with it", "A53.1", make=directory.make_network, executes=directory.NEW
 )
-def _(s: Scenario) -> None:
-    directory.register(s, "new", "transfer", seats=(BOB,))
-    directory.set_executor(s, directory.NEW, 0, "new-a")
-    s.advance(3)
-    s.yes(s.bundle(put(directory.NEW)), directory.NEW)
+def _(scenario: Scenario) -> None:
+    directory.register(scenario, "new", vm="transfer", seats=(BOB,))
+    directory.set_executor(scenario, directory.NEW, seat=0, key="new-a")
+    scenario.advance(3)
+    bundle = scenario.bundle(put(directory.NEW))
+    scenario.yes(bundle, directory.NEW)

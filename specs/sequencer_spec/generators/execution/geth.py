@@ -12,77 +12,84 @@ from sequencer_spec.generators.samples import fill
 GETH_BLOCKS = Suite(make_ethereum_genesis, executes=GETH)
 
 
-def _publish(s: Scenario, nonce: int, gas: int = 50_000) -> None:
-    s.bundle(make_plain_leg(pay(GETH, nonce, gas=gas), rollup=GETH))
+def _publish(scenario: Scenario, nonce: int, gas: int = 50_000) -> None:
+    """Add a plain wrapper with one payment."""
+    scenario.bundle(make_plain_leg(pay(GETH, nonce, gas=gas), rollup=GETH))
 
 
 @GETH_BLOCKS.case("a block takes the items of its second, and is sealed once they are decided", "A38.1 A49.1")
-def _(s: Scenario) -> None:
-    _publish(s, 0)
-    wrap(s, pay(GETH, 1), deps=[fill(1)], expect="DEP:*")
-    slow = wrap(s, pay(GETH, 1), expect="NO:geth:*")
-    s.advance()
-    dep = s.bundle(fail(DELTA), expect="NO:delta:*")
-    wrap(s, pay(GETH, 1), deps=[dep], expect="DEP:*")
-    _publish(s, 1)
-    s.advance(restart=True)
-    s.no(dep)
-    s.advance()
-    s.no(slow, GETH, "REVERT@legs[0]")
-    s.advance()
-    s.yes(wrap(s, pay(GETH, 2)), GETH)
-    s.advance()
+def _(scenario: Scenario) -> None:
+    _publish(scenario, nonce=0)
+    wrap(scenario, pay(GETH, nonce=1), deps=[fill(1)], expect="DEP:*")
+    slow = wrap(scenario, pay(GETH, nonce=1), expect="NO:geth:*")
+    scenario.advance()
+    dep = scenario.bundle(fail(DELTA), expect="NO:delta:*")
+    wrap(scenario, pay(GETH, nonce=1), deps=[dep], expect="DEP:*")
+    _publish(scenario, nonce=1)
+    scenario.advance(restart=True)
+    scenario.no(dep)
+    scenario.advance()
+    scenario.no(slow, GETH, "REVERT@legs[0]")
+    scenario.advance()
+    prompt = wrap(scenario, pay(GETH, nonce=2))
+    scenario.yes(prompt, GETH)
+    scenario.advance()
 
 
 @GETH_BLOCKS.case("a verdict within 18 blocks renews the bundles behind it", "A25.3 A25.4")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
+    def refuse(bundle: bytes, after_blocks: int, next_deadline: int) -> None:
+        scenario.advance(after_blocks)
+        scenario.no(bundle, GETH, "REVERT@legs[0]")
+        assert scenario.state.undecided[0].deadline == next_deadline
+
     bundles = [
-        wrap(s, pay(GETH, nonce), pay(REMOTE, 5 + nonce), within=40, expect="NO:*" if nonce < 3 else "PENDING")
+        wrap(scenario, pay(GETH, nonce), pay(REMOTE, 5 + nonce), within=40, expect="NO:*" if nonce < 3 else "PENDING")
         for nonce in range(5)
     ]
-    for bundle, blocks, deadline in zip(bundles[:3], (9, 9, 1), (20, 29, 29), strict=True):
-        s.advance(blocks)
-        s.no(bundle, GETH, "REVERT@legs[0]")
-        assert s.state.undecided[0].deadline == deadline
+    refuse(bundles[0], after_blocks=9, next_deadline=20)
+    refuse(bundles[1], after_blocks=9, next_deadline=29)
+    refuse(bundles[2], after_blocks=1, next_deadline=29)
 
 
 @GETH_BLOCKS.case("a block stops at the first item that exceeds its gas limit", "A38.1")
-def _(s: Scenario) -> None:
-    waiting = wrap(s, pay(GETH), pay(REMOTE, 5), expect="NO:*")
+def _(scenario: Scenario) -> None:
+    waiting = wrap(scenario, pay(GETH), pay(REMOTE, nonce=5), expect="NO:*")
     for nonce, gas in enumerate((4_000_000, 4_388_609, 3_999_999, 21_000)):
-        s.advance()
-        _publish(s, nonce, gas)
-    s.no(waiting, REMOTE, "NONCE@legs[1]")
-    s.advance()
-    s.advance()
-    s.advance()
+        scenario.advance()
+        _publish(scenario, nonce, gas)
+    scenario.no(waiting, REMOTE, "NONCE@legs[1]")
+    for _ in range(3):
+        scenario.advance()
 
 
 @GETH_BLOCKS.case("certified roots replace the blocks that were sealed by their height", "A38.4")
-def _(s: Scenario) -> None:
-    roots = []
+def _(scenario: Scenario) -> None:
     for nonce in range(4):
-        _publish(s, nonce)
-        s.advance()
-        roots.append(replace(s.own_roots[GETH, nonce + 1], receipt_root=fill(nonce + 1)))
-    for attestation in (roots[0], roots[2]):
-        s.certify(attestation, f"roots of height {attestation.height}")
-        s.advance(restart=True)
+        _publish(scenario, nonce)
+        scenario.advance()
+    for height in (1, 3):
+        roots = replace(scenario.own_roots[GETH, height], receipt_root=fill(height))
+        scenario.certify(roots, f"roots of height {height}")
+        scenario.advance(restart=True)
 
 
 @GETH_BLOCKS.case("a commit and a delivery in either direction change a rollup, but an abort does not", "A49.1")
-def _(s: Scenario) -> None:
-    bundle = s.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", EPSILON, "usd", BOB, 6)))
-    s.advance()
-    s.yes(bundle)
-    s.advance()
-    s.no(s.bundle(fail(DELTA), put(EPSILON), expect="NO:delta:*"))
-    s.roots(2)
-    s.advance()
-    s.expected_credits = {2: [5, 6]}
+def _(scenario: Scenario) -> None:
+    sending = scenario.bundle(
+        leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", EPSILON, "usd", BOB, 6))
+    )
+    scenario.advance()
+    scenario.yes(sending)
+    scenario.advance()
+    failing = scenario.bundle(fail(DELTA), put(EPSILON), expect="NO:delta:*")
+    scenario.no(failing)
+    scenario.roots(of_height=2)
+    scenario.advance()
+    scenario.expected_credits = {2: [5, 6]}
 
 
 @GETH_BLOCKS.case("a false state root is disputed without the client", "A12.6", is_negative=True)
-def _(s: Scenario) -> None:
-    s.advance()
-    s.certify(replace(s.own_roots[GETH, 1], state_root=fill(1)), "roots of height 1, false state_root")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
+    scenario.certify(replace(scenario.own_roots[GETH, 1], state_root=fill(1)), "roots of height 1, false state_root")

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import partial
 
 from sequencer_spec.encoding import U64_MAX, decode, encode
-from sequencer_spec.generators.certificates import list_certificate_rows
+from sequencer_spec.generators.certificates import Draft, list_certificate_rows
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, CAROL, DELTA, FEED, GAMMA
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, system_leg
 from sequencer_spec.generators.inbox import FREEZE, checkpoint, deposit
 from sequencer_spec.generators.samples import get_key
 from sequencer_spec.signatures import SignatureKind
@@ -19,75 +18,92 @@ FORCED_ONLY = (U64_MAX, U64_MAX)
 
 
 @INBOX.case("entries run at the position of their item", "B3.2 B4.9 B4.10 B5.1 B8.1")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     spend = leg(ALPHA, op("transfer", "eth", BOB, 2))
-    s.bundle(spend, expect="NO:alpha:INSUFFICIENT*")
-    with s.inbox_range():
-        s.entry(deposit(ALPHA, ALICE, 5), "deposit of 5 to alice on alpha")
-        s.bundle(spend)
-        s.entry(checkpoint(0, 1), "checkpoint")
-        s.entry(FREEZE, "freeze")
-    s.bundle(spend)
+    scenario.bundle(spend, expect="NO:alpha:INSUFFICIENT*")
+    with scenario.inbox_range():
+        scenario.entry(deposit(ALPHA, ALICE, 5), "deposit of 5 to alice on alpha")
+        scenario.bundle(spend)
+        scenario.entry(checkpoint(epoch=0, height=1), "checkpoint")
+        scenario.entry(FREEZE, "freeze")
+    scenario.bundle(spend)
 
 
 @INBOX.case("a range has the current epoch and the valid entries that were signed", "B4.7 B4.8")
-def _(s: Scenario) -> None:
-    entries = [deposit(ALPHA, ALICE, 5)]
-    s.add(s.certify_range(entries, epoch=1), "range of epoch 1", "STALE")
-    s.add(s.certify_range(entries).replace(entries[0], deposit(ALPHA, ALICE, 6)), "altered entry", "BAD_SIGNATURE")
-    for invalid in ([b"\5"], [entries[0] + b"\0"], [b"\2" + bytes(20)] * 17):
-        s.add(s.certify_range(invalid), "invalid entries", "MALFORMED")
+def _(scenario: Scenario) -> None:
+    entry = deposit(ALPHA, ALICE, 5)
+    scenario.add(scenario.certify_range([entry], epoch=1), "range of epoch 1", expect="STALE")
+    altered = scenario.certify_range([entry]).replace(entry, deposit(ALPHA, ALICE, 6))
+    scenario.add(altered, "altered entry", expect="BAD_SIGNATURE")
+    unknown_kind = [b"\5"]
+    surplus_byte = [entry + b"\0"]
+    too_many_forced_items = [b"\2" + bytes(20)] * 17
+    for entries in (unknown_kind, surplus_byte, too_many_forced_items):
+        scenario.add(scenario.certify_range(entries), "invalid entries", expect="MALFORMED")
+
+
+def _sign_range(scenario: Scenario, draft: Draft) -> bytes:
+    """Return the next INBOX item, with one checkpoint and the signers and signatures of the draft."""
+    body = decode(scenario.certify_range([checkpoint(epoch=0, height=1)], signers=["v0"]), InboxItem).body
+    keys = tuple(get_key(f"v{signer}") for signer in draft.signers)
+    signatures = draft.sign(
+        scenario.genesis.hash, body.epoch, SignatureKind.INBOX_RANGE, body.first_index + 1, body.inbox_hash
+    )
+    return encode(InboxItem(replace(body, signers=keys), signatures))
 
 
 def _add_certificate_cases() -> None:
     """Add one case per committee, which has the faults that every kind of certificate can have."""
     valid, invalid = list_certificate_rows("inbox_range", "B4.8", "B4.7", lambda draft: draft, has_bitmap=False)
 
-    def build(powers: tuple[int, ...], s: Scenario) -> None:
-        for row in (row for row in (*invalid, *valid) if row[2].powers == powers):
-            text, _, draft = row
-            body = decode(s.certify_range([checkpoint(0, 1)], ["v0"]), InboxItem).body
-            subject = (body.epoch, SignatureKind.INBOX_RANGE, body.first_index + 1, body.inbox_hash)
-            keys = tuple(get_key(f"v{signer}") for signer in draft.signers)
-            item = encode(InboxItem(replace(body, signers=keys), draft.sign(s.genesis.hash, *subject)))
-            if row in valid:
-                with s.inbox_range(signers=[f"v{signer}" for signer in draft.signers]):
-                    s.entry(checkpoint(0, 1), "checkpoint")
-                s.advance()
-            else:
-                s.add(item, text, "BAD_SIGNATURE" if keys else "MALFORMED")
+    def add_case(powers: tuple[int, ...]) -> None:
+        name = f"a range needs one valid signature for each signer of a quorum of the powers {powers}"
+
+        @INBOX.case(name, "B4.7 B4.8", powers=powers)
+        def _(scenario: Scenario) -> None:
+            for text, _, draft in invalid:
+                if draft.powers == powers:
+                    reason = "BAD_SIGNATURE" if draft.signers else "MALFORMED"
+                    scenario.add(_sign_range(scenario, draft), text, expect=reason)
+            for _, _, draft in valid:
+                if draft.powers == powers:
+                    with scenario.inbox_range(signers=[f"v{signer}" for signer in draft.signers]):
+                        scenario.entry(checkpoint(epoch=0, height=1), "checkpoint")
+                    scenario.advance()
 
     for powers in dict.fromkeys(draft.powers for _, _, draft in invalid):
-        name = f"a range needs one valid signature for each signer of a quorum of the powers {powers}"
-        INBOX.case(name, "B4.7 B4.8", powers=powers)(partial(build, powers))
+        add_case(powers)
 
 
 _add_certificate_cases()
 
 
 @INBOX.case("a block admits only the next range, and only one", "B4.8")
-def _(s: Scenario) -> None:
-    entries = [deposit(ALPHA, ALICE, 5)]
-    first = s.certify_range(entries)
-    s.add(s.certify_range(entries, first_index=1), "range after a gap", "STALE")
-    with s.inbox_range():
-        s.entry(entries[0], "deposit")
-    s.add(s.certify_range(entries), "next range", "STALE")
-    s.advance(restart=True)
-    s.add(first, "first range again", "STALE")
-    s.add(s.certify_range(entries, previous_hash=bytes(32)), "range of another chain of entries", "STALE")
-    s.add(s.certify_range([deposit(ALPHA, ALICE, U64_MAX - 4)]), "deposit that overflows the supply", "RESERVE")
-    with s.inbox_range():
-        s.entry(deposit(BETA, BOB, U64_MAX - 5), "largest deposit")
+def _(scenario: Scenario) -> None:
+    entry = deposit(ALPHA, ALICE, 5)
+    first = scenario.certify_range([entry])
+    scenario.add(scenario.certify_range([entry], first_index=1), "range after a gap", expect="STALE")
+    with scenario.inbox_range():
+        scenario.entry(entry, "deposit")
+    scenario.add(scenario.certify_range([entry]), "next range", expect="STALE")
+    scenario.advance(restart=True)
+
+    scenario.add(first, "first range again", expect="STALE")
+    unlinked = scenario.certify_range([entry], previous_hash=bytes(32))
+    scenario.add(unlinked, "range of another chain of entries", expect="STALE")
+    overflowing = scenario.certify_range([deposit(ALPHA, ALICE, U64_MAX - 4)])
+    scenario.add(overflowing, "deposit that overflows the supply", expect="RESERVE")
+    with scenario.inbox_range():
+        scenario.entry(deposit(BETA, BOB, U64_MAX - 5), "largest deposit")
 
 
 @INBOX.case("a deposit with a bad destination is withdrawn to its sender", "B5.3", epoch_ms=2_000)
-def _(s: Scenario) -> None:
-    with s.inbox_range():
-        s.entry(deposit(ALPHA, ALICE, 0), "deposit of nothing", "BAD_DESTINATION")
+def _(scenario: Scenario) -> None:
+    with scenario.inbox_range():
+        scenario.entry(deposit(ALPHA, ALICE, 0), "deposit of nothing", expect="BAD_DESTINATION")
         for rollup in (0, GAMMA, FEED, 99):
-            s.entry(deposit(rollup, ALICE, 5), f"deposit to rollup {rollup}", "BAD_DESTINATION")
-    s.advance()
+            scenario.entry(deposit(rollup, ALICE, 5), f"deposit to rollup {rollup}", expect="BAD_DESTINATION")
+    scenario.advance()
 
 
 @INBOX.case(
@@ -97,44 +113,44 @@ def _(s: Scenario) -> None:
     epoch_ms=2_000,
     room=108,
 )
-def _(s: Scenario) -> None:
-    holder = s.bundle(leg(ALPHA, op("read_balance", "eth", BOB)), leg(DELTA, op("read_balance", "eth", BOB)))
-    s.bundle(put(DELTA), expect="PENDING_FULL")
-    with s.inbox_range():
-        s.entry(deposit(ALPHA, BOB, 5), "deposit to bob on alpha", at=3)
-        s.entry(deposit(DELTA, BOB, 7), "deposit to bob on delta", at=3)
-        s.bundle(leg(ALPHA, op("transfer", "eth", CAROL, 2), signer=BOB), payer=CAROL, at=3)
-        forced = s.bundle(put(ALPHA), put(DELTA), payer=CAROL)
-    s.advance(2, restart=True)
-    s.yes(holder)
-    s.yes(forced)
+def _(scenario: Scenario) -> None:
+    holder = scenario.bundle(leg(ALPHA, op("read_balance", "eth", BOB)), leg(DELTA, op("read_balance", "eth", BOB)))
+    scenario.bundle(put(DELTA), expect="PENDING_FULL")
+    with scenario.inbox_range():
+        scenario.entry(deposit(ALPHA, BOB, 5), "deposit to bob on alpha", at=3)
+        scenario.entry(deposit(DELTA, BOB, 7), "deposit to bob on delta", at=3)
+        scenario.bundle(leg(ALPHA, op("transfer", "eth", CAROL, 2), signer=BOB), payer=CAROL, at=3)
+        forced = scenario.bundle(put(ALPHA), put(DELTA), payer=CAROL)
+    scenario.advance(2, restart=True)
+    scenario.yes(holder)
+    scenario.yes(forced)
 
 
 @INBOX.case("forced items pay no fee, but keep their other checks", "B8.1 B8.2 B8.3 B8.5", room=0)
-def _(s: Scenario) -> None:
-    with s.inbox_range():
-        paid = s.bundle(put(ALPHA), payer=CAROL)
-        s.repeat(paid, "SEQUENCE_USED")
-        s.bundle(leg(0, op("pay", CAROL, 7)))
-        s.bundle(put(ALPHA, "kv/b"), fail(BETA), expect="NO:*")
-        s.bundle(put(ALPHA), window=(0, 0), expect="EXPIRED")
-        s.bundle(put(ALPHA), signers=[BOB], expect="BAD_SIGNATURE")
-        s.bundle(leg(ALPHA, op("mint", "eth", ALICE, 1)), expect="UNBALANCED")
-        s.add(b"", "no bytes", "UNKNOWN_KIND")
-        s.add(b"\x93\x01", "truncated bundle", "MALFORMED")
-        s.add(s.certify_range([deposit(ALPHA, ALICE, 5)]), "INBOX item", "UNKNOWN_KIND")
+def _(scenario: Scenario) -> None:
+    with scenario.inbox_range():
+        unfunded = scenario.bundle(put(ALPHA), payer=CAROL)
+        scenario.repeat(unfunded, expect="SEQUENCE_USED")
+        scenario.bundle(system_leg("pay", CAROL, 7))
+        scenario.bundle(put(ALPHA, "kv/b"), fail(BETA), expect="NO:*")
+        scenario.bundle(put(ALPHA), window=(0, 0), expect="EXPIRED")
+        scenario.bundle(put(ALPHA), signers=[BOB], expect="BAD_SIGNATURE")
+        scenario.bundle(leg(ALPHA, op("mint", "eth", ALICE, 1)), expect="UNBALANCED")
+        scenario.add(b"", "no bytes", expect="UNKNOWN_KIND")
+        scenario.add(b"\x93\x01", "truncated bundle", expect="MALFORMED")
+        scenario.add(scenario.certify_range([deposit(ALPHA, ALICE, 5)]), "INBOX item", expect="UNKNOWN_KIND")
 
 
 @INBOX.case("a bundle that is valid from the last height can only be forced", "B8.4")
-def _(s: Scenario) -> None:
-    refused = [s.bundle(put(ALPHA), window=FORCED_ONLY, expect="NOT_YET_VALID")]
-    refused.append(s.bundle(leg(0, op("pay", BOB, 1)), nonce_key=1, window=FORCED_ONLY, expect="NOT_YET_VALID"))
-    with s.inbox_range():
-        for bundle in refused:
-            s.repeat(bundle)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(put(ALPHA), window=FORCED_ONLY, expect="NOT_YET_VALID")
+    system_item = scenario.bundle(system_leg("pay", BOB, 1), nonce_key=1, window=FORCED_ONLY, expect="NOT_YET_VALID")
+    with scenario.inbox_range():
+        scenario.repeat(bundle)
+        scenario.repeat(system_item)
 
 
 @INBOX.case("the count of anchored epochs stops at 2^64 - 1", "B3.2")
-def _(s: Scenario) -> None:
-    with s.inbox_range():
-        s.entry(checkpoint(U64_MAX, 1), "checkpoint of the last epoch")
+def _(scenario: Scenario) -> None:
+    with scenario.inbox_range():
+        scenario.entry(checkpoint(epoch=U64_MAX, height=1), "checkpoint of the last epoch")

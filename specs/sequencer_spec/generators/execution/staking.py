@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 from eth_hash.auto import keccak
@@ -13,7 +12,7 @@ from eth_keys.datatypes import PrivateKey
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import get_address
 from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL, FLAT_FEES, GAMMA, make_genesis
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, system_leg
 from sequencer_spec.generators.inbox import FREEZE, checkpoint
 from sequencer_spec.generators.samples import fill, get_key, get_seed, list_validators
 from sequencer_spec.signatures import EQUIVOCATIONS, compute_signing_bytes, sign
@@ -55,127 +54,153 @@ def make_staking_genesis(
 STAKING = Suite(make_staking_genesis, powers=(1, 1, 1, 1), epoch_ms=1_000, unbonding_ms=5_000)
 """Every block is a closing one, so the block at height h belongs to epoch h - 1."""
 FIVE = (1, 1, 1, 1, 1)
+"""The powers of five equal validators, one of which can leave at once."""
 
 
-def run(s: Scenario, payer: bytes, name: str, *arguments: Argument, fails: str = "", expect: str = "COMMIT") -> None:
+def run(
+    scenario: Scenario, payer: bytes, name: str, *arguments: Argument, fails: str = "", expect: str = "COMMIT"
+) -> None:
     """Add a system item, which aborts with the code `fails` if that is given."""
-    s.bundle(
-        leg(0, op(name, *arguments), signer=payer), payer=payer, expect=f"NO:system:{fails}@*" if fails else expect
-    )
+    if fails:
+        expect = f"NO:system:{fails}@*"
+    scenario.bundle(system_leg(name, *arguments, signer=payer), payer=payer, expect=expect)
 
 
 def register(
     genesis: Genesis, account: bytes, name: str, key: str, l1: str = "", hosts: Sequence[str] = "abc"
 ) -> Registration:
-    """Return a registration of the keys with these names. Each element of `hosts` names one."""
-    l1_key = get_seed(l1 or key)
-    encryption_key = get_seed(f"{l1 or key} encryption")
-    host_keys: Any = tuple(map(get_key, hosts))
-    keys = (get_key(key), get_address(l1_key), PrivateKey(encryption_key).public_key.to_compressed_bytes())
-    messages = list_possession_bytes(genesis.network_id, account, (*keys, *host_keys))
-    host_proofs: Any = tuple(map(sign, map(get_seed, hosts), messages[3:]))
+    """Return a registration with valid proofs of possession.
+
+    `key` names the consensus key, and also the L1 and encryption keys unless `l1` does. Each of the three elements
+    of `hosts` names a host key.
+    """
+    l1_secret = get_seed(l1 or key)
+    l1_address = get_address(l1_secret)
+    encryption_secret = get_seed(f"{l1 or key} encryption")
+    encryption_key = PrivateKey(encryption_secret).public_key.to_compressed_bytes()
+    host_keys: Any = tuple(get_key(host) for host in hosts)
+    messages = list_possession_bytes(
+        genesis.network_id, account, (get_key(key), l1_address, encryption_key, *host_keys)
+    )
+    consensus_message, l1_message, encryption_message, *host_messages = messages
+    host_proofs: Any = tuple(sign(get_seed(host), message) for host, message in zip(hosts, host_messages, strict=True))
     return Registration(
-        name,
-        *keys,
-        host_keys,
-        "example.org:9000",
-        sign(get_seed(key), messages[0]),
-        sign_l1_digest(l1_key, keccak(messages[1])),
-        sign_l1_digest(encryption_key, keccak(messages[2])),
-        host_proofs,
+        name=name,
+        public_key=get_key(key),
+        l1_address=l1_address,
+        encryption_key=encryption_key,
+        hosts=host_keys,
+        address="example.org:9000",
+        consensus_proof=sign(get_seed(key), consensus_message),
+        l1_proof=sign_l1_digest(l1_secret, keccak(l1_message)),
+        encryption_proof=sign_l1_digest(encryption_secret, keccak(encryption_message)),
+        host_proofs=host_proofs,
     )
 
 
-def set_keys(s: Scenario, account: bytes, name: str, key: str, fails: str = "", **keys: str) -> None:
-    """Add a `set_keys` with valid proofs."""
-    run(s, account, "set_keys", encode(register(s.genesis, account, name, key, **keys)), fails=fails)
+def set_keys(
+    scenario: Scenario, account: bytes, name: str, key: str, fails: str = "", expect: str = "COMMIT", **keys: str
+) -> None:
+    """Add a `set_keys` with the registration that `register` returns."""
+    registration = register(scenario.genesis, account, name, key, **keys)
+    run(scenario, account, "set_keys", encode(registration), fails=fails, expect=expect)
 
 
 def equivocate(genesis: Genesis, key: str, epoch: int, rule: int = 1) -> ConsensusOffence:
     """Return two conflicting signatures of the key with this name."""
-    first, second = (
-        (digest, sign(get_seed(key), compute_signing_bytes(genesis.hash, epoch, kind, 7, digest)))
-        for kind, digest in zip(EQUIVOCATIONS[rule], (fill(0), fill(1)), strict=True)
-    )
-    return ConsensusOffence(get_key(key), rule, epoch, 7, first, second)
+    number = 7
+
+    def sign_digest(kind: int, digest: bytes) -> tuple[bytes, bytes]:
+        return digest, sign(get_seed(key), compute_signing_bytes(genesis.hash, epoch, kind, number, digest))
+
+    first_kind, second_kind = EQUIVOCATIONS[rule]
+    first = sign_digest(first_kind, fill(0))
+    second = sign_digest(second_kind, fill(1))
+    return ConsensusOffence(get_key(key), rule, epoch, number, first, second)
 
 
 def sign_checkpoint(key: str, epoch: int, content: int) -> tuple[bytes, bytes]:
     """Return a checkpoint for the network's contract with its signature."""
-    checkpoint = L1.chain_id.to_bytes(32) + L1.contract.rjust(32, b"\0") + epoch.to_bytes(32) + content.to_bytes(224)
-    return checkpoint, sign_l1_digest(get_seed(key), keccak(checkpoint))
+    encoded = L1.chain_id.to_bytes(32) + L1.contract.rjust(32, b"\0") + epoch.to_bytes(32) + content.to_bytes(224)
+    return encoded, sign_l1_digest(get_seed(key), keccak(encoded))
 
 
-def accuse(s: Scenario, offence: Offence, text: str, expect: str = "COMMIT") -> None:
+def _equivocate_on_l1(key: str, epoch: int) -> L1Offence:
+    first = sign_checkpoint(key, epoch, content=1)
+    second = sign_checkpoint(key, epoch, content=2)
+    return L1Offence(get_address(get_seed(key)), epoch, first, second)
+
+
+def accuse(scenario: Scenario, offence: Offence, text: str, expect: str = "COMMIT") -> None:
     """Add an unsigned accusation by Carol."""
-    s.add(Accusation(CAROL, offence).item_bytes, f"accusation: {text}", expect)
+    scenario.add(Accusation(CAROL, offence).item_bytes, f"accusation: {text}", expect)
 
 
 @STAKING.case("the genesis committee stays while nobody stakes", "K1.1 K1.6", powers=(300, 2))
-def _(s: Scenario) -> None:
-    s.advance()
+def _(scenario: Scenario) -> None:
+    scenario.advance()
 
 
 @STAKING.case("power is exactly proportional to stake", "K1.6")
-def _(s: Scenario) -> None:
-    run(s, ALICE, "bond", UNIT - 1)
-    s.advance()
-    assert s.list_elected() == {"v0": 2 * UNIT - 1, "v1": UNIT, "v2": UNIT, "v3": UNIT}
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "bond", UNIT - 1)
+    scenario.advance()
+    assert scenario.list_elected() == {"v0": 2 * UNIT - 1, "v1": UNIT, "v2": UNIT, "v3": UNIT}
 
 
 @STAKING.case("powers above 32 bits are scaled down", "K1.6", powers=(2**32 - 1, 7, 1))
-def _(s: Scenario) -> None:
-    run(s, BOB, "bond", 1)
-    s.advance()
+def _(scenario: Scenario) -> None:
+    run(scenario, BOB, "bond", 1)
+    scenario.advance()
 
 
 @STAKING.case("bond and unbond report their first failure", "K1.3 K1.4")
-def _(s: Scenario) -> None:
-    run(s, CAROL, "bond", 0, fails="BAD_ARGUMENT")
-    run(s, CAROL, "bond", UNIT, 1, fails="BAD_ARGUMENT")
-    run(s, CAROL, "bond", 10**10, fails="INSUFFICIENT")
-    run(s, CAROL, "bond", UNIT - 1, fails="BELOW_MINIMUM")
-    run(s, ALICE, "unbond", 1, 1, fails="BAD_ARGUMENT")
-    run(s, ALICE, "unbond", UNIT + 1, fails="INSUFFICIENT")
-    run(s, ALICE, "bond", 1)
+def _(scenario: Scenario) -> None:
+    run(scenario, CAROL, "bond", 0, fails="BAD_ARGUMENT")
+    run(scenario, CAROL, "bond", UNIT, 1, fails="BAD_ARGUMENT")
+    run(scenario, CAROL, "bond", 10**10, fails="INSUFFICIENT")
+    run(scenario, CAROL, "bond", UNIT - 1, fails="BELOW_MINIMUM")
+    run(scenario, ALICE, "unbond", 1, 1, fails="BAD_ARGUMENT")
+    run(scenario, ALICE, "unbond", UNIT + 1, fails="INSUFFICIENT")
+    run(scenario, ALICE, "bond", 1)
 
 
 @STAKING.case("a closed validator set admits only the listed accounts", "K1.3", powers=(1,), allowed=(BOB,))
-def _(s: Scenario) -> None:
-    run(s, CAROL, "bond", UNIT, fails="NOT_ALLOWED")
-    set_keys(s, CAROL, "carol", "c1", fails="NOT_ALLOWED")
-    run(s, ALICE, "bond", UNIT)
-    run(s, BOB, "bond", UNIT)
-    set_keys(s, BOB, "bob", "b1")
+def _(scenario: Scenario) -> None:
+    run(scenario, CAROL, "bond", UNIT, fails="NOT_ALLOWED")
+    set_keys(scenario, CAROL, name="carol", key="c1", fails="NOT_ALLOWED")
+    run(scenario, ALICE, "bond", UNIT)
+    run(scenario, BOB, "bond", UNIT)
+    set_keys(scenario, BOB, name="bob", key="b1")
 
 
 @STAKING.case("a large newcomer grows only as it signs", "K1.4 K1.5 K1.6 K2.5 K3.5 K5.3", epoch_ms=6_000)
-def _(s: Scenario) -> None:
-    run(s, CAROL, "bond", 9_000 * UNIT)
-    set_keys(s, CAROL, "carol", "c1")
-    s.advance(12, restart=True)
-    assert s.list_elected() == dict.fromkeys(("v0", "v1", "v2", "v3", "carol"), 1)
-    s.advance(6)
-    assert s.list_elected() == dict.fromkeys(("v0", "v1", "v2", "v3"), 4) | {"carol": 9}
+def _(scenario: Scenario) -> None:
+    run(scenario, CAROL, "bond", 9_000 * UNIT)
+    set_keys(scenario, CAROL, name="carol", key="c1")
+    scenario.advance(12, restart=True)
+    assert scenario.list_elected() == {"v0": 1, "v1": 1, "v2": 1, "v3": 1, "carol": 1}
+    scenario.advance(6)
+    assert scenario.list_elected() == {"v0": 4, "v1": 4, "v2": 4, "v3": 4, "carol": 9}
 
 
 @STAKING.case("an offline validator gets no increase and shrinks the budget", "K1.6 K5.1 K5.2 K5.3", epoch_ms=16_000)
-def _(s: Scenario) -> None:
-    run(s, ALICE, "bond", 9 * UNIT)
-    run(s, BOB, "bond", 2 * UNIT)
-    s.advance_without("v0", blocks=16)
-    assert s.list_elected() == {"v0": UNIT, "v1": 1_333_333, "v2": UNIT, "v3": UNIT}
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "bond", 9 * UNIT)
+    run(scenario, BOB, "bond", 2 * UNIT)
+    scenario.advance_without("v0", blocks=16)
+    assert scenario.list_elected() == {"v0": UNIT, "v1": 1_333_333, "v2": UNIT, "v3": UNIT}
 
 
 @STAKING.case("a second change of keys waits until the first has served", "K1.6 K3.5")
-def _(s: Scenario) -> None:
-    set_keys(s, BOB, "bob", "b1", hosts="def")
-    set_keys(s, ALICE, "alice", "a1")
-    s.advance()
-    assert list(s.list_elected()) == ["v1", "v2", "v3", "alice"]
-    s.advance()
-    s.advance()
-    assert list(s.list_elected()) == ["v2", "v3", "bob", "alice"]
+def _(scenario: Scenario) -> None:
+    set_keys(scenario, BOB, name="bob", key="b1", hosts="def")
+    set_keys(scenario, ALICE, name="alice", key="a1")
+    scenario.advance()
+    assert list(scenario.list_elected()) == ["v1", "v2", "v3", "alice"]
+    scenario.advance()
+    scenario.advance()
+    assert list(scenario.list_elected()) == ["v2", "v3", "bob", "alice"]
 
 
 JAILING: dict[str, Any] = {"epoch_ms": 8_000, "jail_min_views": 3}
@@ -184,217 +209,237 @@ STRICT = JAILING | {"jail_min_views": 1}
 
 
 @STAKING.case("two of seven are jailed, and one returns", "K1.3 K5.1 K5.2 K5.3 K5.4 K5.5", powers=(1,) * 7, **JAILING)
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unjail", fails="NOT_JAILED")
-    s.advance_without("v0", "v1", blocks=48)
-    assert list(s.list_elected()) == ["v2", "v3", "v4", "v5", "v6"]
-    run(s, ALICE, "unjail", 1, fails="BAD_ARGUMENT")
-    run(s, ALICE, "unjail")
-    s.advance(8, restart=True)
-    assert list(s.list_elected()) == ["v0", "v2", "v3", "v4", "v5", "v6"]
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unjail", fails="NOT_JAILED")
+    scenario.advance_without("v0", "v1", blocks=48)
+    assert list(scenario.list_elected()) == ["v2", "v3", "v4", "v5", "v6"]
+    run(scenario, ALICE, "unjail", 1, fails="BAD_ARGUMENT")
+    run(scenario, ALICE, "unjail")
+    scenario.advance(8, restart=True)
+    assert list(scenario.list_elected()) == ["v0", "v2", "v3", "v4", "v5", "v6"]
 
 
 @STAKING.case("jailing leaves four full members", "K5.4", **JAILING)
-def _(s: Scenario) -> None:
-    s.advance_without("v0", blocks=16)
-    assert len(s.list_elected()) == 4
+def _(scenario: Scenario) -> None:
+    scenario.advance_without("v0", blocks=16)
+    assert len(scenario.list_elected()) == 4
 
 
 @STAKING.case(
     "views that leaders with more than F skip together are not missed", "K5.1 K5.2", powers=(3, 1, 1, 1, 1), **JAILING
 )
-def _(s: Scenario) -> None:
-    s.advance_without("v0", blocks=8)
-    assert len(s.list_elected()) == 5
+def _(scenario: Scenario) -> None:
+    scenario.advance_without("v0", blocks=8)
+    assert len(scenario.list_elected()) == 5
 
 
 @STAKING.case("newcomers share the budget in order of stake", "K1.5 K1.6", powers=(16,))
-def _(s: Scenario) -> None:
-    for account, name, hosts, units in ((BOB, "bob", "abc", 2), (CAROL, "carol", "def", 3)):
-        run(s, account, "bond", units * UNIT)
-        set_keys(s, account, name, name, hosts=hosts)
-    s.advance()
+def _(scenario: Scenario) -> None:
+    run(scenario, BOB, "bond", 2 * UNIT)
+    set_keys(scenario, BOB, name="bob", key="bob")
+    run(scenario, CAROL, "bond", 3 * UNIT)
+    set_keys(scenario, CAROL, name="carol", key="carol", hosts="def")
+    scenario.advance()
 
 
 @STAKING.case("a departure from four validators waits until a newcomer has signed", "K1.7 K4.1")
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", UNIT)
-    s.advance(8)
-    run(s, CAROL, "bond", UNIT)
-    set_keys(s, CAROL, "carol", "c1")
-    s.advance(24)
-    s.advance()
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unbond", UNIT)
+    scenario.advance(8)
+    run(scenario, CAROL, "bond", UNIT)
+    set_keys(scenario, CAROL, name="carol", key="c1")
+    scenario.advance(24)
+    scenario.advance()
 
 
 @STAKING.case("a registration without six valid proofs is inadmissible", "K2.1")
-def _(s: Scenario) -> None:
-    own = register(s.genesis, CAROL, "carol", "c1")
-    other = register(s.genesis, CAROL, "carol", "c2", hosts="abd")
-    for field in ("public_key", "l1_address", "encryption_key", "hosts"):
-        run(s, CAROL, "set_keys", encode(replace(own, **{field: getattr(other, field)})), expect="BAD_SIGNATURE")
-    run(s, BOB, "set_keys", encode(own), expect="BAD_SIGNATURE")
-    run(s, CAROL, "set_keys", encode(register(s.genesis, CAROL, "carol", "c1", hosts="aab")), expect="MALFORMED")
-    run(s, CAROL, "set_keys", encode(replace(own, address="a b")), expect="MALFORMED")
-    run(s, CAROL, "set_keys", 1, expect="MALFORMED")
+def _(scenario: Scenario) -> None:
+    valid = register(scenario.genesis, CAROL, name="carol", key="c1")
+    other = register(scenario.genesis, CAROL, name="carol", key="c2", hosts="abd")
+    for unproven in (
+        replace(valid, public_key=other.public_key),
+        replace(valid, l1_address=other.l1_address),
+        replace(valid, encryption_key=other.encryption_key),
+        replace(valid, hosts=other.hosts),
+    ):
+        run(scenario, CAROL, "set_keys", encode(unproven), expect="BAD_SIGNATURE")
+    run(scenario, BOB, "set_keys", encode(valid), expect="BAD_SIGNATURE")
+    set_keys(scenario, CAROL, name="carol", key="c1", hosts="aab", expect="MALFORMED")
+    run(scenario, CAROL, "set_keys", encode(replace(valid, address="a b")), expect="MALFORMED")
+    run(scenario, CAROL, "set_keys", 1, expect="MALFORMED")
 
 
 @STAKING.case("keys and names have one owner, and a retired key never returns", "K2.2 K2.3 K2.4 K2.5")
-def _(s: Scenario) -> None:
-    set_keys(s, CAROL, "v0", "v0", fails="KEY_TAKEN")
-    set_keys(s, CAROL, "v0", "c1", fails="NAME_TAKEN")
-    set_keys(s, ALICE, "v0", "v0", fails="BAD_ROTATION")
-    set_keys(s, ALICE, "v0", "a1")
-    set_keys(s, CAROL, "carol", "c1", hosts="dea", fails="KEY_TAKEN")
-    s.advance()
-    set_keys(s, ALICE, "v0", "a2", hosts="abd", fails="BAD_ROTATION")
-    set_keys(s, ALICE, "alice", "a2", l1="a1")
-    set_keys(s, ALICE, "alice", "a1", fails="KEY_TAKEN")
+def _(scenario: Scenario) -> None:
+    set_keys(scenario, CAROL, name="v0", key="v0", fails="KEY_TAKEN")
+    set_keys(scenario, CAROL, name="v0", key="c1", fails="NAME_TAKEN")
+    set_keys(scenario, ALICE, name="v0", key="v0", fails="BAD_ROTATION")
+    set_keys(scenario, ALICE, name="v0", key="a1")
+    set_keys(scenario, CAROL, name="carol", key="c1", hosts="dea", fails="KEY_TAKEN")
+    scenario.advance()
+    set_keys(scenario, ALICE, name="v0", key="a2", hosts="abd", fails="BAD_ROTATION")
+    set_keys(scenario, ALICE, name="alice", key="a2", l1="a1")
+    set_keys(scenario, ALICE, name="alice", key="a1", fails="KEY_TAKEN")
 
 
 @STAKING.case("each kind of equivocation is slashable once", "K1.4 K1.6 K3.1 K3.2 K3.3 K3.4", powers=(1,) * 6)
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for rule in range(1, 7):
-        accuse(s, equivocate(s.genesis, f"v{rule - 1}", 0, rule), f"X{rule}")
-    accuse(s, equivocate(s.genesis, "v0", 1), "v0 again", "DUPLICATE")
+        accuse(scenario, equivocate(scenario.genesis, f"v{rule - 1}", epoch=0, rule=rule), f"X{rule}")
+    accuse(scenario, equivocate(scenario.genesis, "v0", epoch=1), "v0 again", expect="DUPLICATE")
 
 
 @STAKING.case("a slashed validator leaves a committee of four and cannot return", "K1.3 K1.8 K3.3 K4.4")
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", 5)
-    run(s, BOB, "accuse", encode(equivocate(s.genesis, "v0", 0)))
-    run(s, CAROL, "accuse", encode(equivocate(s.genesis, "v0", 0)), fails="SLASHED")
-    run(s, ALICE, "bond", UNIT, fails="SLASHED")
-    run(s, ALICE, "unbond", 1, fails="SLASHED")
-    run(s, ALICE, "unjail", fails="SLASHED")
-    set_keys(s, ALICE, "v0", "a1", fails="SLASHED")
+def _(scenario: Scenario) -> None:
+    offence = encode(equivocate(scenario.genesis, "v0", epoch=0))
+    run(scenario, ALICE, "unbond", 5)
+    run(scenario, BOB, "accuse", offence)
+    run(scenario, CAROL, "accuse", offence, fails="SLASHED")
+    run(scenario, ALICE, "bond", UNIT, fails="SLASHED")
+    run(scenario, ALICE, "unbond", 1, fails="SLASHED")
+    run(scenario, ALICE, "unjail", fails="SLASHED")
+    set_keys(scenario, ALICE, name="v0", key="a1", fails="SLASHED")
 
 
 @STAKING.case("an accusation is admitted although the state is full", "K3.4", system_state_quota=1)
-def _(s: Scenario) -> None:
-    accuse(s, equivocate(s.genesis, "v0", 0), "X1")
+def _(scenario: Scenario) -> None:
+    accuse(scenario, equivocate(scenario.genesis, "v0", epoch=0), "X1")
 
 
 @STAKING.case(
     "a full system state admits unbonding and one rotation of an elected key", "A28.5 A28.6", system_state_quota=1
 )
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", 1)
-    set_keys(s, ALICE, "v0", "a1")
-    run(s, ALICE, "set_keys", encode(register(s.genesis, ALICE, "v0", "a2")), expect="STATE_FULL")
-    run(s, CAROL, "set_keys", encode(register(s.genesis, CAROL, "carol", "c1", hosts="def")), expect="STATE_FULL")
-    run(s, CAROL, "bond", UNIT, expect="STATE_FULL")
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unbond", 1)
+    set_keys(scenario, ALICE, name="v0", key="a1")
+    set_keys(scenario, ALICE, name="v0", key="a2", expect="STATE_FULL")
+    set_keys(scenario, CAROL, name="carol", key="c1", hosts="def", expect="STATE_FULL")
+    run(scenario, CAROL, "bond", UNIT, expect="STATE_FULL")
 
 
 @STAKING.case("a false accusation has no effect", "K3.1 K3.2")
-def _(s: Scenario) -> None:
-    real = equivocate(s.genesis, "v0", 0)
-    accuse(s, replace(real, second=real.first), "the same vote twice", "MALFORMED")
-    accuse(s, replace(real, rule=3, first=real.second), "a nullify vote with a digest", "MALFORMED")
-    accuse(s, replace(real, key=get_key("v1")), "another key", "BAD_SIGNATURE")
-    accuse(s, equivocate(s.genesis, "unregistered", 0), "an unregistered key", "STALE")
-    accuse(s, equivocate(s.genesis, "v0", 2), "an epoch whose committee is not fixed", "STALE")
-    checkpoints = (sign_checkpoint("v0", 0, 1), sign_checkpoint("v0", 0, 2))
-    accuse(s, L1Offence(get_address(get_seed("v0")), 0, *checkpoints), "checkpoints without an L1", "WRONG_CHAIN")
-    run(s, BOB, "accuse", encode(replace(real, epoch=1)), expect="BAD_SIGNATURE")
-    run(s, BOB, "accuse", encode(equivocate(s.genesis, "unregistered", 0)), fails="NOT_LIABLE")
+def _(scenario: Scenario) -> None:
+    real = equivocate(scenario.genesis, "v0", epoch=0)
+    by_stranger = equivocate(scenario.genesis, "unregistered", epoch=0)
+    premature = equivocate(scenario.genesis, "v0", epoch=2)
+    accuse(scenario, replace(real, second=real.first), "the same vote twice", expect="MALFORMED")
+    accuse(scenario, replace(real, rule=3, first=real.second), "a nullify vote with a digest", expect="MALFORMED")
+    accuse(scenario, replace(real, key=get_key("v1")), "another key", expect="BAD_SIGNATURE")
+    accuse(scenario, by_stranger, "an unregistered key", expect="STALE")
+    accuse(scenario, premature, "an epoch whose committee is not fixed", expect="STALE")
+    accuse(scenario, _equivocate_on_l1("v0", epoch=0), "checkpoints without an L1", expect="WRONG_CHAIN")
+    run(scenario, BOB, "accuse", encode(replace(real, epoch=1)), expect="BAD_SIGNATURE")
+    run(scenario, BOB, "accuse", encode(by_stranger), fails="NOT_LIABLE")
 
 
 @STAKING.case("two L1 checkpoints for one epoch are slashable", "K3.1 K3.3", has_l1=True)
-def _(s: Scenario) -> None:
-    offence = L1Offence(get_address(get_seed("v0")), 1, sign_checkpoint("v0", 1, 1), sign_checkpoint("v0", 1, 2))
-    accuse(s, replace(offence, second=offence.first), "the same checkpoint twice", "MALFORMED")
-    accuse(s, replace(offence, second=sign_checkpoint("v0", 2, 2)), "two epochs", "WRONG_CHAIN")
-    accuse(s, replace(offence, second=sign_checkpoint("v1", 1, 2)), "two signers", "BAD_SIGNATURE")
-    accuse(s, offence, "B1")
+def _(scenario: Scenario) -> None:
+    offence = _equivocate_on_l1("v0", epoch=1)
+    of_other_epoch = sign_checkpoint("v0", epoch=2, content=2)
+    of_other_signer = sign_checkpoint("v1", epoch=1, content=2)
+    accuse(scenario, replace(offence, second=offence.first), "the same checkpoint twice", expect="MALFORMED")
+    accuse(scenario, replace(offence, second=of_other_epoch), "two epochs", expect="WRONG_CHAIN")
+    accuse(scenario, replace(offence, second=of_other_signer), "two signers", expect="BAD_SIGNATURE")
+    accuse(scenario, offence, "B1")
 
 
 @STAKING.case("unbonding and a new key do not escape an accusation", "K3.2 K3.3 K3.5 K4.2", powers=FIVE)
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", UNIT)
-    set_keys(s, ALICE, "v0", "a1")
-    s.advance(5)
-    accuse(s, equivocate(s.genesis, "v0", 1), "the retired key")
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unbond", UNIT)
+    set_keys(scenario, ALICE, name="v0", key="a1")
+    scenario.advance(5)
+    accuse(scenario, equivocate(scenario.genesis, "v0", epoch=1), "the retired key")
 
 
 @STAKING.case("stake is released and its key expires after the unbonding epochs", "K3.2 K4.1 K4.2 K4.4", powers=FIVE)
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", UNIT)
-    s.advance(6)
-    s.advance(restart=True)
-    accuse(s, equivocate(s.genesis, "v0", 1), "the expired key", "STALE")
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unbond", UNIT)
+    scenario.advance(6)
+    scenario.advance(restart=True)
+    accuse(scenario, equivocate(scenario.genesis, "v0", epoch=1), "the expired key", expect="STALE")
 
 
 @STAKING.case("a jump of block time counts as one epoch of unbonding", "K3.2 K4.2", powers=FIVE)
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", UNIT)
-    s.advance(3)
-    s.advance(interval_ms=1_000_000)
-    s.advance(2)
-    assert s.state.staking.stakes[ALICE].unbonding == UNIT
-    accuse(s, equivocate(s.genesis, "v0", 1), "the retired key")
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unbond", UNIT)
+    scenario.advance(3)
+    scenario.advance(interval_ms=1_000_000)
+    scenario.advance(2)
+    assert scenario.state.staking.stakes[ALICE].unbonding == UNIT
+    accuse(scenario, equivocate(scenario.genesis, "v0", epoch=1), "the retired key")
 
 
 @STAKING.case("stake is held for three epochs after its last", "K4.2 K4.4", powers=FIVE, unbonding_ms=1)
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", UNIT)
-    s.advance(3)
-    s.advance()
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unbond", UNIT)
+    scenario.advance(3)
+    scenario.advance()
 
 
 @STAKING.case("stake is held while its last epoch is not anchored", "K4.3", powers=FIVE, has_l1=True)
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", UNIT)
-    s.advance(10)
-    accuse(s, equivocate(s.genesis, "v0", 1), "the retired key")
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unbond", UNIT)
+    scenario.advance(10)
+    accuse(scenario, equivocate(scenario.genesis, "v0", epoch=1), "the retired key")
 
 
-def _release_by(entry: bytes, s: Scenario) -> None:
-    run(s, CAROL, "bond", UNIT)
-    run(s, CAROL, "unbond", UNIT)
-    s.advance(7)
-    for inbox_entry, unbonding in ((checkpoint(0, 1), UNIT), (entry, 0)):
-        with s.inbox_range():
-            s.entry(inbox_entry, "freeze" if inbox_entry == FREEZE else "checkpoint")
-        s.advance()
-        assert s.state.staking.stakes[CAROL].unbonding == unbonding
+def _show_release(scenario: Scenario, entry: bytes, text: str) -> None:
+    """Check that the inbox entry releases a stake which the checkpoint of epoch 0 has not released."""
+    run(scenario, CAROL, "bond", UNIT)
+    run(scenario, CAROL, "unbond", UNIT)
+    scenario.advance(7)
+    with scenario.inbox_range():
+        scenario.entry(checkpoint(epoch=0, height=1), "checkpoint")
+    scenario.advance()
+    assert scenario.state.staking.stakes[CAROL].unbonding == UNIT
+    with scenario.inbox_range():
+        scenario.entry(entry, text)
+    scenario.advance()
+    assert scenario.state.staking.stakes[CAROL].unbonding == 0
 
 
-STAKING.case("anchoring its last epoch releases a stake", "K4.3", has_l1=True)(partial(_release_by, checkpoint(1, 2)))
-STAKING.case("the freeze releases a stake", "K4.3", has_l1=True)(partial(_release_by, FREEZE))
+@STAKING.case("anchoring its last epoch releases a stake", "K4.3", has_l1=True)
+def _(scenario: Scenario) -> None:
+    _show_release(scenario, checkpoint(epoch=1, height=2), "checkpoint")
+
+
+@STAKING.case("the freeze releases a stake", "K4.3", has_l1=True)
+def _(scenario: Scenario) -> None:
+    _show_release(scenario, FREEZE, "freeze")
 
 
 @STAKING.case("a bond may take the whole fee balance", "K1.3", **FLAT_FEES)
-def _(s: Scenario) -> None:
-    run(s, CAROL, "bond", 10**10 - 1_000)
+def _(scenario: Scenario) -> None:
+    run(scenario, CAROL, "bond", 10**10 - 1_000)
 
 
 @STAKING.case("a registration may keep all keys, and a key is not liable before its first epoch", "K2.2 K3.2")
-def _(s: Scenario) -> None:
-    set_keys(s, ALICE, "v0", "a1")
-    set_keys(s, ALICE, "alice", "a1")
-    s.advance()
-    accuse(s, equivocate(s.genesis, "a1", 1), "the new key in an earlier epoch", "STALE")
-    accuse(s, equivocate(s.genesis, "a1", 2), "the new key in its first epoch")
+def _(scenario: Scenario) -> None:
+    set_keys(scenario, ALICE, name="v0", key="a1")
+    set_keys(scenario, ALICE, name="alice", key="a1")
+    scenario.advance()
+    accuse(scenario, equivocate(scenario.genesis, "a1", epoch=1), "the new key in an earlier epoch", expect="STALE")
+    accuse(scenario, equivocate(scenario.genesis, "a1", epoch=2), "the new key in its first epoch")
 
 
 # The steps of an election
 
 
-def _join(s: Scenario, amount: int = UNIT) -> None:
-    run(s, CAROL, "bond", amount)
-    set_keys(s, CAROL, "carol", "c1", hosts="ghi")
+def _let_carol_join(scenario: Scenario, stake: int = UNIT) -> None:
+    run(scenario, CAROL, "bond", stake)
+    set_keys(scenario, CAROL, name="carol", key="c1", hosts="ghi")
 
 
-def _change_both_keys(s: Scenario) -> None:
-    set_keys(s, ALICE, "alice", "a1")
-    set_keys(s, BOB, "bob", "b1", hosts="def")
+def _change_both_keys(scenario: Scenario) -> None:
+    set_keys(scenario, ALICE, name="alice", key="a1")
+    set_keys(scenario, BOB, name="bob", key="b1", hosts="def")
 
 
 @STAKING.case("scaling leaves every member a power of at least 1", "K1.6", powers=(2**32 - 1, 1), stake_unit=1)
-def _(s: Scenario) -> None:
-    run(s, ALICE, "bond", 1)
-    s.advance()
-    assert s.list_elected() == {"v0": 2**31, "v1": 1}
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "bond", 1)
+    scenario.advance()
+    assert scenario.list_elected() == {"v0": 2**31, "v1": 1}
 
 
 @STAKING.case(
@@ -403,55 +448,67 @@ def _(s: Scenario) -> None:
     powers=(1, 1),
     epoch_ms=6_000,
 )
-def _(s: Scenario) -> None:
-    _join(s)
-    s.advance(30)
-    run(s, ALICE, "unbond", UNIT)
-    s.advance(6)
-    assert list(s.list_elected()) == ["v1", "carol"]
+def _(scenario: Scenario) -> None:
+    _let_carol_join(scenario)
+    scenario.advance(30)
+    run(scenario, ALICE, "unbond", UNIT)
+    scenario.advance(6)
+    assert list(scenario.list_elected()) == ["v1", "carol"]
 
 
 @STAKING.case("a rest of the budget that is below the unit admits no newcomer", "K1.6", powers=(16,))
-def _(s: Scenario) -> None:
-    _join(s, 3 * UNIT + 1)
-    run(s, BOB, "bond", UNIT)
-    set_keys(s, BOB, "bob", "b1")
-    s.advance()
-    assert list(s.list_elected()) == ["v0", "carol"]
+def _(scenario: Scenario) -> None:
+    _let_carol_join(scenario, stake=3 * UNIT + 1)
+    run(scenario, BOB, "bond", UNIT)
+    set_keys(scenario, BOB, name="bob", key="b1")
+    scenario.advance()
+    assert list(scenario.list_elected()) == ["v0", "carol"]
 
 
-STAKING.case("a committee has at most 128 members", "K1.6", powers=(1,) * 128)(_join)
-STAKING.case(
+@STAKING.case("a committee has at most 128 members", "K1.6", powers=(1,) * 128)
+def _(scenario: Scenario) -> None:
+    _let_carol_join(scenario)
+
+
+_LANES_WITH_LARGEST_BATCH = (64 << 20) // (MAX_BATCH_PAYLOAD_BYTES + 1_024)
+
+
+@STAKING.case(
     "a committee has no more members than there are lanes that hold the largest batch",
     "K1.6",
-    powers=(1,) * ((64 << 20) // (MAX_BATCH_PAYLOAD_BYTES + 1_024)),
+    powers=(1,) * _LANES_WITH_LARGEST_BATCH,
     max_batch_bytes=MAX_BATCH_PAYLOAD_BYTES,
-)(_join)
+)
+def _(scenario: Scenario) -> None:
+    _let_carol_join(scenario)
 
 
 @STAKING.case("the larger of two departures from five validators waits", "K1.6 K1.7", powers=(1, 2, 1, 1, 1))
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", UNIT)
-    run(s, BOB, "unbond", 2 * UNIT)
-    s.advance()
-    assert list(s.list_elected()) == ["v1", "v2", "v3", "v4"]
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unbond", UNIT)
+    run(scenario, BOB, "unbond", 2 * UNIT)
+    scenario.advance()
+    assert list(scenario.list_elected()) == ["v1", "v2", "v3", "v4"]
 
 
 @STAKING.case("two of seven validators depart together", "K1.6", powers=(1,) * 7)
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for account in (ALICE, BOB):
-        run(s, account, "unbond", UNIT)
+        run(scenario, account, "unbond", UNIT)
 
 
 @STAKING.case("less than a third of the stake changes keys together, and gets no increase", "K1.6", powers=(1,) * 7)
-def _(s: Scenario) -> None:
-    _change_both_keys(s)
-    run(s, ALICE, "bond", UNIT)
-    s.advance()
-    assert (s.list_elected()["alice"], s.list_elected()["bob"]) == (1, 1)
+def _(scenario: Scenario) -> None:
+    _change_both_keys(scenario)
+    run(scenario, ALICE, "bond", UNIT)
+    scenario.advance()
+    powers = scenario.list_elected()
+    assert powers["alice"] == powers["bob"] == 1
 
 
-STAKING.case("a change of keys waits if it reaches exactly a third", "K1.6", powers=(1,) * 6)(_change_both_keys)
+@STAKING.case("a change of keys waits if it reaches exactly a third", "K1.6", powers=(1,) * 6)
+def _(scenario: Scenario) -> None:
+    _change_both_keys(scenario)
 
 
 @STAKING.case(
@@ -460,18 +517,18 @@ STAKING.case("a change of keys waits if it reaches exactly a third", "K1.6", pow
     powers=(2, 1, 1, 1),
     epoch_ms=16_000,
 )
-def _(s: Scenario) -> None:
-    _change_both_keys(s)
-    s.advance_without("v1", blocks=16)
-    assert list(s.list_elected()) == ["v2", "v3", "alice", "bob"]
+def _(scenario: Scenario) -> None:
+    _change_both_keys(scenario)
+    scenario.advance_without("v1", blocks=16)
+    assert list(scenario.list_elected()) == ["v2", "v3", "alice", "bob"]
 
 
 @STAKING.case("stake that was unbonded must be proven again", "K5.3", powers=(3, 1, 1, 1), epoch_ms=4_000)
-def _(s: Scenario) -> None:
-    run(s, ALICE, "unbond", 2 * UNIT)
-    s.advance(4)
-    run(s, ALICE, "bond", 2 * UNIT)
-    s.advance(3)
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "unbond", 2 * UNIT)
+    scenario.advance(4)
+    run(scenario, ALICE, "bond", 2 * UNIT)
+    scenario.advance(3)
 
 
 @STAKING.case(
@@ -480,49 +537,50 @@ def _(s: Scenario) -> None:
     epoch_ms=16_000,
     jail_min_views=1,
 )
-def _(s: Scenario) -> None:
-    run(s, ALICE, "bond", 1)
-    s.advance(35)
-    s.advance_without("v0", blocks=12)
-    s.advance()
-    assert (s.state.staking.services[ALICE].proven, s.state.staking.services[ALICE].is_offline) == (UNIT, True)
-    s.advance(16)
-    assert not s.state.staking.services[ALICE].is_offline
+def _(scenario: Scenario) -> None:
+    run(scenario, ALICE, "bond", 1)
+    scenario.advance(35)
+    scenario.advance_without("v0", blocks=12)
+    scenario.advance()
+    assert scenario.state.staking.services[ALICE].proven == UNIT
+    assert scenario.state.staking.services[ALICE].is_offline
+    scenario.advance(16)
+    assert not scenario.state.staking.services[ALICE].is_offline
 
 
 @STAKING.case("a validator is not jailed for a key that is being replaced", "K5.3", powers=FIVE, **STRICT)
-def _(s: Scenario) -> None:
-    set_keys(s, ALICE, "alice", "a1")
-    s.advance(7)
-    s.advance_without("v0", blocks=9)
-    assert "alice" in s.list_elected()
+def _(scenario: Scenario) -> None:
+    set_keys(scenario, ALICE, name="alice", key="a1")
+    scenario.advance(7)
+    scenario.advance_without("v0", blocks=9)
+    assert "alice" in scenario.list_elected()
 
 
 @STAKING.case("a departure waits in place of a jailed validator", "K1.7 K5.5", powers=FIVE, **STRICT)
-def _(s: Scenario) -> None:
-    run(s, BOB, "unbond", UNIT)
-    s.advance_without("v0", blocks=8)
-    assert list(s.list_elected()) == ["v1", "v2", "v3", "v4"]
+def _(scenario: Scenario) -> None:
+    run(scenario, BOB, "unbond", UNIT)
+    scenario.advance_without("v0", blocks=8)
+    assert list(scenario.list_elected()) == ["v1", "v2", "v3", "v4"]
 
 
 @STAKING.case("only one of five full members is jailed", "K5.4", powers=(1, 1, 2, 2, 2), **STRICT)
-def _(s: Scenario) -> None:
-    s.advance_without("v0", "v1", blocks=8)
-    assert list(s.list_elected()) == ["v1", "v2", "v3", "v4"]
+def _(scenario: Scenario) -> None:
+    scenario.advance_without("v0", "v1", blocks=8)
+    assert list(scenario.list_elected()) == ["v1", "v2", "v3", "v4"]
 
 
 @STAKING.case("one block jails a power of at most F", "K5.4", powers=(1,) * 9, **STRICT)
-def _(s: Scenario) -> None:
-    s.advance(7)
+def _(scenario: Scenario) -> None:
+    scenario.advance(7)
     # Three leaders in a row would be excused, so the offline ones are spread over the next epoch's schedule.
-    committee = s.state.epochs.committees[1]
+    committee = scenario.state.epochs.committees[1]
     offline = [committee.validators[committee.get_leader(view)].name for view in (1, 3, 5)]
-    s.advance_without(*offline, blocks=9)
-    assert len(s.list_elected()) == 7
+    scenario.advance_without(*offline, blocks=9)
+    assert len(scenario.list_elected()) == 7
 
 
 @STAKING.case("a newcomer is jailed although there are only four full members", "K5.4", **STRICT)
-def _(s: Scenario) -> None:
-    _join(s)
-    s.advance_without("carol", blocks=24)
-    assert "carol" not in s.list_elected()
+def _(scenario: Scenario) -> None:
+    _let_carol_join(scenario)
+    scenario.advance_without("carol", blocks=24)
+    assert "carol" not in scenario.list_elected()
