@@ -47,11 +47,11 @@ def _run(given: Json) -> Json:
     return {"continues": True}
 
 
-def _export(n: Network, changes: Sequence[EpochChange] = (), snapshot: Snapshot | None = None) -> Export:
+def _export(network: Network, changes: Sequence[EpochChange] = (), snapshot: Snapshot | None = None) -> Export:
     """Return the export of the newest block, or of a snapshot that `certify_with` has made for it."""
-    snapshot = snapshot or n.ledger.take_snapshot()
+    snapshot = snapshot or network.ledger.take_snapshot()
     commitment = snapshot.decided[-1][0]
-    return Export(split_chunks(changes), n.headers[-1], commitment, n.certify(commitment), encode(snapshot))
+    return Export(split_chunks(changes), network.headers[-1], commitment, network.certify(commitment), encode(snapshot))
 
 
 def _add_entries(snapshot: Snapshot, added: States) -> Snapshot:
@@ -64,232 +64,339 @@ def _add_entries(snapshot: Snapshot, added: States) -> Snapshot:
     return replace(snapshot, namespaces=namespaces, baseline=replace(snapshot.baseline, proof=proof))
 
 
-def certify_with(n: Network, added: States, *pending: PendingRecord) -> Snapshot:
+def certify_with(network: Network, added: States, *pending: PendingRecord) -> Snapshot:
     """Return a snapshot with further entries and pending items, and with a commitment that covers them."""
-    snapshot = replace(_add_entries(n.ledger.take_snapshot(), added), pending=split_chunks(pending))
+    snapshot = replace(_add_entries(network.ledger.take_snapshot(), added), pending=split_chunks(pending))
     *earlier, (commitment, outcomes) = snapshot.decided
     commitment = replace(commitment, exec_root=snapshot.exec_root, pending_root=snapshot.pending_root)
     return replace(snapshot, commitment_digest=commitment.digest, decided=(*earlier, (commitment, outcomes)))
 
 
 def _make_case(
-    name: str, rules: str, n: Network, export: Export, refused: str = "", trust: Any = None, **fields: Any
+    network: Network, name: str, export: Export, *, rules: str, refused: str = "", trust: Any = None, **fields: Any
 ) -> Case:
     """Return a case after checking that the specification refuses it for a reason that contains `refused`, if any."""
     reason = ""
     try:
-        verified = verify_export(n.genesis, decode(encode(export), Export), trust)
+        verified = verify_export(network.genesis, decode(encode(export), Export), trust)
         if "continuation" in fields:
             verify_genesis(decode(encode(fields["continuation"]), Genesis), verified)
     except InvalidError as error:
         reason = str(error)
     assert (refused in reason, bool(refused)) == (True, bool(reason)), f"{name}: {reason}"
-    given = {"genesis": to_wire(n.genesis), "export": to_wire(export)}
+    given = {"genesis": to_wire(network.genesis), "export": to_wire(export)}
     trusted = {"trust": trust and {"epoch": trust[0], "digest": to_hex(trust[1])}}
     return Case(name, rules, given | trusted | {key: to_wire(value) for key, value in fields.items()}, bool(refused))
 
 
-def _list_proofs() -> Iterator[Case]:
-    n = Network(epoch_ms=2_000)
-    n.grow(1)
-    early = _export(n)
-    n.grow(3)
-    first = n.end_epoch(0)
-    second = n.end_epoch(1)
-    yield _make_case("A closing block needs no change of its own", "U2.2", n, _export(n, [first]))
-    yield _make_case("The changes may end with the commitment itself", "U2.2", n, _export(n, [first, second]))
-    n.grow(1)
-    export = _export(n, [first, second])
-    trust = (1, second.commitment.digest)
-    yield _make_case(
-        "An export that includes the trusted epoch is valid", "U2.1 U2.3 U2.4 S12.1", n, export, trust=trust
+def make_pending_record(**changes: Any) -> PendingRecord:
+    """Return the record of an item that was first in block 1. The changes give the item and its participants."""
+    record = PendingRecord(
+        bundle=None,
+        transfer=None,
+        height=1,
+        index=0,
+        time_ms=0,
+        tick=1,
+        deadline=21,
+        status=Status.PENDING,
+        is_forced=False,
+        fee=0,
+        deposit=0,
+        participants=(),
     )
-    for subject, other in (("contradicts", (0, fill(9))), ("ends before", (2, fill(9)))):
-        name = f"An export that {subject} the trusted epoch is invalid"
-        yield _make_case(name, "U2.1", n, export, trust=other, refused="no trusted epoch")
+    return replace(record, **changes)
 
-    snapshot = n.ledger.take_snapshot()
-    proof = snapshot.baseline.proof
-    system, *others = snapshot.baseline.states
-    forged = Baseline(proof, (system, *others[:-1], (*others[-1][:2], ((("transit/0", b"x"),),))))
-    for subject, baseline in (
-        ("no baseline", Baseline(None, ())),
-        ("a baseline without a proof", Baseline(None, (system, *others))),
-        ("an altered claim index", forged),
-        ("a forged proof of its baseline", replace(forged, proof=TreeProof((("baseline", forged.root or 1),), ()))),
-        (
-            "a true baseline with a forged proof",
-            Baseline(TreeProof((("baseline", snapshot.baseline.root or 1),), ()), (system, *others)),
-        ),
-        ("a baseline that omits a state", Baseline(proof, tuple(others))),
-    ):
+
+def _list_proofs() -> Iterator[Case]:
+    """Yield true and false exports of a network whose epochs have two blocks."""
+    network = Network(epoch_ms=2_000)
+    case = partial(_make_case, network)
+    network.grow(1)
+    early = _export(network)
+    network.grow(3)
+    changes = [network.end_epoch(0), network.end_epoch(1)]
+    yield case("A closing block needs no change of its own", _export(network, changes[:1]), rules="U2.2")
+    yield case("The changes may end with the commitment itself", _export(network, changes), rules="U2.2")
+
+    network.grow(1)
+    export = _export(network, changes)
+    yield case(
+        "An export that includes the trusted epoch is valid",
+        export,
+        rules="U2.1 U2.3 U2.4 S12.1",
+        trust=(1, changes[1].commitment.digest),
+    )
+    untrusted = partial(case, rules="U2.1", refused="no trusted epoch")
+    yield untrusted("An export that contradicts the trusted epoch is invalid", export, trust=(0, fill(9)))
+    yield untrusted("An export that ends before the trusted epoch is invalid", export, trust=(2, fill(9)))
+    yield from _list_false_baselines(network, export)
+    yield from _list_false_histories(network, early)
+    yield from _list_false_blocks(network, export, early)
+
+
+def _make_invalid_case(network: Network, fault: str, export: Export, *, rules: str, refused: str) -> Case:
+    return _make_case(network, f"An export {fault} is invalid", export, rules=rules, refused=refused)
+
+
+def _list_false_baselines(network: Network, export: Export) -> Iterator[Case]:
+    """Yield the export with baselines that its system state does not prove."""
+    snapshot = network.ledger.take_snapshot()
+    genuine = snapshot.baseline
+
+    def case(fault: str, *, baseline: Baseline) -> Case:
         altered = replace(export, snapshot=encode(replace(snapshot, baseline=baseline)))
-        yield _make_case(f"An export with {subject} is invalid", "S12.2", n, altered, refused="baseline")
+        return _make_invalid_case(network, fault, altered, rules="S12.2", refused="baseline")
 
-    def certify(**changes: Any) -> Export:
+    def forge_proof(baseline: Baseline) -> Baseline:
+        assert baseline.root is not None
+        return replace(baseline, proof=TreeProof(entries=(("baseline", baseline.root),), levels=()))
+
+    *other_states, (index_namespace, index_size, _) = genuine.states
+    false_index = split_chunks([("transit/0", b"x")])
+    forged = replace(genuine, states=(*other_states, (index_namespace, index_size, false_index)))
+    yield case("with no baseline", baseline=Baseline(proof=None, states=()))
+    yield case("with a baseline without a proof", baseline=replace(genuine, proof=None))
+    yield case("with an altered claim index", baseline=forged)
+    yield case("with a forged proof of its baseline", baseline=forge_proof(forged))
+    yield case("with a true baseline with a forged proof", baseline=forge_proof(genuine))
+    yield case("with a baseline that omits a state", baseline=replace(genuine, states=genuine.states[1:]))
+
+
+def _list_false_histories(network: Network, early: Export) -> Iterator[Case]:
+    """Yield exports whose epoch changes do not lead to their block. `early` is the export of block 1."""
+    first, second = (network.end_epoch(epoch) for epoch in (0, 1))
+    weak_first, weak_second = (network.end_epoch(epoch, signers=(0, 1)) for epoch in (0, 1))
+    case = partial(_make_invalid_case, network, rules="U2.1")
+    yield case("whose first change lacks a quorum", _export(network, [weak_first, second]), refused="quorum")
+    yield case("whose last change lacks a quorum", _export(network, [first, weak_second]), refused="quorum")
+    yield case("without the first change", _export(network, [second]), refused="epoch")
+    yield case("with changes in the wrong order", _export(network, [second, first]), refused="epoch")
+
+    case = partial(_make_invalid_case, network, rules="U2.2", refused="last change")
+    yield case("without any change", _export(network))
+    yield case("without the last change", _export(network, [first]))
+    yield case("whose changes go beyond its block", replace(early, epoch_changes=split_chunks([first])))
+
+
+def _list_false_blocks(network: Network, export: Export, early: Export) -> Iterator[Case]:
+    """Yield the export with a certificate, a header or a snapshot that does not belong to its commitment."""
+
+    def with_certificate(**changes: Any) -> Export:
         return replace(export, certificate=replace(export.certificate, **changes))
 
-    def alter(added: States) -> Export:
-        return replace(export, snapshot=encode(_add_entries(n.ledger.take_snapshot(), added)))
+    def with_entries(added: States) -> Export:
+        return replace(export, snapshot=encode(_add_entries(network.ledger.take_snapshot(), added)))
 
-    weak = [n.end_epoch(epoch, (0, 1)) for epoch in (0, 1)]
-    signatures = export.certificate.signatures
-    other_root = n.certify_height(5, exec_root=fill(9))
+    commitment = export.commitment
+    case = partial(_make_invalid_case, network, rules="U2.3")
+    rival = network.certify_height(commitment.height, exec_root=fill(9))
+    yield case("with the certificate of another commitment", replace(export, certificate=rival), refused="another")
+    first, second, _ = export.certificate.signatures
+    yield case(
+        "certified by two of four", with_certificate(signer_bitmap=b"\3", signatures=(first, second)), refused="quorum"
+    )
+    yield case("with a forged signature", with_certificate(signatures=(first, second, first)), refused="signature")
+    _, old_signatures = network.sign_quorum(SignatureKind.COMMITMENT, 1, commitment.height, commitment.digest)
+    yield case("certified in an earlier epoch", with_certificate(epoch=1, signatures=old_signatures), refused="epoch")
+    header = replace(export.header, time_ms=1)
+    yield case("with another header", replace(export, header=header), rules="U2", refused="header")
 
-    old_signatures = n.sign_quorum(SignatureKind.COMMITMENT, 1, 5, export.commitment.digest)[1]
-    for subject, rules, refused, invalid in (
-        ("whose first change lacks a quorum", "U2.1", "quorum", _export(n, [weak[0], second])),
-        ("whose last change lacks a quorum", "U2.1", "quorum", _export(n, [first, weak[1]])),
-        ("without the first change", "U2.1", "epoch", _export(n, [second])),
-        ("with changes in the wrong order", "U2.1", "epoch", _export(n, [second, first])),
-        ("without any change", "U2.2", "last change", _export(n)),
-        ("without the last change", "U2.2", "last change", _export(n, [first])),
-        ("whose changes go beyond its block", "U2.2", "last change", replace(early, epoch_changes=((first,),))),
-        ("with the certificate of another commitment", "U2.3", "another", replace(export, certificate=other_root)),
-        ("certified by two of four", "U2.3", "quorum", certify(signer_bitmap=b"\3", signatures=signatures[:2])),
-        ("with a forged signature", "U2.3", "signature", certify(signatures=(*signatures[:2], signatures[0]))),
-        ("certified in an earlier epoch", "U2.3", "epoch", certify(epoch=1, signatures=old_signatures)),
-        ("with another header", "U2", "header", replace(export, header=replace(export.header, time_ms=1))),
-        ("with an altered fee balance", "U2.4", "wrong states", alter({0: {f"deposit/{BOB.hex()}": 10**12}})),
-        ("with a further key on a rollup", "U2.4", "wrong states", alter({ALPHA: {"kv/a": 1}})),
-        ("with the snapshot of another block", "U2.4", "another commitment", replace(export, snapshot=early.snapshot)),
-    ):
-        yield _make_case(f"An export {subject} is invalid", rules, n, invalid, refused=refused)
+    case = partial(_make_invalid_case, network, rules="U2.4")
+    yield case(
+        "with an altered fee balance", with_entries({0: {f"deposit/{BOB.hex()}": 10**12}}), refused="wrong states"
+    )
+    yield case("with a further key on a rollup", with_entries({ALPHA: {"kv/a": 1}}), refused="wrong states")
+    yield case(
+        "with the snapshot of another block", replace(export, snapshot=early.snapshot), refused="another commitment"
+    )
 
 
 def _list_pending() -> Iterator[Case]:
-    n = Network(rollups=(samples.GENESIS.get_rollup(EXTERNAL),))
-    n.grow(1)
+    """Yield exports of a network in which a deposit waits for an external rollup."""
+    network = Network(rollups=(samples.GENESIS.get_rollup(EXTERNAL),))
+    network.grow(1)
     deposit = replace(samples.TRANSFER, source=0, destination=EXTERNAL)
-    participants = ((EXTERNAL, 21, (), None, ()),)
-    snapshot = certify_with(
-        n, {}, PendingRecord(None, deposit, 1, 0, 0, 1, 21, Status.PENDING, False, 0, 0, participants)
-    )
-    yield _make_case("An export needs only the root of an external rollup", "U2.4", n, _export(n, snapshot=snapshot))
-    export = _export(n, snapshot=replace(snapshot, pending=()))
-    yield _make_case("An export that omits a pending item is invalid", "U2.4", n, export, refused="pending")
+    record = make_pending_record(transfer=deposit, participants=((EXTERNAL, 21, (), None, ()),))
+    snapshot = certify_with(network, {}, record)
+    export = _export(network, snapshot=snapshot)
+    yield _make_case(network, "An export needs only the root of an external rollup", export, rules="U2.4")
+    export = _export(network, snapshot=replace(snapshot, pending=()))
+    yield _make_invalid_case(network, "that omits a pending item", export, rules="U2.4", refused="pending")
 
 
-def _make_genesis_case(n: Network, export: Export, subject: str, rules: str, refused: str, **changes: Any) -> Case:
-    predecessor = name_predecessor(verify_export(n.genesis, export, None))
-    new = replace(n.genesis, time_ms=export.commitment.time_ms, validators=(HEIR,), predecessor=predecessor)
+def _make_genesis_case(
+    network: Network, export: Export, subject: str, *, rules: str, refused: str = "", **changes: Any
+) -> Case:
+    """Return the case of a recovery that `HEIR` founds, with these changes to its genesis."""
+    predecessor = name_predecessor(verify_export(network.genesis, export, None))
+    recovery = replace(network.genesis, time_ms=export.commitment.time_ms, validators=(HEIR,), predecessor=predecessor)
     name = f"A genesis with {subject} {'cannot' if refused else 'can'} continue the export"
-    return _make_case(name, rules, n, export, refused=refused, continuation=replace(new, **changes))
+    return _make_case(network, name, export, rules=rules, refused=refused, continuation=replace(recovery, **changes))
 
 
 def _list_fixed_fields() -> Iterator[Case]:
-    attested = replace(samples.GENESIS.get_rollup(EXTERNAL), vm="counter", plugin=Plugin("1", False))
-    secured = replace(attested, id=9, name="secured", executors=samples.list_executors("secured-", 1))
-    secured = replace(secured, security=Security.OPTIMISTIC, gas_per_second=4_000_000)
-    n = Network(rollups=(attested, secured))
-    n.grow(1)
-    alpha = n.genesis.rollups[0]
-    newer = Plugin("2", False)
-    case = partial(_make_genesis_case, n, _export(n))
-    changed = replace(alpha, state_quota=9_000), replace(attested, plugin=newer), secured
-    free: dict[str, Any] = {"name": "next", "parameters": Parameters(upload_deposit=1), "allowed_validators": (BOB,)}
-    yield case("every permitted change", "U3.1 U3.2", "", rollups=changed, **free)
-    for subject, rollups in (
-        ("another initial state", (replace(alpha, state=()), attested, secured)),
-        ("other executors", (alpha, replace(attested, executors=attested.executors[:1]), secured)),
-        ("another version of a secured plug-in", (alpha, attested, replace(secured, plugin=newer))),
-        ("a further plug-in", (replace(alpha, vm="counter", plugin=newer), attested, secured)),
-        ("one plug-in less", (alpha, replace(attested, vm="transfer", plugin=None), secured)),
-        ("one rollup less", (alpha, attested)),
-    ):
-        yield case(subject, "U3.2", "rollups", rollups=rollups)
-    fixed = {
+    """Yield recoveries that change the fields which they may, and those which they may not."""
+    attested = replace(samples.GENESIS.get_rollup(EXTERNAL), vm="counter", plugin=Plugin("1", has_balances=False))
+    secured = replace(
+        attested,
+        id=9,
+        name="secured",
+        executors=samples.list_executors("secured-", 1),
+        security=Security.OPTIMISTIC,
+        gas_per_second=4_000_000,
+    )
+    network = Network(rollups=(attested, secured))
+    network.grow(1)
+    export = _export(network)
+    alpha = network.genesis.rollups[0]
+    newer = Plugin("2", has_balances=False)
+    parameters = Parameters(upload_deposit=1)
+    case = partial(_make_genesis_case, network, export)
+    yield case(
+        "every permitted change",
+        rules="U3.1 U3.2",
+        rollups=(replace(alpha, state_quota=9_000), replace(attested, plugin=newer), secured),
+        name="next",
+        parameters=parameters,
+        allowed_validators=(BOB,),
+    )
+
+    refuse = partial(case, rules="U3.2", refused="rollups")
+    yield refuse("another initial state", rollups=(replace(alpha, state=()), attested, secured))
+    yield refuse("other executors", rollups=(alpha, replace(attested, executors=attested.executors[:1]), secured))
+    yield refuse("another version of a secured plug-in", rollups=(alpha, attested, replace(secured, plugin=newer)))
+    yield refuse("a further plug-in", rollups=(replace(alpha, vm="counter", plugin=newer), attested, secured))
+    yield refuse("one plug-in less", rollups=(alpha, replace(attested, vm="transfer", plugin=None), secured))
+    yield refuse("one rollup less", rollups=(alpha, attested))
+
+    genesis_changes: dict[str, Any] = {
         "fee_balances": (),
         "l1": L1Config(1, bytes(20)),
         "is_development": True,
         "ethereum_state": (("c/", b"a"),),
     }
-    for field, value in fixed.items():
-        yield case(f"a change of {field}", "U3.2", field, **{field: value})
-    predecessor = name_predecessor(verify_export(n.genesis, _export(n), None))
-    named: dict[str, Any] = {
+    for field, value in genesis_changes.items():
+        yield case(f"a change of {field}", rules="U3.2", refused=field, **{field: value})
+    predecessor = name_predecessor(verify_export(network.genesis, export, None))
+    predecessor_changes: dict[str, Any] = {
         "commitment": replace(predecessor.commitment, parent=fill(9)),
         "committees": ((HEIR.to_validator(0),),) * 2,
+        "first_founder_id": 3,
+        "network_id": fill(9),
+        "first_time_ms": 1,
+        "first_parameters": parameters,
     }
-    named |= {"first_founder_id": 3, "network_id": fill(9), "first_time_ms": 1, "first_parameters": free["parameters"]}
-    for field in named:
-        other = replace(predecessor, **{field: named[field]})
-        yield case(f"a predecessor that differs in {field}", "U3.1", "predecessor", predecessor=other)
+    for field in predecessor_changes:
+        other = replace(predecessor, **{field: predecessor_changes[field]})
+        yield case(f"a predecessor that differs in {field}", rules="U3.1", refused="predecessor", predecessor=other)
+
+
+def _list_checkpoint_checks() -> Iterator[Case]:
+    """Yield recoveries from a closing block, whose checkpoint a network with an L1 needs."""
+    network = Network(has_l1=True, epoch_ms=1_000)
+    network.grow(1)
+    signatures = tuple(network.make_l1_vote(peer).signature for peer in PEERS)
+    certificate = L1Certificate(network.ledger.bridge, encode_signers(PEERS), signatures)
+    change = replace(network.end_epoch(0), l1_certificate=certificate)
+    yield _make_genesis_case(network, _export(network, [change]), "an L1 and the last checkpoint", rules="U3.3")
+    yield _make_genesis_case(
+        network, _export(network), "an L1 but without the last checkpoint", rules="U3.3", refused="checkpoint"
+    )
+
+    network = Network(epoch_ms=1_000)
+    network.grow(1)
+    yield _make_genesis_case(network, _export(network), "neither an L1 nor the last checkpoint", rules="U3.3")
 
 
 def _list_state_checks() -> Iterator[Case]:
-    n = Network(has_l1=True, epoch_ms=1_000)
-    n.grow(1)
-    signatures = tuple(n.make_l1_vote(peer).signature for peer in PEERS)
-    change = replace(n.end_epoch(0), l1_certificate=L1Certificate(n.ledger.bridge, encode_signers(PEERS), signatures))
-    yield _make_genesis_case(n, _export(n, [change]), "an L1 and the last checkpoint", "U3.3", "")
-    yield _make_genesis_case(n, _export(n), "an L1 but without the last checkpoint", "U3.3", "checkpoint")
+    """Yield recoveries whose founder or parameters must suit the exported system state."""
+    network = Network(has_l1=True)
+    network.grow(1)
+    genesis = network.genesis
 
-    n = Network(epoch_ms=1_000)
-    n.grow(1)
-    yield _make_genesis_case(n, _export(n), "neither an L1 nor the last checkpoint", "U3.3", "")
-    n = Network(has_l1=True)
-    n.grow(1)
+    def case(subject: str, *, system: State | None = None, founder: GenesisValidator = HEIR, **options: Any) -> Case:
+        export = _export(network, snapshot=certify_with(network, {0: system or {}}))
+        return _make_genesis_case(network, export, subject, validators=(founder,), **options)
 
-    def case(subject: str, rules: str, refused: str, system: State, **changes: Any) -> Case:
-        return _make_genesis_case(n, _export(n, (), certify_with(n, {0: system})), subject, rules, refused, **changes)
-
-    old = n.genesis.committee.validators[0]
-    key = HEIR.public_key.hex()
-    for subject, rules, refused, heir in (
-        ("an old consensus key", "U3.4", "old key", replace(HEIR, public_key=old.public_key)),
-        ("an old L1 key", "U3.4", "old key", replace(HEIR, l1_address=old.l1_address)),
-        ("the name of another account", "U3.5", "name", replace(HEIR, name=old.name)),
-        ("an old name and its account", "U3.5", "", replace(HEIR, name=old.name, account=old.account)),
-    ):
-        yield case(subject, rules, refused, {}, validators=(heir,))
-    hosted = (replace(HEIR, open="home"),)
+    old = genesis.committee.validators[0]
     yield case(
-        "a host of its own account", "U3.4", "", {"key/host/home": HEIR.public_key + bytes(24)}, validators=hosted
+        "an old consensus key", rules="U3.4", founder=replace(HEIR, public_key=old.public_key), refused="old key"
     )
-    yield case("a host of another account", "U3.4", "old key", {"key/host/home": BOB + bytes(24)}, validators=hosted)
-    yield case("an executor's key", "U3.4", "old key", {f"key/executor/{key}": BOB})
-    yield case("a slashed account", "U3.5", "slashed", {f"stake/{key}": bytes(32) + b"\1"})
-    parameters = replace(n.genesis.parameters, upload_deposit=1)
-    yield case("another deposit during an upload", "U3.2", "", {"upload_deposits": 5}, parameters=parameters)
-    powers = HEIR.power + sum(validator.power for validator in n.genesis.validators)
-    units = U64_MAX - powers * n.genesis.parameters.stake_unit - sum(amount for _, amount in n.genesis.fee_balances)
-    yield case("the largest supply", "U3.6", "", {"burned": units})
-    yield case("a supply beyond 64 bits", "U3.6", "supply", {"burned": units + 1})
-    rich = replace(HEIR, account=old.account)
-    burned = units + n.genesis.parameters.stake_unit + 1
-    yield case("a surplus stake and a supply beyond 64 bits", "U3.6", "supply", {"burned": burned}, validators=(rich,))
-    yield case("just enough gas for the registered rollups", "U3.7", "", {"rollup_budgets": 1})
-    yield case("too little gas for the registered rollups", "U3.7", "gas", {"rollup_budgets": 2})
+    yield case("an old L1 key", rules="U3.4", founder=replace(HEIR, l1_address=old.l1_address), refused="old key")
+    yield case("the name of another account", rules="U3.5", founder=replace(HEIR, name=old.name), refused="name")
+    yield case("an old name and its account", rules="U3.5", founder=replace(HEIR, name=old.name, account=old.account))
+    hosted = replace(HEIR, open="home")
+    yield case(
+        "a host of its own account", rules="U3.4", founder=hosted, system={"key/host/home": HEIR.public_key + bytes(24)}
+    )
+    yield case(
+        "a host of another account",
+        rules="U3.4",
+        founder=hosted,
+        system={"key/host/home": BOB + bytes(24)},
+        refused="old key",
+    )
+    heir_key = HEIR.public_key.hex()
+    yield case("an executor's key", rules="U3.4", system={f"key/executor/{heir_key}": BOB}, refused="old key")
+    yield case("a slashed account", rules="U3.5", system={f"stake/{heir_key}": bytes(32) + b"\1"}, refused="slashed")
+    parameters = replace(genesis.parameters, upload_deposit=1)
+    yield case("another deposit during an upload", rules="U3.2", system={"upload_deposits": 5}, parameters=parameters)
+
+    stake_unit = genesis.parameters.stake_unit
+    staked = stake_unit * (HEIR.power + sum(validator.power for validator in genesis.validators))
+    spare_supply = U64_MAX - staked - sum(amount for _, amount in genesis.fee_balances)
+    yield case("the largest supply", rules="U3.6", system={"burned": spare_supply})
+    yield case("a supply beyond 64 bits", rules="U3.6", system={"burned": spare_supply + 1}, refused="supply")
+    yield case(
+        "a surplus stake and a supply beyond 64 bits",
+        rules="U3.6",
+        founder=replace(HEIR, account=old.account),
+        system={"burned": spare_supply + stake_unit + 1},
+        refused="supply",
+    )
+    yield case("just enough gas for the registered rollups", rules="U3.7", system={"rollup_budgets": 1})
+    yield case("too little gas for the registered rollups", rules="U3.7", system={"rollup_budgets": 2}, refused="gas")
 
 
 def _list_upgrades() -> Iterator[Case]:
-    n = Network(epoch_ms=1_000)
-    n.grow(1)
-    export = _export(n, (), certify_with(n, {0: {"rollup_budgets": 2, "upload_deposits": 5}}))
-    predecessor = name_predecessor(verify_export(n.genesis, export, None), is_recovery=False)
+    """Yield planned upgrades, which keep the elected committees."""
+    network = Network(epoch_ms=1_000)
+    network.grow(1)
+    export = _export(network, snapshot=certify_with(network, {0: {"rollup_budgets": 2, "upload_deposits": 5}}))
+    predecessor = name_predecessor(verify_export(network.genesis, export, None), is_recovery=False)
     current, following = predecessor.committees
-    unit = n.genesis.parameters.stake_unit
+    unit = network.genesis.parameters.stake_unit
 
-    def case(subject: str, rules: str, refused: str, **changes: Any) -> Case:
-        changes = {"validators": n.genesis.validators, "predecessor": predecessor} | changes
-        return _make_genesis_case(n, export, f"the elected committees and {subject}", rules, refused, **changes)
+    def case(subject: str, **options: Any) -> Case:
+        options.setdefault("validators", network.genesis.validators)
+        options.setdefault("predecessor", predecessor)
+        return _make_genesis_case(network, export, f"the elected committees and {subject}", **options)
 
     yield case(
-        "another deposit and too little gas", "U3.8 U3.9", "", parameters=Parameters(upload_deposit=1, stake_unit=unit)
+        "another deposit and too little gas",
+        rules="U3.8 U3.9",
+        parameters=Parameters(upload_deposit=1, stake_unit=unit),
     )
-    yield case("a lower stake unit", "U3.9", "", parameters=Parameters(stake_unit=unit - 1))
-    yield case("a higher stake unit", "U3.9", "stake unit", parameters=Parameters(stake_unit=unit + 1))
-    yield case("another name", "U3.8", "name", name="next")
-    yield case("other founders", "U3.8", "founders", validators=(HEIR,))
-    yield case("a later time", "U3.8", "time", time_ms=export.commitment.time_ms + 1)
-    yield case("new ids", "U3.1", "predecessor", predecessor=replace(predecessor, first_founder_id=4))
+    yield case("a lower stake unit", rules="U3.9", parameters=Parameters(stake_unit=unit - 1))
+    yield case("a higher stake unit", rules="U3.9", parameters=Parameters(stake_unit=unit + 1), refused="stake unit")
+    yield case("another name", rules="U3.8", name="next", refused="name")
+    yield case("other founders", rules="U3.8", validators=(HEIR,), refused="founders")
+    yield case("a later time", rules="U3.8", time_ms=export.commitment.time_ms + 1, refused="time")
+    yield case("new ids", rules="U3.1", predecessor=replace(predecessor, first_founder_id=4), refused="predecessor")
     smaller = replace(predecessor, committees=(current, following[1:]))
-    yield case("one member less", "U3.1", "predecessor", predecessor=smaller)
+    yield case("one member less", rules="U3.1", predecessor=smaller, refused="predecessor")
 
 
 def _list_cases() -> list[Case]:
-    return [*_list_proofs(), *_list_pending(), *_list_fixed_fields(), *_list_state_checks(), *_list_upgrades()]
+    return [
+        *_list_proofs(),
+        *_list_pending(),
+        *_list_fixed_fields(),
+        *_list_checkpoint_checks(),
+        *_list_state_checks(),
+        *_list_upgrades(),
+    ]
 
 
 HANDLERS = [Handler("export", DESCRIPTION, _run, _list_cases)]

@@ -66,19 +66,24 @@ def _run(given: Json) -> Json:
 
 
 def _list_cases() -> Iterator[Case]:
-    paid = (deposit(1, fill(2), 5), 65)
-    small = (force(b"x"), 22)
-    large = (force(b"x"), 4_117)
-    for name, runs in (
-        ("One entry of each kind", [(paid, 1), (small, 1), ((checkpoint(0, 9), 17), 1), ((FREEZE, 1), 1)]),
-        ("A range has at most 64 entries", [(paid, 129)]),
-        ("A range has at most 16 forced items", [(small, 16), (paid, 2), (small, 1)]),
-        ("A range may have 49,152 bytes", [(large, 11), ((force(b"x"), 3_865), 1), (paid, 1)]),
-        ("A range may not have 49,153 bytes", [(large, 11), ((force(b"x"), 3_866), 1), (paid, 1)]),
-    ):
-        entries = [{"bytes": to_hex(entry), "length": length, "count": count} for (entry, length), count in runs]
+    def copies(entry: bytes, *, count: int = 1, length: int = 0) -> Json:
+        return {"bytes": to_hex(entry), "length": length or len(entry), "count": count}
+
+    def case(name: str, *, entries: list[Json]) -> Case:
         start = {"genesis_hash": to_hex(fill(1)), "epoch": "2", "first_index": "7", "previous_hash": to_hex(fill(3))}
-        yield Case(name, "B3.1 B4.2 B4.3", start | {"entries": entries}, False)
+        return Case(name, "B3.1 B4.2 B4.3", start | {"entries": entries})
+
+    paid = deposit(rollup=1, recipient=fill(2), gwei=5)
+    forced = force(b"x")
+    each_kind = (paid, forced, checkpoint(epoch=0, height=9), FREEZE)
+    yield case("One entry of each kind", entries=[copies(entry) for entry in each_kind])
+    yield case("A range has at most 64 entries", entries=[copies(paid, count=129)])
+    yield case(
+        "A range has at most 16 forced items", entries=[copies(forced, count=16), copies(paid, count=2), copies(forced)]
+    )
+    largest = copies(forced, count=11, length=4_117)
+    yield case("A range may have 49,152 bytes", entries=[largest, copies(forced, length=3_865), copies(paid)])
+    yield case("A range may not have 49,153 bytes", entries=[largest, copies(forced, length=3_866), copies(paid)])
 
 
 HANDLERS = [

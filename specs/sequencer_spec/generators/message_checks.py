@@ -7,21 +7,22 @@ from sequencer_spec import peer_messages as messages
 from sequencer_spec.encoding import decode, encode, require
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
-from sequencer_spec.generators.decoding import BATCH, COMMITMENT, HEADER, SIGNATURE
+from sequencer_spec.generators.decoding import BATCH, COMMITMENT, FINALIZATION, HEADER, HELLO, NULLIFY, SIGNATURE
+from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.samples import ALPHA, EXTERNAL, GENESIS, fill, to_wire
 from sequencer_spec.proofs import CertifiedChain
 from sequencer_spec.signatures import SignatureKind, sign, verify
 from sequencer_spec.types.attestation import Attestation, HeartbeatAttestation, compute_attestation_signing_bytes
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.commitment import CommitmentCertificate
-from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 _CHUNK_BYTES = 256 << 10
 
 
 @samples.report_validity
 def _route(given: Json) -> Json:
-    match messages.decode_message(b"".join(from_hex(part) * count for part, count in given["parts"]), given["stream"]):
+    encoded = b"".join(from_hex(part) * count for part, count in given["parts"])
+    match messages.decode_message(encoded, given["stream"]):
         case messages.Batches(batches=(first, *_)):
             return {"epoch": first.header.epoch}
         case messages.BlockHeaders(headers=(header, *_)):
@@ -34,6 +35,7 @@ def _list_messages() -> Iterator[Case]:
     routes = {cls: (stream, number) for stream, table in messages.MESSAGES.items() for number, cls in table.items()}
 
     def give(body: object) -> Json:
+        """Return the input, in which each run of 128 signatures is one part so that the file stays small."""
         stream, number = routes[type(body)]
         first, *rest = encode((number, body)).split(encode(SIGNATURE) * 128)
         parts = [part for piece in rest for part in ([to_hex(encode(SIGNATURE)), 128], [to_hex(piece), 1])]
@@ -45,13 +47,23 @@ def _list_messages() -> Iterator[Case]:
         "A response has the epoch of its headers", "E6", give(messages.BlockHeaders((replace(HEADER, epoch=3),)))
     )
     yield Case("An empty response suits any epoch", "E6", give(messages.Batches(1, ())))
-    full = Certificate(VoteKind.FINALIZE, 0, 2, fill(1), b"\xff" * 16, (SIGNATURE,) * 128)
-    vote = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, full)
-    have = messages.Have((), (), ())
-    for name, count in (("A Hello below 1 MiB is valid", 58), ("A Hello above 1 MiB is invalid", 59)):
-        given = give(messages.Hello(fill(1), 0, 3, 1, 2, fill(1), (full,) * count, (vote,) * 64, have))
-        assert _route(given)["valid"] == (count == 58), name
-        yield Case(name, "messages#peer-messages.1", given, count != 58)
+    largest = replace(FINALIZATION, digest=fill(1), signer_bitmap=b"\xff" * 16, signatures=(SIGNATURE,) * 128)
+
+    def make_hello_case(name: str, *, certificates: int, is_valid: bool) -> Case:
+        hello = replace(
+            HELLO,
+            genesis_hash=fill(1),
+            finalized_digest=fill(1),
+            certificates=(largest,) * certificates,
+            votes=(replace(NULLIFY, entry_certificate=largest),) * 64,
+            have=messages.Have(entries=(), delivered=(), late=()),
+        )
+        given = give(hello)
+        assert _route(given)["valid"] == is_valid, name
+        return Case(name, "messages#peer-messages.1", given, is_negative=not is_valid)
+
+    yield make_hello_case("A Hello below 1 MiB is valid", certificates=58, is_valid=True)
+    yield make_hello_case("A Hello above 1 MiB is invalid", certificates=59, is_valid=False)
 
 
 @samples.report_validity
@@ -81,12 +93,11 @@ def _list_manifests() -> list[Case]:
             "manifest": to_wire(messages.SnapshotManifest(header, size, (fill(1),), chain)),
         }
 
-    invalid = [
-        ("A manifest that lacks a chunk", "R2", give(_CHUNK_BYTES + 1)),
-        ("A manifest whose header has three lanes", "R2", give(1, replace(HEADER, cut=HEADER.cut[:3]))),
-    ]
-    valid = [("A manifest of one full chunk", "R2", give(_CHUNK_BYTES))]
-    return samples.list_validity_cases(_verify_manifest, lambda given: given, valid, invalid)
+    examples = Examples(rules="R2")
+    examples.accept("A manifest of one full chunk", give(size=_CHUNK_BYTES))
+    examples.reject("A manifest that lacks a chunk", give(size=_CHUNK_BYTES + 1))
+    examples.reject("A manifest whose header has three lanes", give(size=1, header=replace(HEADER, cut=HEADER.cut[:3])))
+    return examples.to_cases(_verify_manifest)
 
 
 def _verify_vote(given: Json) -> Json:
@@ -98,18 +109,19 @@ def _verify_vote(given: Json) -> Json:
 
 
 def _list_votes() -> list[Case]:
-    def give(place: tuple[int, int]) -> Json:
-        attestation = HeartbeatAttestation(place[0], 9)
+    def give(*, rollup: int, executor: int) -> Json:
+        """Return a vote that the last executor of gamma has signed, whichever rollup and executor it names."""
+        attestation = HeartbeatAttestation(rollup, height=9)
         signature = sign(samples.get_seed("gamma-c"), compute_attestation_signing_bytes(GENESIS.hash, attestation))
-        fields = {"attestation": to_wire(attestation), "executor": place[1], "signature": to_hex(signature)}
+        fields = {"attestation": to_wire(attestation), "executor": executor, "signature": to_hex(signature)}
         return {"genesis": to_wire(GENESIS), **fields}
 
-    invalid = [
-        ("A vote in another's name", "A9", (EXTERNAL, 1)),
-        ("A vote beyond the last executor", "A9", (EXTERNAL, 3)),
-        ("A vote for an embedded rollup", "A9", (ALPHA, 0)),
-    ]
-    return samples.list_validity_cases(_verify_vote, give, [("The last executor's vote", "A9", (EXTERNAL, 2))], invalid)
+    examples = Examples(rules="A9")
+    examples.accept("The last executor's vote", give(rollup=EXTERNAL, executor=2))
+    examples.reject("A vote in another's name", give(rollup=EXTERNAL, executor=1))
+    examples.reject("A vote beyond the last executor", give(rollup=EXTERNAL, executor=3))
+    examples.reject("A vote for an embedded rollup", give(rollup=ALPHA, executor=0))
+    return examples.to_cases(_verify_vote)
 
 
 HANDLERS = [

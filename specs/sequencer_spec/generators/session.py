@@ -39,12 +39,12 @@ def _run(given: Json) -> Json:
     }
 
 
-def _frame(kind: int, flags: int, stream: int, value: int, version: int = 0) -> Json:
+def _frame(kind: int, *, flags: int = 0, stream: int = 0, value: int = 0, version: int = 0) -> Json:
     return {"event": "frame", "header": [version, kind, flags, stream, value], "body": "0x", "zeros": 0}
 
 
 def _data(body: bytes, zeros: int = 0) -> Json:
-    return {**_frame(DATA, 0, PEER_STREAM, len(body) + zeros), "body": to_hex(body), "zeros": zeros}
+    return {**_frame(DATA, stream=PEER_STREAM, value=len(body) + zeros), "body": to_hex(body), "zeros": zeros}
 
 
 def _message(payload: bytes) -> bytes:
@@ -56,47 +56,99 @@ def _zeros(total_bytes: int) -> Json:
     return _data((total_bytes - 4).to_bytes(4, "big"), total_bytes - 4)
 
 
-def _list_cases() -> Iterator[Case]:
-    def case(name: str, rules: str, *steps: Json, stream: str = "votes") -> Case:
-        ids = " ".join(f"p2p#{rule}" for rule in rules.split())
-        return Case(name, ids, {"stream": stream, "steps": list(steps)}, "closes" in name)
+PEER_PING = _frame(PING, flags=SYN, value=7)
 
+
+def _case(name: str, *, rules: str, steps: list[Json], stream: str = "votes") -> Case:
+    """Return a case, which is negative if the node closes the connection."""
+    given = {"stream": stream, "steps": steps}
+    return Case(name, rules, given, is_negative=_run(given)["closed_at"] is not None)
+
+
+def _list_framing_cases() -> Iterator[Case]:
+    """Yield cases that cut the bytes of a stream into messages."""
     sent = _message(b"one") + _message(b"") + _message(b"three")
-    ping = _frame(PING, SYN, 0, 7)
-    reply = _frame(PING, ACK, 0, 0)
-    yield case("Messages in one frame are delivered in order", "streams.4", _data(sent))
-    yield case("Messages may be split at any byte", "streams.4", *(_data(bytes([byte])) for byte in sent))
-    yield case("A busy consumer gets each message once afterwards", "streams.4", BUSY, _data(sent), READY, READY)
-    for name, limit in spec.MAX_MESSAGE_BYTES.items():
-        yield case(f"The largest message of the {name} stream arrives", "framing.1", _zeros(4 + limit), stream=name)
-        too_long = _data((limit + 1).to_bytes(4, "big"))
-        yield case(f"A greater length closes the {name} stream without a body", "framing.1", too_long, stream=name)
+    yield _case("Messages in one frame are delivered in order", rules="p2p#streams.4", steps=[_data(sent)])
+    yield _case(
+        "Messages may be split at any byte", rules="p2p#streams.4", steps=[_data(bytes([byte])) for byte in sent]
+    )
+    yield _case(
+        "A busy consumer gets each message once afterwards",
+        rules="p2p#streams.4",
+        steps=[BUSY, _data(sent), READY, READY],
+    )
+    for stream, limit in spec.MAX_MESSAGE_BYTES.items():
+        yield _case(
+            f"The largest message of the {stream} stream arrives",
+            rules="p2p#framing.1",
+            steps=[_zeros(4 + limit)],
+            stream=stream,
+        )
+        yield _case(
+            f"A greater length closes the {stream} stream without a body",
+            rules="p2p#framing.1",
+            steps=[_data((limit + 1).to_bytes(4, "big"))],
+            stream=stream,
+        )
 
-    full = [_zeros(128 * KIB)] * 10
-    yield case("Each 128 KiB that are consumed extend the window", "flow-control.1", _zeros(128 * KIB), BUSY, *full)
-    yield case("A ping is answered while the consumer is busy", "flow-control.2", BUSY, *full, ping)
-    yield case("One byte beyond the window closes the connection", "flow-control.4", BUSY, *full, _data(b"x"))
-    for name, frame in (
-        ("An unknown version", _frame(PING, SYN, 0, 7, version=1)),
-        ("An unknown type", _frame(4, 0, 0, 0)),
-        ("Opening stream 0", _frame(WINDOW_UPDATE, SYN, 0, 0)),
-        ("Opening a yamux stream with an id of the other side", _frame(WINDOW_UPDATE, SYN, 4, 0)),
-        ("Opening a yamux stream that is open", _frame(WINDOW_UPDATE, SYN, PEER_STREAM, 0)),
-    ):
-        yield case(f"{name} closes the connection", "flow-control.4", ping, frame)
-    opening = (_frame(WINDOW_UPDATE, SYN, number, 0) for number in range(3, 33, 2))
-    yield case("The seventeenth yamux stream closes the connection", "flow-control.5", *opening)
 
-    yield case("An interval with traffic both ways needs no ping", "keepalive-and-closing.1", INTERVAL, ping, INTERVAL)
-    yield case("An interval without sending ends with a ping", "keepalive-and-closing.1", INTERVAL, reply, INTERVAL)
-    yield case("Each interval without receiving ends with a ping", "keepalive-and-closing.1", *[INTERVAL] * 3)
-    yield case("The fourth silent interval closes the connection", "keepalive-and-closing.2", *[INTERVAL] * 6)
-    yield case("Any frame restarts the count of silence", "keepalive-and-closing.2", *[*[INTERVAL] * 4, reply] * 2)
-    head = _data(sent[:5])
-    tail = _data(sent[5:7])
-    second = [ping, INTERVAL]
-    yield case("A message may take 20 intervals", "keepalive-and-closing.3", *[head, *second * 20, tail] * 2)
-    yield case("A message that takes longer closes the connection", "keepalive-and-closing.3", head, *second * 22)
+def _list_flow_control_cases() -> Iterator[Case]:
+    """Yield cases that fill the window or break the rules of yamux."""
+
+    def open_stream(stream: int) -> Json:
+        return _frame(WINDOW_UPDATE, flags=SYN, stream=stream)
+
+    fill_window = [BUSY] + [_zeros(128 * KIB)] * 10
+    yield _case(
+        "Each 128 KiB that are consumed extend the window",
+        rules="p2p#flow-control.1",
+        steps=[_zeros(128 * KIB), *fill_window],
+    )
+    yield _case(
+        "A ping is answered while the consumer is busy", rules="p2p#flow-control.2", steps=[*fill_window, PEER_PING]
+    )
+    yield _case(
+        "One byte beyond the window closes the connection",
+        rules="p2p#flow-control.4",
+        steps=[*fill_window, _data(b"x")],
+    )
+    violations = {
+        "An unknown version": _frame(PING, flags=SYN, value=7, version=1),
+        "An unknown type": _frame(kind=4),
+        "Opening stream 0": open_stream(0),
+        "Opening a yamux stream with an id of the other side": open_stream(4),
+        "Opening a yamux stream that is open": open_stream(PEER_STREAM),
+    }
+    for subject, frame in violations.items():
+        yield _case(f"{subject} closes the connection", rules="p2p#flow-control.4", steps=[PEER_PING, frame])
+    openings = [open_stream(stream) for stream in range(3, 33, 2)]
+    yield _case("The seventeenth yamux stream closes the connection", rules="p2p#flow-control.5", steps=openings)
+
+
+def _list_keepalive_cases() -> Iterator[Case]:
+    """Yield cases with a peer that is silent or slow."""
+    reply = _frame(PING, flags=ACK)
+    rule = "p2p#keepalive-and-closing.1"
+    yield _case("An interval with traffic both ways needs no ping", rules=rule, steps=[INTERVAL, PEER_PING, INTERVAL])
+    yield _case("An interval without sending ends with a ping", rules=rule, steps=[INTERVAL, reply, INTERVAL])
+    yield _case("Each interval without receiving ends with a ping", rules=rule, steps=[INTERVAL] * 3)
+
+    rule = "p2p#keepalive-and-closing.2"
+    yield _case("The fourth silent interval closes the connection", rules=rule, steps=[INTERVAL] * 6)
+    late_reply = [INTERVAL] * 4 + [reply]
+    yield _case("Any frame restarts the count of silence", rules=rule, steps=late_reply * 2)
+
+    rule = "p2p#keepalive-and-closing.3"
+    message = _message(b"one")
+    head = _data(message[:5])
+    tail = _data(message[5:])
+    active_interval = [PEER_PING, INTERVAL]
+    yield _case("A message may take 20 intervals", rules=rule, steps=[head, *active_interval * 20, tail] * 2)
+    yield _case("A message that takes longer closes the connection", rules=rule, steps=[head, *active_interval * 22])
+
+
+def _list_cases() -> list[Case]:
+    return [*_list_framing_cases(), *_list_flow_control_cases(), *_list_keepalive_cases()]
 
 
 HANDLERS = (

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
-from sequencer_spec.encoding import decode
+from sequencer_spec.encoding import decode, encode
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
-from sequencer_spec.generators.exports import certify_with
+from sequencer_spec.generators.exports import certify_with, make_pending_record
 from sequencer_spec.generators.replication.network import Network
 from sequencer_spec.generators.samples import ALPHA, EXTERNAL, to_wire
 from sequencer_spec.snapshots import (
@@ -23,7 +24,6 @@ from sequencer_spec.snapshots import (
 )
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.commitment import Commitment
-from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import StateKey, StoredValue
 
 DESCRIPTION = """
@@ -49,15 +49,18 @@ def _run(given: Json) -> Json:
     return {"obtained": large, "stored": large}
 
 
-def _make_case(subject: str, n: Network, snapshot: Snapshot, is_valid: bool, *states: Any) -> Case:
+def _make_case(
+    network: Network, subject: str, snapshot: Snapshot, *, is_valid: bool, obtainable: Sequence[Any] = ()
+) -> Case:
+    """Return a case of the newest block. `obtainable` has the chunks of each state that the node can download."""
     fields = {
-        "genesis": n.genesis,
-        "header": n.headers[-1],
+        "genesis": network.genesis,
+        "header": network.headers[-1],
         "commitment": snapshot.decided[-1][0],
         "snapshot": snapshot,
     }
     given: Json = {name: to_wire(value) for name, value in fields.items()}
-    given["states"] = [to_wire(join_chunks(state)) for state in states]
+    given["states"] = [to_wire(join_chunks(state)) for state in obtainable]
     assert _run(given)["valid"] == is_valid, subject
     return Case(f"A snapshot with {subject} is {'valid' if is_valid else 'invalid'}", _RULES, given, not is_valid)
 
@@ -69,56 +72,70 @@ def _set_state(snapshot: Snapshot, namespace: int, state: Any) -> Snapshot:
     return replace(snapshot, namespaces=tuple(namespaces))
 
 
-def _list_records(n: Network) -> Iterator[Case]:
-    first, second = (
-        PendingRecord(bundle, None, 1, index, 0, 1, 21, Status.PENDING, False, 0, 0, ((EXTERNAL, 21, (), 1, ()),))
-        for index in range(2)
-        for bundle in [
-            samples.make_bundle(replace(samples.make_leg(EXTERNAL), access=()), sequence=index, decide_within=20)
-        ]
-    )
-    for subject, records, is_valid in (
-        ("pending bundles in log order", (first, second), True),
-        ("pending bundles in another order", (second, first), False),
-        ("two pending bundles at one position", (first, replace(second, index=0)), False),
-    ):
-        yield _make_case(subject, n, certify_with(n, {}, *records), is_valid)
-    snapshot = n.ledger.take_snapshot()
-    whole = _make_case("every state", n, snapshot, True).input
-    start = whole["snapshot"].partition(to_wire(snapshot.namespaces[0].state)[2:])[0]
-    yield Case("A snapshot that ends before its first state is invalid", _RULES, whole | {"snapshot": start}, True)
-    yield _make_case("too short a history", n, replace(snapshot, decided=snapshot.decided[1:]), False)
-    for subject, entry in (("is no array", 1), ("is empty", ()), ("has an integer key", (1, 1))):
-        yield _make_case(f"an entry that {subject}", n, _set_state(snapshot, ALPHA, ((entry,),)), False)
+def _make_record(index: int) -> PendingRecord:
+    bundle = samples.make_bundle(samples.make_leg(EXTERNAL, access=()), sequence=index, decide_within=20)
+    return make_pending_record(bundle=bundle, index=index, participants=((EXTERNAL, 21, (), 1, ()),))
 
 
-def _list_sizes(n: Network) -> Iterator[Case]:
-    for size in (MAX_INLINE_STATE_BYTES, MAX_INLINE_STATE_BYTES + 1):
-        is_large = size > MAX_INLINE_STATE_BYTES
-        for namespace, name in ((0, "system state"), (ALPHA, "rollup")):
-            whole = certify_with(n, {0: {f"stored_bytes/{namespace}": size}})
-            state = whole.namespaces[namespace].state
-            root = whole.namespaces[namespace].entry.state_root
-            yield _make_case(f"the entries of a {name} of {size} bytes", n, whole, not is_large)
-            yield _make_case(
-                f"the root of a {name} of {size} bytes", n, _set_state(whole, namespace, root), is_large, state
-            )
-        *others, (key, _, index) = n.ledger.take_snapshot().baseline.states
-        assert isinstance(index, tuple)
-        for form, is_root in (("entries", False), ("root", True)):
-            states = (*others, (key, size, compute_state_root(dict(join_chunks(index))) if is_root else index))
-            snapshot = certify_with(n, {0: {"baseline": Baseline(None, states).root or b""}})
-            snapshot = replace(snapshot, baseline=replace(snapshot.baseline, states=states))
-            yield _make_case(f"the {form} of a claim index of {size} bytes", n, snapshot, is_root == is_large, index)
+def _list_records(network: Network) -> Iterator[Case]:
+    """Yield snapshots with two pending bundles in each order."""
+    case = partial(_make_case, network)
+    first = _make_record(index=0)
+    second = _make_record(index=1)
+    yield case("pending bundles in log order", certify_with(network, {}, first, second), is_valid=True)
+    yield case("pending bundles in another order", certify_with(network, {}, second, first), is_valid=False)
+    also_first = replace(second, index=0)
+    yield case("two pending bundles at one position", certify_with(network, {}, first, also_first), is_valid=False)
+
+
+def _list_malformed(network: Network) -> Iterator[Case]:
+    """Yield snapshots that are truncated or have a malformed entry."""
+    case = partial(_make_case, network)
+    snapshot = network.ledger.take_snapshot()
+    whole = case("every state", snapshot, is_valid=True)
+    start, _, _ = encode(snapshot).partition(encode(snapshot.namespaces[0].state))
+    truncated = whole.input | {"snapshot": to_hex(start)}
+    yield Case("A snapshot that ends before its first state is invalid", _RULES, truncated, is_negative=True)
+    yield case("too short a history", replace(snapshot, decided=snapshot.decided[1:]), is_valid=False)
+    malformed_entries = {"is no array": 1, "is empty": (), "has an integer key": (1, 1)}
+    for fault, entry in malformed_entries.items():
+        yield case(f"an entry that {fault}", _set_state(snapshot, ALPHA, ((entry,),)), is_valid=False)
+
+
+def _list_forms(network: Network, size: int) -> Iterator[Case]:
+    """Yield each kind of state with this stored size, once as its entries and once as its root."""
+    case = partial(_make_case, network)
+    is_large = size > MAX_INLINE_STATE_BYTES
+    for name, namespace in {"system state": 0, "rollup": ALPHA}.items():
+        with_entries = certify_with(network, {0: {f"stored_bytes/{namespace}": size}})
+        stored = with_entries.namespaces[namespace]
+        with_root = _set_state(with_entries, namespace, stored.entry.state_root)
+        yield case(f"the entries of a {name} of {size} bytes", with_entries, is_valid=not is_large)
+        yield case(f"the root of a {name} of {size} bytes", with_root, is_valid=is_large, obtainable=[stored.state])
+
+    *other_states, (index_namespace, _, claim_index) = network.ledger.take_snapshot().baseline.states
+    assert isinstance(claim_index, tuple)
+
+    def with_claim_index(form: Any) -> Snapshot:
+        states = (*other_states, (index_namespace, size, form))
+        snapshot = certify_with(network, {0: {"baseline": Baseline(None, states).root or b""}})
+        return replace(snapshot, baseline=replace(snapshot.baseline, states=states))
+
+    root = compute_state_root(dict(join_chunks(claim_index)))
+    case = partial(case, obtainable=[claim_index])
+    yield case(f"the entries of a claim index of {size} bytes", with_claim_index(claim_index), is_valid=not is_large)
+    yield case(f"the root of a claim index of {size} bytes", with_claim_index(root), is_valid=is_large)
 
 
 def _list_cases() -> Iterator[Case]:
-    n = Network(rollups=(samples.GENESIS.get_rollup(EXTERNAL),), epoch_ms=2_000)
-    yield _make_case("only height 0", n, n.ledger.take_snapshot(), True)
-    n.grow(1)
-    yield from _list_records(n)
-    n.grow(1)
-    yield from _list_sizes(n)
+    network = Network(rollups=(samples.GENESIS.get_rollup(EXTERNAL),), epoch_ms=2_000)
+    yield _make_case(network, "only height 0", network.ledger.take_snapshot(), is_valid=True)
+    network.grow(1)
+    yield from _list_records(network)
+    yield from _list_malformed(network)
+    network.grow(1)
+    yield from _list_forms(network, size=MAX_INLINE_STATE_BYTES)
+    yield from _list_forms(network, size=MAX_INLINE_STATE_BYTES + 1)
 
 
 HANDLERS = [Handler("snapshot_form", DESCRIPTION, _run, _list_cases)]

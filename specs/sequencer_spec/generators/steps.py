@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from hashlib import sha256
-from itertools import count, islice
 from typing import Any
 
 import rlp
@@ -42,6 +42,8 @@ _SECURED = replace(samples.GENESIS.get_rollup(EXTERNAL), gas_per_second=4_000_00
 _WITHOUT_L1 = replace(samples.GENESIS, rollups=(samples.GENESIS.rollups[0], _SECURED))
 _GENESIS = add_l1(_WITHOUT_L1)
 _PAYEE = b"\x77" * 20
+_PAYEE_WORD = _PAYEE.rjust(32, b"\0")
+_SENDER_KEY = f"a/{samples.make_transaction().sender.hex()}"
 _STATE: State = {balance(ALICE): 100, balance(ALICE, "eth"): 10**7, **{f"kv/{index}": 1 for index in range(30)}}
 
 
@@ -69,24 +71,26 @@ def _on_secured(*parts: Condition | Operation) -> Leg:
 
 
 def _make_step(*legs: Leg) -> Step:
-    return Step(samples.make_bundle(*legs), None, 5, 5_000)
+    return Step(samples.make_bundle(*legs), transfer=None, height=5, time_ms=5_000)
 
 
 def _make_case(
     name: str,
+    *,
     rules: str,
     step: Step,
     witness: Sequence[bytes],
     expect: str = "",
     genesis: Genesis = _GENESIS,
-    filler: tuple[int, int] = (0, 0),
+    filler_count: int = 0,
+    filler_length: int = 0,
     rollup: RollupId = EXTERNAL,
     code_results: Mapping[bytes, CodeResult] = {},
 ) -> Case:
     """Return a case whose root is the first node's. `expect` is the start of its reason, or "invalid"."""
     root = sha256(witness[0]).digest() if witness else ZERO_DIGEST
     given: Json = {"genesis": to_wire(genesis), "rollup": rollup, "root": to_hex(root), "step": to_wire(step)}
-    given |= {"witness": [*map(to_hex, witness)], "filler": {"count": filler[0], "length": filler[1]}}
+    given |= {"witness": [*map(to_hex, witness)], "filler": {"count": filler_count, "length": filler_length}}
     given |= render_results(code_results)
     reason = _replay(given).get("reason", "invalid")
     assert reason.startswith(expect) if expect else not reason, f"{name}: got {reason}"
@@ -112,111 +116,143 @@ def _stack_branches(depth: int, bottom: Sequence[bytes] = ()) -> list[bytes]:
 
 
 def _list_result_cases() -> Iterator[Case]:
+    """Yield steps of built-in operations, each with exactly the witness that it needs."""
+
+    def case(name: str, *, rules: str, legs: list[Leg], expect: str = "") -> Case:
+        step = _make_step(*legs)
+        return _make_case(name, rules=rules, step=step, witness=_make_witness(_STATE, step), expect=expect)
+
+    pay = op("transfer", "usd", BOB, 5)
+    yield case("A transfer gives the next root", rules="W9.1 W9.3", legs=[_on_secured(NonceIs(ALICE, 0), pay)])
+    yield case("A step has its own height", rules="W9.1", legs=[_on_secured(HeightWindow(5, 5), pay)])
+    yield case("Legs on other rollups do not run", rules="W9.1", legs=[leg(ALPHA, op("nothing")), _on_secured(pay)])
+    yield case(
+        "A leg gets the output of an earlier one",
+        rules="W9.1",
+        legs=[_on_secured(pay), _on_secured(op("add", "kv/0", ref(0, "amount")))],
+    )
+    yield case(
+        "A failed leg makes the whole step void",
+        rules="W9.6",
+        legs=[_on_secured(pay), _on_secured(op("transfer", "usd", BOB, 96))],
+        expect="INSUFFICIENT@legs[1]",
+    )
+
     send = op("send", ALPHA, "usd", BOB, 5)
     withdraw = op("withdraw", _PAYEE, 10**6)
-    pay = op("transfer", "usd", BOB, 5)
-    rows: list[tuple[str, str, Sequence[Leg], str]] = [
-        ("A transfer gives the next root", "W9.1 W9.3", [_on_secured(NonceIs(ALICE, 0), pay)], ""),
-        ("A step has its own height", "W9.1", [_on_secured(HeightWindow(5, 5), pay)], ""),
-        ("Legs on other rollups do not run", "W9.1", [leg(ALPHA, op("nothing")), _on_secured(pay)], ""),
-        (
-            "A leg gets the output of an earlier one",
-            "W9.1",
-            [_on_secured(pay), _on_secured(op("add", "kv/0", ref(0, "amount")))],
-            "",
-        ),
-        (
-            "A failed leg makes the whole step void",
-            "W9.6",
-            [_on_secured(pay), _on_secured(op("transfer", "usd", BOB, 96))],
-            "INSUFFICIENT@legs[1]",
-        ),
-        ("A send is a transfer", "W9.3 W9.5", [_on_secured(pay, send)], ""),
-        ("A withdrawal is a transfer", "W9.5", [_on_secured(pay, withdraw)], ""),
-        ("A second send makes the step void", "W9.6", [_on_secured(send, send)], "TOO_MANY_TRANSFERS@legs[0]"),
-        (
-            "A second withdrawal to the same payee makes the step void",
-            "W9.6",
-            [_on_secured(withdraw, withdraw)],
-            "TOO_MANY_TRANSFERS@legs[0]",
-        ),
-        (
-            "A transfer in a second leg makes the step void",
-            "W9.6",
-            [_on_secured(send), _on_secured(withdraw)],
-            "TOO_MANY_TRANSFERS@legs[1]",
-        ),
-        (
-            "A small withdrawal makes the step void",
-            "W9.6",
-            [_on_secured(op("withdraw", _PAYEE, 10**6 - 1))],
-            "BELOW_MINIMUM@legs[0]",
-        ),
-    ]
-    for name, rules, legs, expect in rows:
-        yield _make_case(name, rules, step := _make_step(*legs), _make_witness(_STATE, step), expect)
-    step = _make_step(_on_secured(withdraw))
-    nodes = list_preimages(_STATE)
-    yield _make_case("A withdrawal without an L1 makes the step void", "W9.6", step, nodes, "NO_BRIDGE", _WITHOUT_L1)
+    yield case("A send is a transfer", rules="W9.3 W9.5", legs=[_on_secured(pay, send)])
+    yield case("A withdrawal is a transfer", rules="W9.5", legs=[_on_secured(pay, withdraw)])
+    yield case(
+        "A second send makes the step void",
+        rules="W9.6",
+        legs=[_on_secured(send, send)],
+        expect="TOO_MANY_TRANSFERS@legs[0]",
+    )
+    yield case(
+        "A second withdrawal to the same payee makes the step void",
+        rules="W9.6",
+        legs=[_on_secured(withdraw, withdraw)],
+        expect="TOO_MANY_TRANSFERS@legs[0]",
+    )
+    yield case(
+        "A transfer in a second leg makes the step void",
+        rules="W9.6",
+        legs=[_on_secured(send), _on_secured(withdraw)],
+        expect="TOO_MANY_TRANSFERS@legs[1]",
+    )
+    yield case(
+        "A small withdrawal makes the step void",
+        rules="W9.6",
+        legs=[_on_secured(op("withdraw", _PAYEE, 10**6 - 1))],
+        expect="BELOW_MINIMUM@legs[0]",
+    )
+
+
+def _list_context_cases() -> Iterator[Case]:
+    """Yield steps that depend on something outside their rollup: the L1, an input or a delivery."""
+    case = partial(_make_case, witness=list_preimages(_STATE))
+    step = _make_step(_on_secured(op("withdraw", _PAYEE, 10**6)))
+    yield case(
+        "A withdrawal without an L1 makes the step void",
+        rules="W9.6",
+        step=step,
+        genesis=_WITHOUT_L1,
+        expect="NO_BRIDGE",
+    )
     step = _make_step(leg(ALPHA), _on_secured(op("set", "kv/0", ref(0, "value"))))
-    yield _make_case("A reference gets the step's input", "W9.1", replace(step, inputs=((0, "value", 9),)), nodes)
-    yield _make_case("A reference without an input makes the step void", "W9.6", step, nodes, "NO_OUTPUT")
-    delivery = Step(None, replace(samples.TRANSFER, destination=EXTERNAL))
-    yield _make_case("A delivery to an empty state needs no witness", "W9.1", delivery, [])
-    for value, subject in ((U64_MAX, "the largest amount"), (b"x", "bytes")):
-        name = f"A delivery to a balance that holds {subject} has a result"
-        yield _make_case(name, "W9.1", delivery, list_preimages({balance(BOB): value}))
+    yield case("A reference gets the step's input", rules="W9.1", step=replace(step, inputs=((0, "value", 9),)))
+    yield case("A reference without an input makes the step void", rules="W9.6", step=step, expect="NO_OUTPUT")
+
+    delivery = Step(bundle=None, transfer=replace(samples.TRANSFER, destination=EXTERNAL))
+    case = partial(_make_case, rules="W9.1", step=delivery)
+    yield case("A delivery to an empty state needs no witness", witness=[])
+    yield case(
+        "A delivery to a balance that holds the largest amount has a result",
+        witness=list_preimages({balance(BOB): U64_MAX}),
+    )
+    yield case("A delivery to a balance that holds bytes has a result", witness=list_preimages({balance(BOB): b"x"}))
 
 
 def _list_update_cases() -> Iterator[Case]:
-    keys = [f"kv/{index}" for index in range(200)]
-    by_digit = [[key for key in keys if get_digit(key, 0) == digit] for digit in range(16)]
-    few_children: State = dict.fromkeys((*by_digit[1][:3], *by_digit[5][:3], *by_digit[9][:3]), 1)
-    larger: State = few_children | dict.fromkeys((*by_digit[1][:6], by_digit[15][0]), 1)
-    many_children: State = {group[0]: 1 for group in by_digit[:10]}
-    deletion = _make_step(_on_secured(op("delete", by_digit[5][0])))
-    for name, step, state in (
-        ("A ninth entry splits a bucket", _make_step(_on_secured(op("set", "kv/a", 1))), dict.fromkeys(keys[:8], 1)),
-        ("A deletion that collapses a branch loads all its children", deletion, few_children),
-        ("A deletion loads children only until they have nine entries", deletion, larger),
-        ("A deletion that leaves eight children joins them", deletion, {group[0]: 1 for group in by_digit[:9]}),
-        (
-            "A deletion beside a branch joins nothing",
-            deletion,
-            dict.fromkeys((*max(by_digit[:5], key=len), by_digit[5][0]), 1),
-        ),
-        ("A deletion that leaves nine children loads no other", deletion, many_children),
-        (
-            "The deletion of an absent key loads children too",
-            _make_step(_on_secured(op("delete", "kv/a"))),
-            few_children,
-        ),
-        ("The deletion of the last key gives the zero digest", deletion, {by_digit[5][0]: 1}),
-    ):
-        yield _make_case(name, "W9.3", step, list_preimages(dict(state)))
-    witness = _make_witness(few_children, deletion)
-    yield _make_case("A witness without a sibling of a deletion is invalid", "W9.2", deletion, witness[:-1], "invalid")
+    """Yield steps that split or join the nodes of a state tree."""
+    candidates = [f"kv/{index}" for index in range(200)]
+    by_digit = [[key for key in candidates if get_digit(key, 0) == digit] for digit in range(16)]
+    one_per_child = [keys[0] for keys in by_digit]
+    three_children = by_digit[1][:3] + by_digit[5][:3] + by_digit[9][:3]
+    deleted = by_digit[5][0]
+    deletion = _make_step(_on_secured(op("delete", deleted)))
+
+    def case(name: str, *, keys: list[str], step: Step = deletion) -> Case:
+        return _make_case(name, rules="W9.3", step=step, witness=list_preimages(dict.fromkeys(keys, 1)))
+
+    yield case("A ninth entry splits a bucket", keys=candidates[:8], step=_make_step(_on_secured(op("set", "kv/a", 1))))
+    yield case("A deletion that collapses a branch loads all its children", keys=three_children)
+    yield case(
+        "A deletion loads children only until they have nine entries",
+        keys=three_children + by_digit[1][3:6] + by_digit[15][:1],
+    )
+    yield case("A deletion that leaves eight children joins them", keys=one_per_child[:9])
+    branch = max(by_digit[:5], key=len)
+    yield case("A deletion beside a branch joins nothing", keys=[*branch, deleted])
+    yield case("A deletion that leaves nine children loads no other", keys=one_per_child[:10])
+    yield case(
+        "The deletion of an absent key loads children too",
+        keys=three_children,
+        step=_make_step(_on_secured(op("delete", "kv/a"))),
+    )
+    yield case("The deletion of the last key gives the zero digest", keys=[deleted])
+    witness = _make_witness(dict.fromkeys(three_children, 1), deletion)
+    yield _make_case(
+        "A witness without a sibling of a deletion is invalid",
+        rules="W9.2",
+        step=deletion,
+        witness=witness[:-1],
+        expect="invalid",
+    )
 
 
 def _list_witness_cases() -> Iterator[Case]:
+    """Yield one step with witnesses that are reordered, incomplete, padded or malformed."""
     step = _make_step(_on_secured(op("read", "kv/0"), op("transfer", "usd", BOB, 5)))
     witness = _make_witness(_STATE, step)
-    yield _make_case("The order of a witness does not matter", "W9.2", step, [witness[0], *witness[:0:-1]])
+    case = partial(_make_case, rules="W9.2", step=step, witness=witness)
+    yield case("The order of a witness does not matter", witness=[witness[0], *reversed(witness[1:])])
     for index in range(1, len(witness)):
-        name = f"A witness without node {index} is invalid, and does not make the step void"
-        rest = witness[:]
-        del rest[index]
-        yield _make_case(name, "W9.2", step, rest, "invalid")
-    room = MAX_WITNESS_SIZE - measure_nodes(witness) - 3
-    for name, filler, expect in (
-        ("A witness of the greatest size is valid", (1, room), ""),
-        ("A larger witness is invalid", (1, room + 1), "invalid"),
-        ("A witness of 16,384 preimages is valid", (16_384 - len(witness), 1), ""),
-        ("A witness of 16,385 preimages is invalid", (16_385 - len(witness), 1), "invalid"),
-    ):
-        yield _make_case(name, "W9.2", step, witness, expect, filler=filler)
+        yield case(
+            f"A witness without node {index} is invalid, and does not make the step void",
+            witness=witness[:index] + witness[index + 1 :],
+            expect="invalid",
+        )
+    spare_bytes = MAX_WITNESS_SIZE - measure_nodes(witness) - 3
+    yield case("A witness of the greatest size is valid", filler_count=1, filler_length=spare_bytes)
+    yield case("A larger witness is invalid", filler_count=1, filler_length=spare_bytes + 1, expect="invalid")
+    spare_nodes = 16_384 - len(witness)
+    yield case("A witness of 16,384 preimages is valid", filler_count=spare_nodes, filler_length=1)
+    yield case(
+        "A witness of 16,385 preimages is invalid", filler_count=spare_nodes + 1, filler_length=1, expect="invalid"
+    )
     elsewhere = next(key for key in _STATE if get_digit(key, 0) != get_digit("kv/0", 0))
-    for subject, nodes in {
+    malformed = {
         "an unknown tag": [Tag.STATE_KEY.value + encode([("kv/0", 1)])],
         "an unknown tag and the size of a branch": [bytes(len(Tag.STATE_NODE.value) + 512)],
         "a short branch": [Tag.STATE_NODE.value + bytes(511)],
@@ -229,22 +265,25 @@ def _list_witness_cases() -> Iterator[Case]:
         "an invalid key": [_make_bucket(("kv 0", 1))],
         "a trailing byte": [_make_bucket(("kv/0", 1)) + b"\0"],
         "a key that is not on its path": _stack_branches(1, [_make_bucket((elsewhere, 1))]),
-    }.items():
-        yield _make_case(f"A hostile state with {subject} has no result", "W9.2", step, nodes, "invalid")
+    }
+    for fault, nodes in malformed.items():
+        yield case(f"A hostile state with {fault} has no result", witness=nodes, expect="invalid")
 
 
 def _list_limit_cases() -> Iterator[Case]:
     """Read many keys below twelve levels of branches, and then one in a bucket whose size reaches the limit."""
-    keys = list(islice((key for index in count() if get_digit(key := f"kv/{index}", 0)), 90))
-    last, *others = sorted(islice((key for index in count() if not get_digit(key := f"kv/{index}", 0)), 8))
+    candidates = [f"kv/{index}" for index in range(1_000)]
+    keys = [key for key in candidates if get_digit(key, 0) != 0][:90]
+    bucket_keys = sorted([key for key in candidates if get_digit(key, 0) == 0][:8])
     reads = [op("read", key) for key in keys]
 
     def make(read_count: int, length: int) -> tuple[Step, list[bytes]]:
-        entries = ((key, bytes(256 + (length + index) // 8)) for index, key in enumerate((last, *others)))
+        """Return the step and its witness, with `length` further bytes spread over the values in the bucket."""
+        entries = ((key, bytes(256 + (length + index) // 8)) for index, key in enumerate(bucket_keys))
         bucket = _make_bucket(*entries)
         deep = _stack_branches(11)
         root = Tag.STATE_NODE.value + sha256(bucket).digest() + 15 * sha256(deep[0]).digest()
-        legs = _on_secured(*reads[:36]), _on_secured(*reads[36:read_count], op("set", last, 1))
+        legs = _on_secured(*reads[:36]), _on_secured(*reads[36:read_count], op("set", bucket_keys[0], 1))
         return _make_step(leg(ALPHA), *legs), [root, bucket, *deep]
 
     def measure(read_count: int, length: int) -> int:
@@ -255,125 +294,186 @@ def _list_limit_cases() -> Iterator[Case]:
 
     read_count = max(count for count in range(60, 90) if measure(count, 0) <= MAX_LOAD)
     length = MAX_LOAD - measure(read_count, 0)
-    yield _make_case("A step may load exactly the limit", "W9.3 W9.4", *make(read_count, length))
-    yield _make_case("One more byte makes it void", "W9.4 W9.6", *make(read_count, length + 1), "WITNESS_LIMIT@legs[1]")
+    step, witness = make(read_count, length)
+    yield _make_case("A step may load exactly the limit", rules="W9.3 W9.4", step=step, witness=witness)
+    step, witness = make(read_count, length + 1)
+    yield _make_case(
+        "One more byte makes it void", rules="W9.4 W9.6", step=step, witness=witness, expect="WITNESS_LIMIT@legs[1]"
+    )
 
 
-def _list_evm_cases() -> Iterator[Case]:
-    genesis = make_secured_genesis(has_evm=True, has_l1=True)
-    genesis = change_rollup(genesis, REMOTE, fee_recipient=samples.fill(8)[:20])
-    chain_id = genesis.get_rollup(REMOTE).chain_id
-    sender, carol = (f"a/{samples.make_transaction(name).sender.hex()}" for name in ("alice", "carol"))
-    state = make_evm_rollup(genesis.get_rollup(REMOTE), genesis).state | {sender: Account(0, 10**18).to_bytes()}
-    state |= {f"a/{index:040x}": Account(0, 1).to_bytes() for index in range(1_000, 1_200)}
+class _SecuredEvm:
+    """A secured EVM rollup, on which Alice has one ether and 200 further accounts make the state tree deep."""
 
-    def transact(**changes: Any) -> Step:
-        return Step(
-            samples.make_bundle(make_plain_leg(samples.make_transaction(chain_id=chain_id, **changes))),
-            None,
-            5,
-            genesis.time_ms + 5_000,
-        )
+    def __init__(self) -> None:
+        genesis = make_secured_genesis(has_evm=True, has_l1=True)
+        self.genesis = change_rollup(genesis, REMOTE, fee_recipient=samples.fill(8)[:20])
+        self.rollup = self.genesis.get_rollup(REMOTE)
+        self.state = make_evm_rollup(self.rollup, self.genesis).state | {_SENDER_KEY: Account(0, 10**18).to_bytes()}
+        self.state |= {f"a/{index:040x}": Account(0, 1).to_bytes() for index in range(1_000, 1_200)}
 
-    def withdraw(wei: int) -> Step:
-        return transact(to=WITHDRAWALS_ADDRESS, value=wei, data=_PAYEE.rjust(32, b"\0"))
+    def transact(self, **changes: Any) -> Step:
+        """Return the step of a transaction by Alice, which is a transfer apart from the changes."""
+        transaction = samples.make_transaction(chain_id=self.rollup.chain_id, **changes)
+        step = _make_step(make_plain_leg(transaction))
+        return replace(step, time_ms=self.genesis.time_ms + 5_000)
 
-    def make(
+    def withdraw(self, *, wei: int = 10**6 * GWEI, payee: bytes = _PAYEE_WORD) -> Step:
+        """Return the step of a call to the withdrawal contract."""
+        return self.transact(to=WITHDRAWALS_ADDRESS, value=wei, data=payee)
+
+    def case(
+        self,
         name: str,
+        *,
         rules: str,
         step: Step,
-        changes: State,
-        expect: str,
+        changes: State | None = None,
+        expect: str = "",
         is_complete: bool = True,
-        run: RunCode = run_program,
+        run_code: RunCode = run_program,
     ) -> Case:
+        """Return the case of a step on the state with `changes`. An incomplete witness lacks its last node."""
         results: dict[bytes, CodeResult] = {}
-        tree = PartialTree.from_state(state | changes)
-        _run(tree, step, REMOTE, genesis, record_results(results, run))
+        tree = PartialTree.from_state(self.state | (changes or {}))
+        _run(tree, step, REMOTE, self.genesis, record_results(results, run_code))
         return _make_case(
             name,
-            rules,
-            step,
-            tree.loaded[: None if is_complete else -1],
-            expect,
-            genesis,
+            rules=rules,
+            step=step,
+            witness=tree.loaded if is_complete else tree.loaded[:-1],
+            expect=expect,
+            genesis=self.genesis,
             rollup=REMOTE,
             code_results=results,
         )
 
-    ether = replace(samples.TRANSFER, source=0, destination=REMOTE, asset="eth", to=_PAYEE.rjust(32, b"\0"))
-    marker = {"to": MARKER_CONTRACT, "value": 0, "gas": 60_000}
-    invalid = "INVALID_TRANSACTION"
-    rows: list[tuple[str, str, Step, State, str]] = [
-        ("A transfer of ether loads its accounts and the head", "W9.1 W9.3", transact(), {}, ""),
-        ("The fee recipient gets the priority fee", "W9.1 A32.8", transact(max_fee=2 * GWEI, priority_fee=1), {}, ""),
-        ("A call loads the code and the storage slot", "W9.3", transact(**marker, data=samples.fill(1)), {}, ""),
-        ("A call that reverts gets its block", "W9.1", transact(**marker, data=samples.fill(1) + b"!"), {}, ""),
-        ("A deposit of ether seals a block", "W9.3 W14.3", Step(None, ether), {}, ""),
-        ("A logged withdrawal is a transfer", "W9.5", withdraw(10**6 * GWEI), {}, ""),
-        ("A withdrawal of a fraction of a gwei is void", "W9.6", withdraw(10**6 * GWEI + 1), {}, "VM_ERROR"),
-        ("A small logged withdrawal is void", "W9.6", withdraw(GWEI), {}, "BELOW_MINIMUM"),
-        ("A transaction with a wrong nonce is void", "W9.6", transact(nonce=1), {}, invalid),
-        ("A transaction of an account with code is void", "W9.6", transact(), {sender: state[carol]}, invalid),
-        ("A false hash of the parent determines the randomness", "W9.1", transact(), {"h/0": b"x"}, ""),
-        ("A short account makes the step void", "W9.6", transact(), {sender: b"x"}, "VM_ERROR"),
-        ("An account that is an integer makes the step void", "W9.6", transact(), {sender: 1}, "VM_ERROR"),
-        ("A malformed head makes the step void", "W9.6", transact(), {"head": b"x"}, "VM_ERROR"),
-        ("A long block hash makes the step void", "W9.6", transact(), {"h/0": bytes(33)}, "VM_ERROR"),
-    ]
-    head = decode_header(bytes(state["head"]))
-    false_fields: dict[str, Any] = {"number": 2**63, "timestamp": 2**63, "gas_limit": 2**63, "gas_used": b"\0"}
-    for name, value in (false_fields | {"coinbase": []}).items():
-        changes: State = {"head": rlp.encode(head._replace(**{name: value}))}
-        rows.append((f"A head with an invalid {name} makes the step void", "W9.6", transact(), changes, "VM_ERROR"))
-    for name, code in (("too long", b"\xef\1\0" + bytes(21)), ("of another prefix", bytes(23))):
-        changes = {sender: Account(0, 10**18, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
-        rows.append((f"A sender whose delegation is {name} is a contract", "W9.6", transact(), changes, invalid))
-    for name, payee in (("zero", bytes(32)), ("a word that is no address", samples.fill(1))):
-        step = transact(to=WITHDRAWALS_ADDRESS, value=10**6 * GWEI, data=payee)
-        rows.append((f"A logged withdrawal to {name} is void", "W9.6", step, {}, "VM_ERROR"))
-    imitation = transact(to=MAILBOX_ADDRESS, data=WITHDRAWAL_TOPIC + bytes(32))
-    rows.append(("Another contract's log is no withdrawal", "W9.5", imitation, {}, ""))
-    rows.append(
-        (
-            "A code chunk that is an integer makes the step void",
-            "W9.6",
-            imitation,
-            {f"c/{keccak(PROGRAMS[MAILBOX_ADDRESS]).hex()}/0": 1},
-            "VM_ERROR",
-        )
-    )
-    rows.append(("A transaction below the base fee is void", "W9.6", transact(max_fee=1), {}, invalid))
-    yield from (make(*row) for row in rows)
-    # A false state can give the contract any code. This one has the mailbox's, which logs two topics.
-    logger = {f"a/{WITHDRAWALS_ADDRESS.hex()}": state[f"a/{MAILBOX_ADDRESS.hex()}"]}
-    for name, topic, expect in (
-        ("another topic is ignored", bytes(32), ""),
-        ("no payee is void", WITHDRAWAL_TOPIC, "VM_ERROR"),
-    ):
-        step = transact(to=WITHDRAWALS_ADDRESS, data=topic + bytes(64))
-        yield make(f"A log of the withdrawal contract with {name}", "W9.5", step, logger, expect)
-    yield make("A witness of a transaction without its last node is invalid", "W9.2", transact(), {}, "invalid", False)
 
-    def make_logging(subject: str, expect: str, topic_count: int = 3, size: int = 32, copies: int = 1) -> Case:
-        topics = (WITHDRAWAL_TOPIC, *[_PAYEE.rjust(32, b"\0")] * (topic_count - 1))
+def _list_evm_cases() -> Iterator[Case]:
+    evm = _SecuredEvm()
+    yield from _list_transaction_cases(evm)
+    yield from _list_false_state_cases(evm)
+    yield from _list_unusual_call_cases(evm)
+    yield from _list_false_contract_cases(evm)
+
+
+def _list_transaction_cases(evm: _SecuredEvm) -> Iterator[Case]:
+    """Yield transfers, calls, a deposit and withdrawals on a true state."""
+    yield evm.case("A transfer of ether loads its accounts and the head", rules="W9.1 W9.3", step=evm.transact())
+    step = evm.transact(max_fee=2 * GWEI, priority_fee=1)
+    yield evm.case("The fee recipient gets the priority fee", rules="W9.1 A32.8", step=step)
+    step = evm.transact(to=MARKER_CONTRACT, value=0, gas=60_000, data=samples.fill(1))
+    yield evm.case("A call loads the code and the storage slot", rules="W9.3", step=step)
+    step = evm.transact(to=MARKER_CONTRACT, value=0, gas=60_000, data=samples.fill(1) + b"!")
+    yield evm.case("A call that reverts gets its block", rules="W9.1", step=step)
+    deposit = replace(samples.TRANSFER, source=0, destination=REMOTE, asset="eth", to=_PAYEE_WORD)
+    yield evm.case("A deposit of ether seals a block", rules="W9.3 W14.3", step=Step(bundle=None, transfer=deposit))
+    yield evm.case("A logged withdrawal is a transfer", rules="W9.5", step=evm.withdraw())
+
+    void = partial(evm.case, rules="W9.6")
+    yield void(
+        "A withdrawal of a fraction of a gwei is void", step=evm.withdraw(wei=10**6 * GWEI + 1), expect="VM_ERROR"
+    )
+    yield void("A small logged withdrawal is void", step=evm.withdraw(wei=GWEI), expect="BELOW_MINIMUM")
+    yield void("A transaction with a wrong nonce is void", step=evm.transact(nonce=1), expect="INVALID_TRANSACTION")
+
+
+def _list_false_state_cases(evm: _SecuredEvm) -> Iterator[Case]:
+    """Yield one transfer on states with a false account, block hash or head."""
+    transfer = evm.transact()
+    void = partial(evm.case, rules="W9.6", step=transfer, expect="VM_ERROR")
+    carol = samples.make_transaction("carol").sender
+    yield void(
+        "A transaction of an account with code is void",
+        changes={_SENDER_KEY: evm.state[f"a/{carol.hex()}"]},
+        expect="INVALID_TRANSACTION",
+    )
+    yield evm.case(
+        "A false hash of the parent determines the randomness", rules="W9.1", step=transfer, changes={"h/0": b"x"}
+    )
+    yield void("A short account makes the step void", changes={_SENDER_KEY: b"x"})
+    yield void("An account that is an integer makes the step void", changes={_SENDER_KEY: 1})
+    yield void("A malformed head makes the step void", changes={"head": b"x"})
+    yield void("A long block hash makes the step void", changes={"h/0": bytes(33)})
+    head = decode_header(bytes(evm.state["head"]))
+    false_fields: dict[str, Any] = {
+        "number": 2**63,
+        "timestamp": 2**63,
+        "gas_limit": 2**63,
+        "gas_used": b"\0",
+        "coinbase": [],
+    }
+    for field, value in false_fields.items():
+        false_head = head._replace(**{field: value})
+        yield void(f"A head with an invalid {field} makes the step void", changes={"head": rlp.encode(false_head)})
+    false_delegations = {"too long": b"\xef\1\0" + bytes(21), "of another prefix": bytes(23)}
+    for fault, code in false_delegations.items():
+        yield void(
+            f"A sender whose delegation is {fault} is a contract",
+            changes={_SENDER_KEY: Account(0, 10**18, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code},
+            expect="INVALID_TRANSACTION",
+        )
+
+
+def _list_unusual_call_cases(evm: _SecuredEvm) -> Iterator[Case]:
+    """Yield logs that only resemble withdrawals, and transactions that lack their code, their fee or a node."""
+    void = partial(evm.case, rules="W9.6", expect="VM_ERROR")
+    yield void("A logged withdrawal to zero is void", step=evm.withdraw(payee=bytes(32)))
+    yield void("A logged withdrawal to a word that is no address is void", step=evm.withdraw(payee=samples.fill(1)))
+    imitation = evm.transact(to=MAILBOX_ADDRESS, data=WITHDRAWAL_TOPIC + bytes(32))
+    yield evm.case("Another contract's log is no withdrawal", rules="W9.5", step=imitation)
+    code_key = f"c/{keccak(PROGRAMS[MAILBOX_ADDRESS]).hex()}/0"
+    yield void("A code chunk that is an integer makes the step void", step=imitation, changes={code_key: 1})
+    yield void("A transaction below the base fee is void", step=evm.transact(max_fee=1), expect="INVALID_TRANSACTION")
+
+    # A false state can give the contract any code. This one has the mailbox's, which logs two topics.
+    logger = {f"a/{WITHDRAWALS_ADDRESS.hex()}": evm.state[f"a/{MAILBOX_ADDRESS.hex()}"]}
+    yield evm.case(
+        "A log of the withdrawal contract with another topic is ignored",
+        rules="W9.5",
+        step=evm.transact(to=WITHDRAWALS_ADDRESS, data=bytes(96)),
+        changes=logger,
+    )
+    yield void(
+        "A log of the withdrawal contract with no payee is void",
+        rules="W9.5",
+        step=evm.transact(to=WITHDRAWALS_ADDRESS, data=WITHDRAWAL_TOPIC + bytes(64)),
+        changes=logger,
+    )
+    yield evm.case(
+        "A witness of a transaction without its last node is invalid",
+        rules="W9.2",
+        step=evm.transact(),
+        is_complete=False,
+        expect="invalid",
+    )
+
+
+def _list_false_contract_cases(evm: _SecuredEvm) -> Iterator[Case]:
+    """Yield calls to a withdrawal contract whose code emits `copies` logs with `size` bytes of data."""
+
+    def case(subject: str, *, expect: str = "", topic_count: int = 3, size: int = 32, copies: int = 1) -> Case:
+        topics = (WITHDRAWAL_TOPIC, *[_PAYEE_WORD] * (topic_count - 1))
         log = Log(WITHDRAWALS_ADDRESS, topics, (10**6 * GWEI).to_bytes(size))
         code = bytes.fromhex("36 5f 5f 37")  # calldatacopy(0, 0, calldatasize())
         pushes = b"".join(b"\x7f" + topic for topic in reversed(topics))
         code += copies * (pushes + bytes([0x36, 0x5F, 0xA0 + topic_count]))  # log(0, calldatasize(), *topics)
         gas = 9 + 6 * (size // 32) + copies * (379 + 378 * topic_count + 8 * size)
-        result = CodeResult("", gas, logs={chain_id: (log,) * copies})
+        result = CodeResult("", gas, logs={evm.rollup.chain_id: (log,) * copies})
         account = Account(1, 0, keccak(code)).to_bytes()
-        changes: State = {f"a/{WITHDRAWALS_ADDRESS.hex()}": account, f"c/{keccak(code).hex()}/0": code}
-        step = transact(to=WITHDRAWALS_ADDRESS, data=log.data)
-        return make(
-            f"A false withdrawal contract that logs {subject}", "W9.5", step, changes, expect, run=lambda *_: result
+        return evm.case(
+            f"A false withdrawal contract that logs {subject}",
+            rules="W9.5",
+            step=evm.transact(to=WITHDRAWALS_ADDRESS, data=log.data),
+            changes={f"a/{WITHDRAWALS_ADDRESS.hex()}": account, f"c/{keccak(code).hex()}/0": code},
+            expect=expect,
+            run_code=lambda *_: result,
         )
 
-    yield make_logging("one withdrawal makes a transfer", "")
-    yield make_logging("two withdrawals makes the step void", "TOO_MANY_TRANSFERS", copies=2)
-    yield make_logging("four topics makes the step void", "VM_ERROR", topic_count=4)
-    yield make_logging("an amount of two words makes the step void", "VM_ERROR", size=64)
+    yield case("one withdrawal makes a transfer")
+    yield case("two withdrawals makes the step void", copies=2, expect="TOO_MANY_TRANSFERS")
+    yield case("four topics makes the step void", topic_count=4, expect="VM_ERROR")
+    yield case("an amount of two words makes the step void", size=64, expect="VM_ERROR")
 
 
 def _list_plugin_cases() -> Iterator[Case]:
@@ -382,15 +482,23 @@ def _list_plugin_cases() -> Iterator[Case]:
     with_l1 = add_l1(without_l1)
     funds = balance(ALICE, "eth")
     total = f"withdrawn/{'ab' * 20}"
-    for name, operation, expect, genesis in (
-        ("is a transfer of operation 0", op("move", funds, total), "", with_l1),
-        ("without an L1 is void", op("move", funds, total), "NO_BRIDGE", without_l1),
-        ("to a payee in upper case is void", op("move", funds, f"withdrawn/{'AB' * 20}"), "VM_ERROR", with_l1),
-        ("of bytes is void", op("write", total, b"1"), "VM_ERROR", with_l1),
-    ):
-        step = _make_step(_on_secured(op("read", "kv/0"), operation))
-        nodes = list_preimages({funds: 10**7})
-        yield _make_case(f"A plug-in's own withdrawal {name}", "W9.5", step, nodes, expect, genesis)
+
+    def case(outcome: str, *, operation: Operation, expect: str = "", genesis: Genesis = with_l1) -> Case:
+        return _make_case(
+            f"A plug-in's own withdrawal {outcome}",
+            rules="W9.5",
+            step=_make_step(_on_secured(op("read", "kv/0"), operation)),
+            witness=list_preimages({funds: 10**7}),
+            expect=expect,
+            genesis=genesis,
+        )
+
+    yield case("is a transfer of operation 0", operation=op("move", funds, total))
+    yield case("without an L1 is void", operation=op("move", funds, total), genesis=without_l1, expect="NO_BRIDGE")
+    yield case(
+        "to a payee in upper case is void", operation=op("move", funds, f"withdrawn/{'AB' * 20}"), expect="VM_ERROR"
+    )
+    yield case("of bytes is void", operation=op("write", total, b"1"), expect="VM_ERROR")
 
 
 HANDLERS = [
@@ -405,6 +513,7 @@ HANDLERS = [
         _replay,
         lambda: [
             *_list_result_cases(),
+            *_list_context_cases(),
             *_list_update_cases(),
             *_list_witness_cases(),
             *_list_limit_cases(),

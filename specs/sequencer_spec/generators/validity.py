@@ -1,5 +1,7 @@
 """Vectors for the statements of validity proofs."""
 
+from collections.abc import Iterator
+
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.poseidon import to_bytes
@@ -27,37 +29,53 @@ def _run_steps(given: Json) -> Json:
     return {**hashes, "size": len(state.balances), "void_steps": state.void_steps}
 
 
-def _make_case(
-    name: str, rules: str, *steps: tuple[str | None, str | None, int], is_negative: bool = False, **changes: Json
-) -> Case:
-    listed = [{"payer": payer, "recipient": recipient, "amount": str(amount)} for payer, recipient, amount in steps]
-    given = {"network_id": to_hex(fill(255)), "rollup": 4, "state": STATE, "steps": listed}
-    return Case(name, rules, given | changes, is_negative)
+def _pay(amount: int, *, payer: str | None = None, recipient: str | None = None) -> Json:
+    """Return a step. It is a credit if it has no payer, and a debit if it has no recipient."""
+    return {"payer": payer, "recipient": recipient, "amount": str(amount)}
 
 
-def _list_cases() -> list[Case]:
-    return [
-        _make_case("An empty rollup has one leaf", "Z2.1 Z2.2", state={}),
-        _make_case("The genesis orders its leaves by key", "Z2.2 Z2.3", state={**STATE, CAROL: "1", DAVE: "2"}),
-        _make_case("Keys other than balances have no leaf", "Z2.3", state={**STATE, "kv/a": "1"}),
-        _make_case("Another rollup has another digest", "Z4.2", rollup=5),
-        _make_case("Another network has another digest", "Z4.2", network_id=to_hex(fill(254))),
-        _make_case("A transfer of a whole balance keeps the payer's leaf", "Z2.4 Z3.1 Z4.1", (ALICE, BOB, 100)),
-        _make_case("A transfer to oneself changes only the chain", "Z3.1 Z4.1", (ALICE, ALICE, 100)),
-        _make_case("A debit has no recipient", "Z3.1 Z4.1", (ALICE, None, 1)),
-        _make_case("New leaves follow in the order of their credits", "Z2.4", (None, DAVE, 1), (BOB, CAROL, 2)),
-        _make_case(
-            "The greatest amount can be credited and spent", "Z4.1", (None, CAROL, 2**62 - 1), (CAROL, DAVE, 2**62 - 1)
-        ),
-        _make_case("A step that lacks one unit is void and adds no leaf", "Z4.1", (BOB, CAROL, 8), is_negative=True),
-        _make_case("A payer without a leaf makes a step void", "Z4.1", (CAROL, None, 1), is_negative=True),
-        _make_case(
-            "A step is void if it spends what a void step would have paid",
-            "Z4.1",
-            *((BOB, CAROL, 8), (ALICE, BOB, 1), (CAROL, ALICE, 1), (BOB, CAROL, 8)),
-            is_negative=True,
-        ),
-    ]
+def _list_cases() -> Iterator[Case]:
+    def case(name: str, *, rules: str, is_negative: bool = False, **changes: Json) -> Case:
+        given = {"network_id": to_hex(fill(255)), "rollup": 4, "state": STATE, "steps": []}
+        return Case(name, rules, given | changes, is_negative)
+
+    yield case("An empty rollup has one leaf", rules="Z2.1 Z2.2", state={})
+    yield case("The genesis orders its leaves by key", rules="Z2.2 Z2.3", state={**STATE, CAROL: "1", DAVE: "2"})
+    yield case("Keys other than balances have no leaf", rules="Z2.3", state={**STATE, "kv/a": "1"})
+    yield case("Another rollup has another digest", rules="Z4.2", rollup=5)
+    yield case("Another network has another digest", rules="Z4.2", network_id=to_hex(fill(254)))
+
+    yield case(
+        "A transfer of a whole balance keeps the payer's leaf",
+        rules="Z2.4 Z3.1 Z4.1",
+        steps=[_pay(100, payer=ALICE, recipient=BOB)],
+    )
+    yield case(
+        "A transfer to oneself changes only the chain",
+        rules="Z3.1 Z4.1",
+        steps=[_pay(100, payer=ALICE, recipient=ALICE)],
+    )
+    yield case("A debit has no recipient", rules="Z3.1 Z4.1", steps=[_pay(1, payer=ALICE)])
+    yield case(
+        "New leaves follow in the order of their credits",
+        rules="Z2.4",
+        steps=[_pay(1, recipient=DAVE), _pay(2, payer=BOB, recipient=CAROL)],
+    )
+    yield case(
+        "The greatest amount can be credited and spent",
+        rules="Z4.1",
+        steps=[_pay(2**62 - 1, recipient=CAROL), _pay(2**62 - 1, payer=CAROL, recipient=DAVE)],
+    )
+
+    bob_pays = _pay(8, payer=BOB, recipient=CAROL)
+    yield case("A step that lacks one unit is void and adds no leaf", rules="Z4.1", steps=[bob_pays], is_negative=True)
+    yield case("A payer without a leaf makes a step void", rules="Z4.1", steps=[_pay(1, payer=CAROL)], is_negative=True)
+    yield case(
+        "A step is void if it spends what a void step would have paid",
+        rules="Z4.1",
+        steps=[bob_pays, _pay(1, payer=ALICE, recipient=BOB), _pay(1, payer=CAROL, recipient=ALICE), bob_pays],
+        is_negative=True,
+    )
 
 
 HANDLERS = [

@@ -110,6 +110,8 @@ def _prove_entries(leaves: Mapping[RollupId, Sequence[bytes]]) -> dict[RollupId,
 
 
 class _Answers:
+    """Answers queries about the latest block. `DESCRIPTION` defines the result of each method `answer_<name>`."""
+
     def __init__(self, state: ChainState, executes: RollupId) -> None:
         self._state = state
         self._executes = executes
@@ -157,12 +159,22 @@ class _Answers:
             for decision in self._state.decisions
         )
         index = [outcome.bundle_id for outcome in outcomes].index(from_hex(item_id))
-        item = self._prove_item(height, self._find_decision(item_id)[0].index)
-        outcome = outcomes[index], _build_path(outcomes, index)
-        return to_wire(Receipt(item.chain, self._state.height - height, item.kind, *outcome, item.envelope, item.legs))
+        entry, _ = self._find_decision(item_id)
+        inclusion = self._prove_item(height, entry.index)
+        receipt = Receipt(
+            chain=inclusion.chain,
+            decided_after=self._state.height - height,
+            kind=inclusion.kind,
+            outcome=outcomes[index],
+            outcome_path=_build_path(outcomes, index),
+            envelope=inclusion.envelope,
+            legs=inclusion.legs,
+        )
+        return to_wire(receipt)
 
     def answer_list(self, namespace: RollupId) -> Json:
-        entries = _prove_entries(leaves := list_leaves(self._state.items))
+        leaves = list_leaves(self._state.items)
+        entries = _prove_entries(leaves)
         if namespace in entries:
             return to_wire(ListProof(self._certify(), namespace, tuple(leaves[namespace]), entries[namespace].path))
         before = next((entries[key] for key in reversed(entries) if key < namespace), None)
@@ -174,7 +186,13 @@ class _Answers:
         versions = (block.states[namespace] for block in reversed(self.blocks.values()))
         state = next(version for version in versions if compute_state_root(version) == entry.state_root)
         proof = KeyProof(
-            namespace, key, state.get(key), TreeProof.build(state, key), entry.resolved_height, entry.receipt_root, path
+            namespace=namespace,
+            key=key,
+            value=state.get(key),
+            tree=TreeProof.build(state, key),
+            resolved_height=entry.resolved_height,
+            receipt_root=entry.receipt_root,
+            entry_path=path,
         )
         return to_wire(StateProof(self._certify(), proof))
 
@@ -214,16 +232,17 @@ class _Answers:
         entry, decision = self._find_decision(item_id)
         rollups = self._state.rollups
         answer: list[Json] = []
-        for rollup in sorted(
-            {rollup for rollup, _ in list_legs(self.blocks[entry.block.height].items[entry.index][1])}
-        ):
+        _, item = self.blocks[entry.block.height].items[entry.index]
+        for rollup in sorted({rollup for rollup, _ in list_legs(item)}):
             reason = "" if entry.status is Status.COMMIT else entry.verdicts.get(rollup)
-            if decision.reason.startswith(prefix := f"NO:{rollups.names[rollup]}:"):
+            prefix = f"NO:{rollups.names[rollup]}:"
+            if decision.reason.startswith(prefix):
                 reason = decision.reason.removeprefix(prefix)
             source = "certificate" if rollup in rollups.external else "embedded"
-            answer.append(
-                [rollup, None, "", None] if reason is None else [rollup, "no" if reason else "yes", reason, source]
-            )
+            if reason is None:
+                answer.append([rollup, None, "", None])
+            else:
+                answer.append([rollup, "no" if reason else "yes", reason, source])
         return answer
 
     def answer_appended(self) -> Json:
