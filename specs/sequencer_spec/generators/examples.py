@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from sequencer_spec.generators.case import Case, Json
-from sequencer_spec.generators.samples import list_validity_cases
 
 
 class Example(NamedTuple):
@@ -51,5 +50,16 @@ class Examples:
             self.reject(example.subject, convert(example.value), rules=example.rules)
 
     def to_cases(self, run: Callable[[Json], Json], make_input: Callable[[Any], Json] = _unchanged) -> list[Case]:
-        """Return the valid and then the invalid cases. Raise `AssertionError` if the handler `run` contradicts one."""
-        return list_validity_cases(run, make_input, self.valid, self.invalid)
+        """Return the valid and then the invalid cases. Raise `AssertionError` if the handler `run` contradicts one.
+
+        A derived example can have the same input as an earlier one, and is then left out.
+        """
+        by_input: dict[str, Case] = {}
+        for outcome, examples in {"valid": self.valid, "invalid": self.invalid}.items():
+            for example in examples:
+                given = make_input(example.value)
+                case = Case(f"{example.subject} is {outcome}", example.rules, given, is_negative=outcome == "invalid")
+                if run(given)["valid"] == case.is_negative:
+                    raise AssertionError(f"the specification contradicts the case: {case.name}")
+                by_input.setdefault(repr(given), case)
+        return list(by_input.values())

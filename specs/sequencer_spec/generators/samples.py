@@ -16,7 +16,7 @@ from sequencer_spec.ethereum import (
     get_address,
     sign_transaction,
 )
-from sequencer_spec.generators.case import Case, Json, from_hex, to_hex
+from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.signatures import SCHEME, compute_signing_bytes, encode_signers, get_public_key, sign
 from sequencer_spec.types.attestation import (
     Attestation,
@@ -264,30 +264,3 @@ def report_validity(describe: Callable[[Json], Json]) -> Callable[[Json], Json]:
             return {"valid": False}
 
     return run
-
-
-def list_validity_cases(
-    run: Callable[[Json], Json],
-    make_input: Callable[[Any], Json],
-    valid: Iterable[tuple[str, str, Any]],
-    invalid: Iterable[tuple[str, str, Any]],
-) -> list[Case]:
-    """Turn rows of (subject, rules, value) into cases, and check that each has the outcome that its name states.
-
-    A derived row can equal an earlier one, and is then left out.
-    """
-    cases = [Case(f"{subject} is valid", rules, make_input(value)) for subject, rules, value in valid]
-    cases += [Case(f"{subject} is invalid", rules, make_input(value), True) for subject, rules, value in invalid]
-    for case in cases:
-        if run(case.input)["valid"] == case.is_negative:
-            raise AssertionError(f"the specification contradicts the case: {case.name}")
-    first = {repr(case.input): case for case in reversed(cases)}
-    return [case for case in cases if first[repr(case.input)] is case]
-
-
-def expand_rules(section: str, cases: Iterable[Case]) -> list[Case]:
-    """Replace each bare number among the rules of a case with the id of that requirement in the section."""
-    return [
-        replace(case, rules=" ".join(f"{section}.{rule}" if rule.isdigit() else rule for rule in case.rules.split()))
-        for case in cases
-    ]
