@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from sequencer_spec.execution.fees import DELIVERY_BYTES, NONCE_KEY_BYTES
 from sequencer_spec.generators.execution.network import (
     ALICE,
     ALPHA,
@@ -14,8 +15,9 @@ from sequencer_spec.generators.execution.network import (
     GAMMA,
     balance,
 )
-from sequencer_spec.generators.execution.scenario import READ, Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.generators.execution.scenario import READ, Scenario, Suite, fail, leg, op, put, ref, system_leg
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, NonceIs
+from sequencer_spec.types.primitives import SYSTEM_NAMESPACE
 from sequencer_spec.types.transfer import Transfer
 
 FEES = Suite()
@@ -27,7 +29,7 @@ STATE_FEES = FLAT_FEES | {"fee_per_state_byte": 1}
 
 def pay(to: bytes, amount: int, signer: bytes = ALICE) -> Leg:
     """Return the leg of a system item."""
-    return leg(0, op("pay", to, amount), signer=signer)
+    return system_leg("pay", to, amount, signer=signer)
 
 
 def send(source: int = ALPHA, destination: int = BETA, amount: int = 5) -> Leg:
@@ -41,83 +43,85 @@ def move(source: int, destination: int, amount: int) -> tuple[Leg, Leg]:
 
 
 @FEES.case("the fee counts bytes, signers, work and prepaid bytes", "A17.1 A28.1", **PRIMES)
-def _(s: Scenario) -> None:
-    s.bundle(leg(ALPHA, *[op("read", "kv/n")] * 3, access={"kv/n": READ, "kv/o": READ}), leg(BETA, signer=BOB))
-    s.bundle(
-        leg(ALPHA, AtLeast("kv/n", 1), op("read", "kv/n")), leg(BETA, op("require_equal", ref(0, "value"), 7)), send()
-    )
+def _(scenario: Scenario) -> None:
+    read = op("read", "kv/n")
+    scenario.bundle(leg(ALPHA, read, read, read, access={"kv/n": READ, "kv/o": READ}), leg(BETA, signer=BOB))
+    scenario.bundle(leg(ALPHA, AtLeast("kv/n", 1), read), leg(BETA, op("require_equal", ref(0, "value"), 7)), send())
 
 
 @FEES.case("an abort pays for operations that did not run, but not for growth", "A17.1", **PRIMES)
-def _(s: Scenario) -> None:
-    s.bundle(put(BETA), fail(ALPHA), put(ALPHA), expect="NO:*")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(BETA), fail(ALPHA), put(ALPHA), expect="NO:*")
 
 
 @FEES.case(
     "a pending bundle pays its fee at once and gets its deposit back", "A17.2 A17.3 A28.3", has_executors=True, **PRIMES
 )
-def _(s: Scenario) -> None:
-    bundle = s.bundle(leg(ALPHA, NonceIs(ALICE, 0), op("set", "kv/a", b"bytes")), put(DELTA, value=b"free"))
-    s.advance(2, restart=True)
-    s.yes(bundle)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(leg(ALPHA, NonceIs(ALICE, 0), op("set", "kv/a", b"bytes")), put(DELTA, value=b"free"))
+    scenario.advance(2, restart=True)
+    scenario.yes(bundle)
 
 
 @FEES.case("growth is the net change over all rollups, and shrinking earns nothing", "A28.2", **PRIMES)
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA, value=bytes(20)), leg(ALPHA, op("delete", "kv/text")))
-    s.advance()
-    s.bundle(leg(GAMMA, op("delete", "kv/a")))
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA, value=bytes(20)), leg(ALPHA, op("delete", "kv/text")))
+    scenario.advance()
+    scenario.bundle(leg(GAMMA, op("delete", "kv/a")))
 
 
 @FEES.case("growth may fill the room but not exceed it", "A28.2", rollup_room=36)
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA, "kv/ab"), expect="STATE_FULL")
-    s.bundle(put(GAMMA))
-    s.bundle(put(GAMMA, value=2))
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA, "kv/ab"), expect="STATE_FULL")
+    scenario.bundle(put(GAMMA, "kv/a"))
+    scenario.bundle(put(GAMMA, "kv/a", value=2))
 
 
 @FEES.case("each rollup has its own room, and shrinking one makes no room on another", "A28.2", rollup_room=36)
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA))
-    s.bundle(put(GAMMA, "kv/b"), leg(ALPHA, op("delete", "kv/text")), expect="STATE_FULL")
-    s.bundle(put(BETA))
-    s.bundle(pay(CAROL, 1))
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA))
+    scenario.bundle(put(GAMMA, "kv/b"), leg(ALPHA, op("delete", "kv/text")), expect="STATE_FULL")
+    scenario.bundle(put(BETA))
+    scenario.bundle(pay(CAROL, 1))
 
 
-@FEES.case("a full system state leaves room on the rollups", "A28.2", room=108)
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA))
+@FEES.case("a full system state leaves room on the rollups", "A28.2", room=NONCE_KEY_BYTES)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA))
 
 
-@FEES.case("a nonce key and a send need room for their prepaid bytes", "A3.3 A28.1", room=108 + 120)
-def _(s: Scenario) -> None:
-    s.bundle(send(), expect="STATE_FULL")
-    s.bundle(leg(ALPHA))
-    s.bundle(send(), expect="STATE_FULL")
+@FEES.case(
+    "a nonce key and a send need room for their prepaid bytes", "A3.3 A28.1", room=NONCE_KEY_BYTES + DELIVERY_BYTES - 1
+)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(send(), expect="STATE_FULL")
+    scenario.bundle(leg(ALPHA))
+    scenario.bundle(send(), expect="STATE_FULL")
 
 
 @FEES.case(
     "a payer must afford the growth after the other fees", "A28.2", fee_balances={ALICE: 1144, BOB: 1143}, **STATE_FEES
 )
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA), payer=BOB, expect="STATE_UNFUNDED")
-    s.bundle(put(GAMMA))
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA), payer=BOB, expect="STATE_UNFUNDED")
+    scenario.bundle(put(GAMMA), payer=ALICE)
 
 
 @FEES.case("NO and DEP precede STATE_FULL", "A8.8 A41.1", rollup_room=0)
-def _(s: Scenario) -> None:
-    s.bundle(put(ALPHA), fail(BETA), expect="NO:*")
-    s.bundle(put(ALPHA), deps=[bytes(32)], expect="DEP:*")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(ALPHA), fail(BETA), expect="NO:*")
+    scenario.bundle(put(ALPHA), deps=[bytes(32)], expect="DEP:*")
 
 
 @FEES.case("STATE_FULL precedes STATE_UNFUNDED", "A28.2 A41.1", rollup_room=0, fee_balances={ALICE: 1108}, **STATE_FEES)
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA), expect="STATE_FULL")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA), expect="STATE_FULL")
 
 
 @FEES.case("STATE_FULL precedes RESERVE", "A28.2 A41.1", rollup_room=0, has_executors=True)
-def _(s: Scenario) -> None:
-    s.yes(s.bundle(*move(DELTA, BETA, 1001), expect="STATE_FULL"), is_false=True)
+def _(scenario: Scenario) -> None:
+    overdraft = scenario.bundle(*move(DELTA, BETA, 1001), expect="STATE_FULL")
+    scenario.yes(overdraft, is_false=True)
 
 
 @FEES.case(
@@ -127,38 +131,38 @@ def _(s: Scenario) -> None:
     fee_balances={ALICE: 12_429, BOB: 1},
     **STATE_FEES,
 )
-def _(s: Scenario) -> None:
-    bundle = s.hold()
-    s.bundle(pay(BOB, 1))
-    s.advance()
-    s.yes(bundle)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.hold()
+    scenario.bundle(pay(BOB, 1))
+    scenario.advance()
+    scenario.yes(bundle)
 
 
 @FEES.case("deliveries exceed the room of their destination, which then refuses sends", "A28.4 A3.3", rollup_room=1)
-def _(s: Scenario) -> None:
-    s.bundle(send())
-    s.advance()
-    s.bundle(send(), expect="STATE_FULL")
-    s.bundle(send(BETA, ALPHA, 6))
-    s.expected_credits = {1: [5], 2: [6]}
+def _(scenario: Scenario) -> None:
+    scenario.bundle(send(ALPHA, BETA, 5))
+    scenario.advance()
+    scenario.bundle(send(ALPHA, BETA, 5), expect="STATE_FULL")
+    scenario.bundle(send(BETA, ALPHA, 6))
+    scenario.expected_credits = {1: [5], 2: [6]}
 
 
 @FEES.case("pay moves fee balance and has no leg leaf", "A27.4 A27.6")
-def _(s: Scenario) -> None:
-    s.bundle(pay(BOB, 500))
-    s.bundle(pay(ALICE, 500))
+def _(scenario: Scenario) -> None:
+    scenario.bundle(pay(BOB, 500))
+    scenario.bundle(pay(ALICE, 500))
 
 
 @FEES.case("a pay that creates a fee balance pays for it and funds the next item", "A27.7")
-def _(s: Scenario) -> None:
-    s.bundle(pay(CAROL, 50_000))
-    s.bundle(leg(ALPHA), payer=CAROL)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(pay(CAROL, 50_000))
+    scenario.bundle(leg(ALPHA), payer=CAROL)
 
 
 @FEES.case("pay spends what remains after its fee", "A27.4 A27.5", fee_balances={ALICE: 1500, BOB: 1500}, **FLAT_FEES)
-def _(s: Scenario) -> None:
-    s.bundle(pay(BOB, 501), expect="NO:system:INSUFFICIENT@legs[0].operations[0]")
-    s.bundle(pay(ALICE, 500, BOB), payer=BOB)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(pay(BOB, 501), expect="NO:system:INSUFFICIENT@legs[0].operations[0]")
+    scenario.bundle(pay(ALICE, 500, signer=BOB), payer=BOB)
 
 
 @FEES.case(
@@ -167,98 +171,128 @@ def _(s: Scenario) -> None:
     fee_balances={ALICE: 1311, BOB: 1312},
     **STATE_FEES,
 )
-def _(s: Scenario) -> None:
-    s.bundle(pay(CAROL, 100), expect="STATE_UNFUNDED")
-    s.bundle(pay(CAROL, 100, BOB), payer=BOB)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(pay(CAROL, 100), expect="STATE_UNFUNDED")
+    scenario.bundle(pay(CAROL, 100, signer=BOB), payer=BOB)
 
 
-@FEES.case("a system item fails like any other leg, and NO precedes STATE_FULL", "A27.5 A41.1", room=108)
-def _(s: Scenario) -> None:
-    s.bundle(leg(0, HeightWindow(2, 3), op("pay", BOB, 0)), expect="NO:system:OUTSIDE_HEIGHTS*")
-    s.bundle(leg(0, op("pay", BOB, 1, 1)), expect="NO:system:BAD_ARGUMENT*")
-    s.bundle(put(0), expect="NO:system:UNKNOWN_OPERATION*")
-    s.bundle(pay(b"short", 10**12), expect="NO:system:BAD_ARGUMENT*")
-    s.bundle(pay(CAROL, 10**12), expect="NO:system:INSUFFICIENT*")
-    s.bundle(pay(CAROL, 1), expect="STATE_FULL")
+@FEES.case("a system item fails like any other leg, and NO precedes STATE_FULL", "A27.5 A41.1", room=NONCE_KEY_BYTES)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(leg(SYSTEM_NAMESPACE, HeightWindow(2, 3), op("pay", BOB, 0)), expect="NO:system:OUTSIDE_HEIGHTS*")
+    scenario.bundle(system_leg("pay", BOB, 1, 1), expect="NO:system:BAD_ARGUMENT*")
+    scenario.bundle(put(SYSTEM_NAMESPACE), expect="NO:system:UNKNOWN_OPERATION*")
+    scenario.bundle(pay(b"short", 10**12), expect="NO:system:BAD_ARGUMENT*")
+    scenario.bundle(pay(CAROL, 10**12), expect="NO:system:INSUFFICIENT*")
+    scenario.bundle(pay(CAROL, 1), expect="STATE_FULL")
 
 
 @FEES.case("a system item with further legs, deps or a deadline is malformed", "A27.1 A27.3")
-def _(s: Scenario) -> None:
-    s.bundle(pay(BOB, 1), put(ALPHA), expect="MALFORMED")
-    s.bundle(pay(BOB, 1), deps=[bytes(32)], expect="MALFORMED")
-    s.bundle(pay(BOB, 1), within=5, expect="MALFORMED")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(pay(BOB, 1), put(ALPHA), expect="MALFORMED")
+    scenario.bundle(pay(BOB, 1), deps=[bytes(32)], expect="MALFORMED")
+    scenario.bundle(pay(BOB, 1), within=5, expect="MALFORMED")
 
 
 @FEES.case("a system item whose leg has another shape is malformed", "A27.2 A27.3")
-def _(s: Scenario) -> None:
-    once = op("pay", BOB, 1)
-    for system_leg in (
-        pay(ALICE, 1, BOB),
-        leg(0),
-        leg(0, once, once),
-        leg(0, once, access={}),
-        leg(0, AtLeast("held", 0), once),
+def _(scenario: Scenario) -> None:
+    payment = op("pay", BOB, 1)
+    for malformed in (
+        pay(ALICE, 1, signer=BOB),
+        leg(SYSTEM_NAMESPACE),
+        leg(SYSTEM_NAMESPACE, payment, payment),
+        leg(SYSTEM_NAMESPACE, payment, access={}),
+        leg(SYSTEM_NAMESPACE, AtLeast("held", 0), payment),
     ):
-        s.bundle(system_leg, expect="MALFORMED")
+        scenario.bundle(malformed, expect="MALFORMED")
+
+
+@FEES.case("a bundle that shrinks one rollup more than it grows another earns nothing", "A28.2")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA), leg(ALPHA, op("delete", "kv/text")))
+
+
+@FEES.case("a destination that is exactly at its quota refuses sends", "A28.4 A3.3", rollup_room=0)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(send(), expect="STATE_FULL")
+
+
+# Transfers and reserves. The reserve of delta is 1,000 usd.
 
 
 @TRANSFERS.case("a transfer is credited in the block of its bundle", "A19.1 A19.3 A19.5 A24.4 A24.5 A28.4 A2.2")
-def _(s: Scenario) -> None:
-    s.bundle(send())
-    s.advance(restart=True)
-    s.expected_credits = {1: [5]}
+def _(scenario: Scenario) -> None:
+    scenario.bundle(send())
+    scenario.advance(restart=True)
+    scenario.expected_credits = {1: [5]}
 
 
 @TRANSFERS.case("a transfer of an external rollup is credited in the block of its verdict", "A19.1 A19.7 A24.1")
-def _(s: Scenario) -> None:
-    bundle = s.bundle(send(DELTA))
-    s.advance(restart=True)
-    s.yes(bundle)
-    s.expected_credits = {2: [5]}
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(send(source=DELTA))
+    scenario.advance(restart=True)
+    scenario.yes(bundle)
+    scenario.expected_credits = {2: [5]}
 
 
 @TRANSFERS.case("deliveries are in order of destination, and then of their sends", "A19.1 A19.3")
-def _(s: Scenario) -> None:
-    s.bundle(send(ALPHA, DELTA, 1), send(BETA, DELTA, 2), send(ALPHA, DELTA, 3), send(ALPHA, BETA, 4))
-    s.expected_credits = {1: [4, 1, 2, 3]}
+def _(scenario: Scenario) -> None:
+    scenario.bundle(send(ALPHA, DELTA, 1), send(BETA, DELTA, 2), send(ALPHA, DELTA, 3), send(ALPHA, BETA, 4))
+    scenario.expected_credits = {1: [4, 1, 2, 3]}
 
 
 @TRANSFERS.case("an aborted bundle sends nothing, and its sends are no longer in flight", "A11.2 A11.4 A19.7")
-def _(s: Scenario) -> None:
-    s.bundle(send(), fail(BETA), expect="NO:*")
-    bundle = s.bundle(fail(DELTA), send(), expect="NO:*")
-    s.advance()
-    s.no(bundle)
-    s.expected_credits = {}
+def _(scenario: Scenario) -> None:
+    scenario.bundle(send(), fail(BETA), expect="NO:*")
+    bundle = scenario.bundle(fail(DELTA), send(), expect="NO:*")
+    scenario.advance()
+    scenario.no(bundle)
+    scenario.expected_credits = {}
+
+
+def _queue_transfer(scenario: Scenario) -> Transfer:
+    """Commit a send of 5 usd to Bob on beta, and return its transfer."""
+    bundle = scenario.bundle(send())
+    return Transfer(
+        source=ALPHA,
+        destination=BETA,
+        asset="usd",
+        sender=ALICE,
+        to=BOB,
+        amount=5,
+        bundle_id=bundle,
+        leg=0,
+        operation=0,
+    )
 
 
 @TRANSFERS.case("a delivery in a batch is invalid, even if its transfer is queued", "A19.3")
-def _(s: Scenario) -> None:
-    transfer = Transfer(ALPHA, BETA, "usd", ALICE, BOB, 5, s.bundle(send()), 0, 0)
-    s.add(transfer.item_bytes, "delivery", expect="UNKNOWN_KIND")
-    s.expected_credits = {1: [5]}
+def _(scenario: Scenario) -> None:
+    transfer = _queue_transfer(scenario)
+    scenario.add(transfer.item_bytes, "delivery", expect="UNKNOWN_KIND")
+    scenario.expected_credits = {1: [5]}
 
 
 @TRANSFERS.case("a delivery waits for a bundle on the same balance and satisfies a dep", "A19.5 A24.4 A24.5 A16.1")
-def _(s: Scenario) -> None:
-    transfer = Transfer(ALPHA, BETA, "usd", ALICE, BOB, 5, s.bundle(send()), 0, 0)
-    holder = s.bundle(leg(BETA, op("transfer", "usd", BOB, 1)), put(DELTA))
-    s.advance()
-    s.bundle(put(GAMMA), deps=[transfer.id], at=3)
-    s.advance(restart=True)
-    s.yes(holder)
-    s.expected_credits = {3: [5]}
+def _(scenario: Scenario) -> None:
+    transfer = _queue_transfer(scenario)
+    holder = scenario.bundle(leg(BETA, op("transfer", "usd", BOB, 1)), put(DELTA))
+    scenario.advance()
+    scenario.bundle(put(GAMMA), deps=[transfer.id], at=3)
+    scenario.advance(restart=True)
+    scenario.yes(holder)
+    scenario.expected_credits = {3: [5]}
 
 
 @TRANSFERS.case("a delivery is an ancestor in the assumptions of its external destination", "A19.5 A9.5")
-def _(s: Scenario) -> None:
-    s.bundle(send(destination=DELTA))
-    holder = s.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)))
-    s.advance()
-    s.yes(s.bundle(leg(DELTA, AtLeast(balance(BOB), 6)), at=3))
-    s.advance()
-    s.yes(holder)
-    s.expected_credits = {3: [5]}
+def _(scenario: Scenario) -> None:
+    scenario.bundle(send(destination=DELTA))
+    holder = scenario.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)))
+    scenario.advance()
+    descendant = scenario.bundle(leg(DELTA, AtLeast(balance(BOB), 6)), at=3)
+    scenario.yes(descendant)
+    scenario.advance()
+    scenario.yes(holder)
+    scenario.expected_credits = {3: [5]}
 
 
 @TRANSFERS.case(
@@ -267,97 +301,95 @@ def _(s: Scenario) -> None:
     max_pending_items_per_rollup=1,
     epoch_ms=3_000,
 )
-def _(s: Scenario) -> None:
-    s.bundle(leg(BETA, AtLeast(balance(BOB), 0)), put(EPSILON), within=6, expect="TIMEOUT:*", at=7)
-    s.bundle(send(), leg(ALPHA, op("send", BETA, "usd", CAROL, 6)), send(ALPHA, DELTA, 7))
-    s.advance(2, restart=True)
-    s.advance(4)
-    s.expected_credits = {1: [7], 7: [5, 6]}
+def _(scenario: Scenario) -> None:
+    scenario.bundle(leg(BETA, AtLeast(balance(BOB), 0)), put(EPSILON), within=6, expect="TIMEOUT:*", at=7)
+    scenario.bundle(send(ALPHA, BETA, 5), leg(ALPHA, op("send", BETA, "usd", CAROL, 6)), send(ALPHA, DELTA, 7))
+    scenario.advance(2, restart=True)
+    scenario.advance(4)
+    scenario.expected_credits = {1: [7], 7: [5, 6]}
 
 
 @TRANSFERS.case("a block delivers 1,024 transfers to one destination", "A19.4")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
+    sends = [op("send", DELTA, "usd", BOB, 1)] * 64
     for source in (ALPHA, BETA):
-        s.bundle(*[leg(source, *[op("send", DELTA, "usd", BOB, 1)] * 64)] * 8)
-    s.bundle(send(ALPHA, DELTA, 2), send(ALPHA, EPSILON, 3))
-    s.advance(restart=True)
-    s.expected_credits = {1: [1] * 1_024 + [3], 2: [2]}
+        legs = [leg(source, *sends)] * 8
+        scenario.bundle(*legs)
+    scenario.bundle(send(ALPHA, DELTA, 2), send(ALPHA, EPSILON, 3))
+    scenario.advance(restart=True)
+    scenario.expected_credits = {1: [1] * 1_024 + [3], 2: [2]}
 
 
 @TRANSFERS.case("a false YES cannot send more than the reserve", "A24.1 A24.2")
-def _(s: Scenario) -> None:
-    s.yes(s.bundle(send(DELTA, BETA, 1000), send(DELTA, ALPHA, 1), expect="RESERVE:delta"), is_false=True)
-    s.expected_credits = {}
+def _(scenario: Scenario) -> None:
+    overdraft = scenario.bundle(send(DELTA, BETA, 1000), send(DELTA, ALPHA, 1), expect="RESERVE:delta")
+    scenario.yes(overdraft, is_false=True)
+    scenario.expected_credits = {}
 
 
 @TRANSFERS.case("a false YES on malformed sends queues only the valid one", "A19.2", is_negative=True)
-def _(s: Scenario) -> None:
-    sends = [op("send", destination, "usd", BOB, 1) for destination in (0, GAMMA, DELTA, 99, 2**64 - 1, "beta")]
-    sends += [op("send", BETA, asset, BOB, 1) for asset in ("u-d", "a" * 17, b"usd", 1)]
-    sends += [op("send", BETA, "usd", BOB, amount) for amount in (0, "1", ref(0, "absent"))]
-    sends += [op("send"), op("send", BETA, "usd", BOB), op("send", BETA, "usd", BOB, 1, 1)]
-    bundle = s.bundle(leg(DELTA), leg(DELTA, *sends, op("send", BETA, "usd", b"short", 1)), send(DELTA))
-    s.advance(restart=True)
-    s.yes(bundle, is_false=True)
-    s.expected_credits = {2: [5]}
+def _(scenario: Scenario) -> None:
+    malformed = [op("send", destination, "usd", BOB, 1) for destination in (0, GAMMA, DELTA, 99, 2**64 - 1, "beta")]
+    malformed += [op("send", BETA, asset, BOB, 1) for asset in ("u-d", "a" * 17, b"usd", 1)]
+    malformed += [op("send", BETA, "usd", BOB, amount) for amount in (0, "1", ref(0, "absent"))]
+    malformed += [op("send"), op("send", BETA, "usd", BOB), op("send", BETA, "usd", BOB, 1, 1)]
+    malformed.append(op("send", BETA, "usd", b"short", 1))
+    bundle = scenario.bundle(leg(DELTA), leg(DELTA, *malformed), send(source=DELTA))
+    scenario.advance(restart=True)
+    scenario.yes(bundle, is_false=True)
+    scenario.expected_credits = {2: [5]}
 
 
 @TRANSFERS.case("a destination cannot be a reference", "A19.8")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     legs = leg(ALPHA, op("read", "kv/n")), leg(ALPHA, op("send", ref(0, "value"), "usd", BOB, 1))
-    s.bundle(*legs, expect="BAD_REFERENCE")
+    scenario.bundle(*legs, expect="BAD_REFERENCE")
 
 
 @TRANSFERS.case("a verdict carries the output that a send uses as its amount", "A19.1 A24.1")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
+    reader = leg(DELTA, op("read", "kv/n"))
     for source in (DELTA, ALPHA):
-        legs = leg(DELTA, op("read", "kv/n")), leg(source, op("send", BETA, "usd", BOB, ref(0, "value")))
-        s.yes(s.bundle(*legs), outputs=[(0, "value", 7)])
-    s.expected_credits = {1: [7, 7]}
+        bundle = scenario.bundle(reader, leg(source, op("send", BETA, "usd", BOB, ref(0, "value"))))
+        scenario.yes(bundle, outputs=[(0, "value", 7)])
+    scenario.expected_credits = {1: [7, 7]}
 
 
 @TRANSFERS.case("a burn and a mint move a whole reserve when they commit", "A24.1 A24.3")
-def _(s: Scenario) -> None:
-    bundle = s.bundle(*move(DELTA, ALPHA, 1000))
-    s.advance()
-    s.yes(bundle)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(*move(DELTA, ALPHA, 1000))
+    scenario.advance()
+    scenario.yes(bundle)
 
 
 @TRANSFERS.case("a false YES cannot burn more than the reserve", "A24.2 A17.1")
-def _(s: Scenario) -> None:
-    s.yes(s.bundle(*move(DELTA, ALPHA, 1001), expect="RESERVE:delta"), is_false=True)
+def _(scenario: Scenario) -> None:
+    overdraft = scenario.bundle(*move(DELTA, ALPHA, 1001), expect="RESERVE:delta")
+    scenario.yes(overdraft, is_false=True)
 
 
 @TRANSFERS.case("a false output cannot burn more than the reserve", "A24.1 A24.2")
-def _(s: Scenario) -> None:
-    value = ref(0, "value")
-    legs = (
+def _(scenario: Scenario) -> None:
+    amount = ref(0, "value")
+    bundle = scenario.bundle(
         leg(DELTA, op("read", "kv/n")),
-        leg(DELTA, op("burn", "usd", value)),
-        leg(ALPHA, op("mint", "usd", BOB, value)),
+        leg(DELTA, op("burn", "usd", amount)),
+        leg(ALPHA, op("mint", "usd", BOB, amount)),
+        expect="RESERVE:delta",
     )
-    s.yes(s.bundle(*legs, expect="RESERVE:delta"), outputs=[(0, "value", 1001)], is_false=True)
+    scenario.yes(bundle, outputs=[(0, "value", 1001)], is_false=True)
 
 
 @TRANSFERS.case("RESERVE names the lowest overdrawn rollup", "A24.2 A41.1")
-def _(s: Scenario) -> None:
-    bundle = s.bundle(*move(EPSILON, ALPHA, 5000), *move(DELTA, ALPHA, 5000), expect="RESERVE:delta")
-    s.yes(bundle, is_false=True)
-    s.yes(bundle, EPSILON, is_false=True)
+def _(scenario: Scenario) -> None:
+    overdraft = scenario.bundle(*move(EPSILON, ALPHA, 5000), *move(DELTA, ALPHA, 5000), expect="RESERVE:delta")
+    scenario.yes(overdraft, DELTA, is_false=True)
+    scenario.yes(overdraft, EPSILON, is_false=True)
 
 
 @TRANSFERS.case("DEP precedes RESERVE", "A8.8 A41.1")
-def _(s: Scenario) -> None:
-    dep = s.bundle(fail(EPSILON), expect="NO:*")
-    s.yes(s.bundle(*move(DELTA, ALPHA, 1001), deps=[dep], expect="DEP:*"), is_false=True)
-    s.no(dep, EPSILON)
-
-
-@FEES.case("a bundle that shrinks one rollup more than it grows another earns nothing", "A28.2")
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA), leg(ALPHA, op("delete", "kv/text")))
-
-
-@FEES.case("a destination that is exactly at its quota refuses sends", "A28.4 A3.3", rollup_room=0)
-def _(s: Scenario) -> None:
-    s.bundle(send(), expect="STATE_FULL")
+def _(scenario: Scenario) -> None:
+    dep = scenario.bundle(fail(EPSILON), expect="NO:*")
+    overdraft = scenario.bundle(*move(DELTA, ALPHA, 1001), deps=[dep], expect="DEP:*")
+    scenario.yes(overdraft, is_false=True)
+    scenario.no(dep, EPSILON)
