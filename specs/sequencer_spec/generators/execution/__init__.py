@@ -36,6 +36,7 @@ from sequencer_spec.generators.execution.run import (
     run_blocks,
     run_genesis,
 )
+from sequencer_spec.generators.execution.scenario import Suite
 from sequencer_spec.generators.plugins import PLUGIN_DESCRIPTION
 
 _FORMAT = "All handlers execution_* except execution_genesis compute the same function." + DESCRIPTION
@@ -47,29 +48,33 @@ _GENESIS = """
     The node has the plug-ins that `execution_plugins` describes.
     """
 
+
+def _make_handler(name: str, subject: str, suite: Suite) -> Handler:
+    """Return a handler whose cases have only the inputs and outputs of the common format."""
+    return Handler(name, f"{subject}\n{_FORMAT}", run_blocks, suite.list_cases)
+
+
 HANDLERS = [
-    Handler(f"execution_{name}", f"{subject}\n{_FORMAT}", run_blocks, suite.list_cases)
-    for name, subject, suite in (
-        ("operations", "The operations of the built-in VMs.", operations.OPERATIONS),
-        ("conditions", "The conditions of legs.", operations.CONDITIONS),
-        ("failure_order", "The revert code of a bundle that fails in several ways.", operations.FAILURES),
-        ("admission", "Admission checks and replay protection.", admission.ADMISSION),
-        ("limits", "The limits on pending items and on transfers in flight.", admission.LIMITS),
-        ("embedded", "Outcomes, deps and data entries on embedded rollups.", outcomes.EMBEDDED),
-        ("external", "Outcomes of bundles that wait for external rollups.", outcomes.EXTERNAL),
-        ("certificates", "Executor certificates and their assumptions.", outcomes.CERTIFICATES),
-        ("timeouts", "Deadlines and the suspension of rollups.", waiting.TIMEOUTS),
-        ("blocking", "The bound and the price of waiting, and no_wait.", waiting.BLOCKING),
-        ("fees", "Fees, state growth and system items.", accounting.FEES),
-        ("prices", "The prices of state, slots and keys.", prices.PRICES),
-        ("staking", "Stakes, registrations, elections, slashing and unbonding.", staking.STAKING),
-        ("claims", "Exit addresses, withdrawals and the claims of closing blocks.", claims.CLAIMS),
-        ("transfers", "Transfers and reserves.", accounting.TRANSFERS),
-        ("inbox", "Ranges of the L1 inbox, deposits and forced items.", inbox.INBOX),
-        ("directory", "The registration of rollups and the keys of executors.", directory.DIRECTORY),
-        ("epochs", "Closing blocks, and what carries over to the next epoch.", epochs.EPOCHS),
-    )
-] + [
+    _make_handler("execution_operations", "The operations of the built-in VMs.", operations.OPERATIONS),
+    _make_handler("execution_conditions", "The conditions of legs.", operations.CONDITIONS),
+    _make_handler(
+        "execution_failure_order", "The revert code of a bundle that fails in several ways.", operations.FAILURES
+    ),
+    _make_handler("execution_admission", "Admission checks and replay protection.", admission.ADMISSION),
+    _make_handler("execution_limits", "The limits on pending items and on transfers in flight.", admission.LIMITS),
+    _make_handler("execution_embedded", "Outcomes, deps and data entries on embedded rollups.", outcomes.EMBEDDED),
+    _make_handler("execution_external", "Outcomes of bundles that wait for external rollups.", outcomes.EXTERNAL),
+    _make_handler("execution_certificates", "Executor certificates and their assumptions.", outcomes.CERTIFICATES),
+    _make_handler("execution_timeouts", "Deadlines and the suspension of rollups.", waiting.TIMEOUTS),
+    _make_handler("execution_blocking", "The bound and the price of waiting, and no_wait.", waiting.BLOCKING),
+    _make_handler("execution_fees", "Fees, state growth and system items.", accounting.FEES),
+    _make_handler("execution_prices", "The prices of state, slots and keys.", prices.PRICES),
+    _make_handler("execution_staking", "Stakes, registrations, elections, slashing and unbonding.", staking.STAKING),
+    _make_handler("execution_claims", "Exit addresses, withdrawals and the claims of closing blocks.", claims.CLAIMS),
+    _make_handler("execution_transfers", "Transfers and reserves.", accounting.TRANSFERS),
+    _make_handler("execution_inbox", "Ranges of the L1 inbox, deposits and forced items.", inbox.INBOX),
+    _make_handler("execution_directory", "The registration of rollups and the keys of executors.", directory.DIRECTORY),
+    _make_handler("execution_epochs", "Closing blocks, and what carries over to the next epoch.", epochs.EPOCHS),
     Handler(
         "execution_executor",
         f"What an executor knows about its rollup.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",

@@ -10,40 +10,42 @@ EPOCHS = Suite(epoch_ms=3_000)
 
 
 @EPOCHS.case("the closing block records the next start and the committee after the next", "E1.1 E1.3 E1.4 E5.12")
-def _(s: Scenario) -> None:
-    s.advance(2)
-    s.bundle(put(ALPHA))
-    s.advance(restart=True)
+def _(scenario: Scenario) -> None:
+    scenario.advance(2)
+    scenario.bundle(put(ALPHA))
+    scenario.advance(restart=True)
 
 
 @EPOCHS.case("the records of earlier epochs are deleted", "E1.1 E1.2 E1.3", epoch_ms=1_000)
-def _(s: Scenario) -> None:
-    for height in range(2, 7):
-        s.advance(restart=height == 5)
+def _(scenario: Scenario) -> None:
+    for _ in range(3):
+        scenario.advance()
+    scenario.advance(restart=True)
+    scenario.advance()
 
 
 @EPOCHS.case("the closing time counts from the previous closing block", "E1.4", epoch_ms=1_500)
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for _ in range(3):
-        s.advance()
+        scenario.advance()
 
 
 @EPOCHS.case("a sequence number stays used in the next epoch", "E5.14")
-def _(s: Scenario) -> None:
-    bundle = s.bundle(put(ALPHA))
-    s.advance(3)
-    s.repeat(bundle, expect="SEQUENCE_USED")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(put(ALPHA))
+    scenario.advance(3)
+    scenario.repeat(bundle, expect="SEQUENCE_USED")
 
 
 @EPOCHS.case("a pending bundle commits in a later epoch", "E5.14", has_executors=True)
-def _(s: Scenario) -> None:
-    bundle = s.hold(at=5)
-    s.advance(3, restart=True)
-    s.advance()
-    s.yes(bundle)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.hold(at=5)
+    scenario.advance(3, restart=True)
+    scenario.advance()
+    scenario.yes(bundle)
 
 
 @EPOCHS.case("a pending bundle keeps its deadline across epochs", "E5.14", has_executors=True)
-def _(s: Scenario) -> None:
-    s.hold(within=6, expect="TIMEOUT:delta", at=7)
-    s.advance(6)
+def _(scenario: Scenario) -> None:
+    scenario.hold(within=6, expect="TIMEOUT:delta", at=7)
+    scenario.advance(6)

@@ -23,23 +23,25 @@ def make_plugin_genesis(plugin: Plugin | None = None, **options: Any) -> Genesis
 
 
 PLUGINS = Suite(make_plugin_genesis)
-_IN_OPERATION = "NO:alpha:VM_ERROR@legs[1].operations[0]"
-_IN_LEG = "NO:alpha:VM_ERROR@legs[1]"
+_OPERATION_ERROR = "NO:alpha:VM_ERROR@legs[1].operations[0]"
+_LEG_ERROR = "NO:alpha:VM_ERROR@legs[1]"
 
 
-def _run(s: Scenario, *operations: Operation, expect: str = "COMMIT") -> None:
-    s.bundle(put(BETA), leg(ALPHA, *operations), expect=expect)
+def _run(scenario: Scenario, *operations: Operation, expect: str = "COMMIT") -> None:
+    """Add a bundle whose first leg writes to beta, and whose second runs the operations in the plug-in."""
+    scenario.bundle(put(BETA), leg(ALPHA, *operations), expect=expect)
 
 
 @PLUGINS.case("a node needs no plug-in of an external rollup, not even to deliver to it", "A40.2")
-def _(s: Scenario) -> None:
-    s.yes(s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)), put(DELTA)))
-    s.advance()
-    s.expected_credits = {1: [5]}
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)), put(DELTA))
+    scenario.yes(bundle)
+    scenario.advance()
+    scenario.expected_credits = {1: [5]}
 
 
 @PLUGINS.case("an unexpected error or an invalid write fails its operation, and later ones do not run", "A40.3")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for operation in (
         op("crash"),
         op("write", "no key", 1),
@@ -47,50 +49,54 @@ def _(s: Scenario) -> None:
         op("write", "pool/a-b/a", b"1"),
         op("pad", 1_025),
     ):
-        _run(s, operation, op("refuse", "LATER"), expect=_IN_OPERATION)
-    _run(s, op("write", "anything", b"1"), op("pad", 1_024))
+        _run(scenario, operation, op("refuse", "LATER"), expect=_OPERATION_ERROR)
+    _run(scenario, op("write", "anything", b"1"), op("pad", 1_024))
 
 
 @PLUGINS.case("an invalid code fails the leg", "A40.3")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for code in ("", "lower", "1ST", "_A", "A-B", "A" * 33):
-        _run(s, op("refuse", code), expect=_IN_LEG)
-    _run(s, op("refuse", "A" + "_9" * 15 + "Z"), expect="NO:alpha:A_9*Z@legs[1].operations[0]")
+        _run(scenario, op("refuse", code), expect=_LEG_ERROR)
+    longest_code = "A" + "_9" * 15 + "Z"
+    _run(scenario, op("refuse", longest_code), expect=f"NO:alpha:{longest_code}@legs[1].operations[0]")
 
 
 @PLUGINS.case("outputs and growth are checked after all operations have succeeded", "A40.3")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for operation in (op("output", "a", 33), op("output", "A", 1), op("pad", 1_024, 1_024, 213)):
-        _run(s, operation, expect=_IN_LEG)
-        _run(s, operation, op("refuse", "LATER"), expect="NO:alpha:LATER@legs[1].operations[1]")
-    _run(s, op("output", "a", 32))
-    _run(s, op("pad", 1_024, 1_024, 212))
+        _run(scenario, operation, expect=_LEG_ERROR)
+        _run(scenario, operation, op("refuse", "LATER"), expect="NO:alpha:LATER@legs[1].operations[1]")
+    _run(scenario, op("output", "a", 32))
+    _run(scenario, op("pad", 1_024, 1_024, 212))
 
 
 @PLUGINS.case("only burn and mint change the supply, even if a later operation would restore it", "A40.5")
-def _(s: Scenario) -> None:
-    for key, amount in ((balance(BOB), 101), (balance(BOB), 0), (balance(BOB, "gold"), 1), ("pool/a-b/a", 1)):
-        _run(s, op("write", key, amount), expect=_IN_OPERATION)
-    _run(s, op("write", balance(ALICE), 999), op("write", balance(BOB), 101), expect=_IN_OPERATION)
-    _run(s, op("burn", "usd", 5), op("write", balance(ALICE), 995), op("mint", "usd", BOB, 5))
+def _(scenario: Scenario) -> None:
+    # Alice has 1,000 usd, and Bob has 100.
+    _run(scenario, op("write", balance(BOB), 101), expect=_OPERATION_ERROR)
+    _run(scenario, op("write", balance(BOB), 0), expect=_OPERATION_ERROR)
+    _run(scenario, op("write", balance(BOB, "gold"), 1), expect=_OPERATION_ERROR)
+    _run(scenario, op("write", "pool/a-b/a", 1), expect=_OPERATION_ERROR)
+    _run(scenario, op("write", balance(ALICE), 999), op("write", balance(BOB), 101), expect=_OPERATION_ERROR)
+    _run(scenario, op("burn", "usd", 5), op("write", balance(ALICE), 995), op("mint", "usd", BOB, 5))
 
 
 @PLUGINS.case("a leg cannot leave its implied access set, but may declare a larger one", "A40.6")
-def _(s: Scenario) -> None:
-    _run(s, op("set", "kv/one", 1), op("follow", "kv/one"))
-    _run(s, op("follow", "kv/n"), expect="NO:alpha:ACCESS@legs[1].operations[0]")
-    s.bundle(leg(ALPHA, op("follow", "kv/n"), access={"kv/n": READ, "kv/7": WRITE}))
+def _(scenario: Scenario) -> None:
+    _run(scenario, op("set", "kv/one", 1), op("follow", "kv/one"))
+    _run(scenario, op("follow", "kv/n"), expect="NO:alpha:ACCESS@legs[1].operations[0]")
+    scenario.bundle(leg(ALPHA, op("follow", "kv/n"), access={"kv/n": READ, "kv/7": WRITE}))
 
 
 @PLUGINS.case("a leg whose keys are unknown cannot wait, and any other has a larger deposit", "A26.1 A28")
-def _(s: Scenario) -> None:
-    holder = s.hold("kv/1")
-    _run(s, op("write", "kv/other", 1), expect="CONTENDED")
-    _run(s, op("set", "kv/one", 1), op("follow", "kv/one"))
-    s.advance(restart=True)
-    s.yes(holder)
+def _(scenario: Scenario) -> None:
+    holder = scenario.hold("kv/1")
+    _run(scenario, op("write", "kv/other", 1), expect="CONTENDED")
+    _run(scenario, op("set", "kv/one", 1), op("follow", "kv/one"))
+    scenario.advance(restart=True)
+    scenario.yes(holder)
 
 
 @PLUGINS.case("the key of an EVM's coinbase needs room on another VM", "A28.5", rollup_room=0)
-def _(s: Scenario) -> None:
-    s.bundle(leg(ALPHA, op("write", f"a/{bytes(20).hex()}", 1)), expect="STATE_FULL")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(leg(ALPHA, op("write", f"a/{bytes(20).hex()}", 1)), expect="STATE_FULL")

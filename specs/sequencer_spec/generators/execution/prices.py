@@ -12,60 +12,59 @@ PRICES = Suite(has_executors=True)
 @PRICES.case(
     "growth raises the price of one rollup's state, which falls with time", "A54.1 A54.2 A54.3 A54.4", rollup_room=1_600
 )
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA, value=bytes(1_000)), max_price=1)
-    s.bundle(put(GAMMA, "kv/b"), max_price=1, expect="UNDERPRICED")
-    s.bundle(put(GAMMA, value=b"1" * 1_000), put(BETA), max_price=1)
-    s.bundle(put(GAMMA, "kv/b", value=bytes(100)), max_price=2)
-    s.advance(3, restart=True)
-    s.bundle(put(GAMMA, "kv/c"), max_price=1)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA, value=bytes(1_000)), max_price=1)
+    scenario.bundle(put(GAMMA, "kv/b"), max_price=1, expect="UNDERPRICED")
+    scenario.bundle(put(GAMMA, value=b"1" * 1_000), put(BETA), max_price=1)
+    scenario.bundle(put(GAMMA, "kv/b", value=bytes(100)), max_price=2)
+    scenario.advance(3, restart=True)
+    scenario.bundle(put(GAMMA, "kv/c"), max_price=1)
 
 
 @PRICES.case("a deletion lowers the price of state", "A54.1 A54.3", rollup_room=1_600)
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA, value=bytes(1_000)))
-    s.bundle(leg(GAMMA, op("delete", "kv/a")), max_price=1)
-    s.bundle(put(GAMMA), max_price=1)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA, "kv/a", value=bytes(1_000)))
+    scenario.bundle(leg(GAMMA, op("delete", "kv/a")), max_price=1)
+    scenario.bundle(put(GAMMA), max_price=1)
 
 
 @PRICES.case("an exponent of zero fixes the prices", "A54.1 A54.2", rollup_room=1_600, max_price_exponent=0)
-def _(s: Scenario) -> None:
-    s.bundle(put(GAMMA, value=bytes(1_000)))
-    s.bundle(put(GAMMA, "kv/b"), max_price=1)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA, value=bytes(1_000)))
+    scenario.bundle(put(GAMMA, "kv/b"), max_price=1)
 
 
 @PRICES.case("a send and a deposit follow the destination's price of state", "A54.3 A54.4", rollup_room=1_500)
-def _(s: Scenario) -> None:
-    s.bundle(put(BETA, value=bytes(1_000)))
-    s.bundle(send(), max_price=1, expect="UNDERPRICED")
-    s.bundle(send())
-    s.yes(s.bundle(put(BETA, "kv/b"), put(DELTA)))
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(BETA, value=bytes(1_000)))
+    scenario.bundle(send(destination=BETA), max_price=1, expect="UNDERPRICED")
+    scenario.bundle(send(destination=BETA))
+    with_deposit = scenario.bundle(put(BETA, "kv/b"), put(DELTA))
+    scenario.yes(with_deposit)
 
 
 @PRICES.case(
     "nonce keys and fee balances follow the system's price of state", "A54.3 A54.4", room=700, fee_per_state_byte=10_000
 )
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for nonce_key in range(5):
-        s.bundle(put(ALPHA), nonce_key=nonce_key, max_price=1)
-    s.bundle(put(ALPHA), payer=BOB, max_price=1, expect="UNDERPRICED")
-    s.bundle(pay(CAROL, 1), max_price=1, expect="UNDERPRICED")
-    s.bundle(pay(CAROL, 1))
+        scenario.bundle(put(ALPHA), nonce_key=nonce_key, max_price=1)
+    scenario.bundle(put(ALPHA), payer=BOB, max_price=1, expect="UNDERPRICED")
+    scenario.bundle(pay(CAROL, 1), max_price=1, expect="UNDERPRICED")
+    scenario.bundle(pay(CAROL, 1))
 
 
-@PRICES.case(
-    "a full backlog raises the price of slots",
-    "A54.3 A54.4",
-    max_pending_items_per_rollup=2,
-)
-def _(s: Scenario) -> None:
-    first, second = (s.bundle(put(DELTA, key), within=256) for key in ("kv/a", "kv/b"))
-    s.advance(20)
-    s.yes(first)
-    s.yes(second)
-    s.hold(max_price=1, expect="UNDERPRICED")
-    s.yes(s.hold(within=20))
-    s.yes(s.hold(within=6))
+@PRICES.case("a full backlog raises the price of slots", "A54.3 A54.4", max_pending_items_per_rollup=2)
+def _(scenario: Scenario) -> None:
+    first = scenario.bundle(put(DELTA, "kv/a"), within=256)
+    second = scenario.bundle(put(DELTA, "kv/b"), within=256)
+    scenario.advance(20)
+    scenario.yes(first)
+    scenario.yes(second)
+    scenario.hold(max_price=1, expect="UNDERPRICED")
+    for within in (20, 6):
+        bundle = scenario.hold(within=within)
+        scenario.yes(bundle)
 
 
 @PRICES.case(
@@ -73,35 +72,36 @@ def _(s: Scenario) -> None:
     "A54.5",
     max_pending_items_per_rollup=3,
 )
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for key in ("kv/a", "kv/c"):
-        s.hold(key, within=256, max_price=1, expect="TIMEOUT:*")
-    s.bundle(put(DELTA, "kv/b"), within=256, max_price=1, expect="PENDING")
-    s.advance(62)
+        scenario.hold(key, within=256, max_price=1, expect="TIMEOUT:*")
+    scenario.bundle(put(DELTA, "kv/b"), within=256, max_price=1, expect="PENDING")
+    scenario.advance(62)
 
 
 @PRICES.case("waiting sends take slots on their source", "A54.3")
-def _(s: Scenario) -> None:
-    sends = leg(ALPHA, *send(amount=1).operations * 64)
-    s.bundle(*[sends] * 4, put(DELTA), expect="PENDING")
-    s.advance(2, restart=True)
+def _(scenario: Scenario) -> None:
+    sends = [op("send", BETA, "usd", BOB, 1)] * 64
+    sending_legs = [leg(ALPHA, *sends)] * 4
+    scenario.bundle(*sending_legs, put(DELTA), expect="PENDING")
+    scenario.advance(2, restart=True)
 
 
 @PRICES.case("a slow bundle that blocks another raises the price of keys", "A54.3 A54.4", idle_ms=1_000)
-def _(s: Scenario) -> None:
-    unnoticed = s.hold(within=20)
-    s.advance(10)
-    s.yes(unnoticed)
+def _(scenario: Scenario) -> None:
+    blocks_nobody = scenario.hold(within=20)
+    scenario.advance(10)
+    scenario.yes(blocks_nobody)
     for _ in range(4):
-        blocking = s.hold(within=20, max_price=1)
-        s.bundle(put(ALPHA))
-        s.advance(10, restart=True)
-        s.yes(blocking)
-    s.hold(max_price=1, expect="UNDERPRICED")
-    slow = s.hold()
-    s.bundle(put(ALPHA), max_price=1)
-    s.advance(5)
-    s.yes(slow)
+        blocking = scenario.hold(within=20, max_price=1)
+        scenario.bundle(put(ALPHA))
+        scenario.advance(10, restart=True)
+        scenario.yes(blocking)
+    scenario.hold(max_price=1, expect="UNDERPRICED")
+    at_raised_price = scenario.hold()
+    scenario.bundle(put(ALPHA), max_price=1)
+    scenario.advance(5)
+    scenario.yes(at_raised_price)
 
 
 @PRICES.case(
@@ -109,17 +109,17 @@ def _(s: Scenario) -> None:
     "A3.3 A54.4",
     rollup_room=1_500,
 )
-def _(s: Scenario) -> None:
-    s.bundle(put(BETA, value=bytes(1_000)))
-    s.bundle(send(), payer=CAROL, max_price=1, expect="UNDERPRICED")
-    s.bundle(put(BETA, "kv/b"), put(DELTA), max_price=1, expect="PENDING")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(BETA, value=bytes(1_000)))
+    scenario.bundle(send(destination=BETA), payer=CAROL, max_price=1, expect="UNDERPRICED")
+    scenario.bundle(put(BETA, "kv/b"), put(DELTA), max_price=1, expect="PENDING")
 
 
 @PRICES.case("keys count only for a bundle that pays for them, and only where it waits elsewhere", "A54.3")
-def _(s: Scenario) -> None:
-    holder = s.hold()
-    s.bundle(put(DELTA), expect="PENDING")
-    s.bundle(put(ALPHA), put(BETA))
-    s.bundle(put(BETA))
-    s.advance(5)
-    s.yes(holder)
+def _(scenario: Scenario) -> None:
+    holder = scenario.hold()
+    scenario.bundle(put(DELTA), expect="PENDING")
+    scenario.bundle(put(ALPHA), put(BETA))
+    scenario.bundle(put(BETA))
+    scenario.advance(5)
+    scenario.yes(holder)

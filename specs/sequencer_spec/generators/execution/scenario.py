@@ -143,7 +143,10 @@ class Scenario:
     def advance(
         self, blocks: int = 1, restart: bool = False, is_lagging: bool = False, interval_ms: int = BLOCK_INTERVAL_MS
     ) -> None:
-        """End the block, and continue in the one that is `blocks` heights later."""
+        """End the block, and continue in the one that is `blocks` heights later.
+
+        The vector lists only the last of these blocks, so a case advances in several calls to show those between.
+        """
         for _ in range(blocks):
             self._end_block()
             height = self.state.height + 1
