@@ -2,7 +2,7 @@
 
 from types import ModuleType
 
-from sequencer_spec.generators.case import Handler
+from sequencer_spec.generators.case import Case, Handler
 from sequencer_spec.generators.replication import (
     bounds,
     catch_up,
@@ -18,7 +18,7 @@ from sequencer_spec.generators.replication import (
     submissions,
     watchers,
 )
-from sequencer_spec.generators.replication.scenario import collect_cases
+from sequencer_spec.generators.replication.scenario import Suite
 from sequencer_spec.generators.replication.steps import (
     DESCRIPTION,
     EXECUTOR_DESCRIPTION,
@@ -29,7 +29,15 @@ from sequencer_spec.generators.replication.steps import (
 
 
 def _make_handler(name: str, description: str, *modules: ModuleType) -> Handler:
-    return Handler(name, description, run_steps, lambda: collect_cases(module.list_rows() for module in modules))
+    """Return a handler that has the cases of these modules."""
+
+    def list_cases() -> list[Case]:
+        suite = Suite()
+        for module in modules:
+            module.add_cases(suite)
+        return suite.list_cases()
+
+    return Handler(name, description, run_steps, list_cases)
 
 
 HANDLERS = [

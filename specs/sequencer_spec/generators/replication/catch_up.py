@@ -2,184 +2,270 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from sequencer_spec.generators.consensus.steps import make_first_hello
-from sequencer_spec.generators.replication.followers import FOLLOW
-from sequencer_spec.generators.replication.members import send_shares
 from sequencer_spec.generators.replication.network import PEERS, Network
 from sequencer_spec.generators.replication.scenario import (
     ALL,
     NO_OFFER,
-    Rows,
+    Scenario,
+    Suite,
     prove_by_last,
     start_follower,
     start_member,
     strip_batches,
+    strip_finalizations,
 )
-from sequencer_spec.peer_messages import (
-    Batches,
-    BlockShares,
-    DecryptionShares,
-    EpochChanges,
-    GetBatches,
-    SyncRequest,
-    SyncResponse,
-)
-from sequencer_spec.types.batch import Batch
+from sequencer_spec.peer_messages import Batches, BlockShares, DecryptionShares, GetBatches, SyncRequest, SyncResponse
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.encryption import ValidatorShares
 
 
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (_catch_up, _walk_backwards, _collect_shares, _serve):
-        yield from group()
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module."""
+    _add_lagging_validators(suite)
+    _add_missing_batches(suite)
+    _add_unreliable_peers(suite)
+    _add_ended_epochs(suite)
+    _add_missing_parts(suite)
+    _add_long_run(suite)
+    _add_synced_shares(suite)
+    _add_served_ranges(suite)
+    _add_serving_limits(suite)
 
 
-def _catch_up() -> Rows:
-    n = Network()
-    blocks = n.grow(10)
-    s = (
-        start_member(n, "sync_request")
-        .hello(1, finalized_height=7)
-        .expect()
-        .hello(2, finalized_height=8)
-        .expect("sync_request 1 to 1")
-    )
-    s.hello(0).hello(2).step(disconnect=0).expect_after(1_000, "sync_request 1 to 2").respond(2, *prove_by_last(blocks))
-    yield (
-        "Once a peer is 8 blocks ahead, a validator asks one that is ahead, and a second one after 1 s",
-        "R2",
-        s.expect(height=10).step(connect=0).hello(0).wait(3_000).expect(),
-    )
-    s = start_member(n, "sync_request").receive(1, n.certify_height(8)).expect("sync_request 1 to 0")
-    s.respond(0).expect("sync_request 1 to 1").step(disconnect=1).expect("sync_request 1 to 2").respond(
-        2, blocks[1]
-    ).expect()
-    yield "A certificate shows how far its signers are, until they fail to serve the next block", "R2", s
-    s = start_member(n, "sync_request").step(disconnect=0).receive(1, n.certify_height(8)).expect("sync_request 1 to 1")
-    s.respond(1, oldest=2).expect("sync_request 1 to 2").hello(1, finalized_height=8).wait(2_000).expect(
-        "sync_request 1 to 2"
-    )
-    yield "A validator skips the peers that are not connected or have pruned the next block", "R2", s
+def _add_lagging_validators(suite: Suite) -> None:
+    """Add cases in which a validator learns that its peers are ahead."""
+    network = Network()
+    blocks = network.grow(10)
 
-    n = Network()
-    blocks = [n.extend(b"item"), *n.grow(7)]
-    s = start_member(n, "sync_request").finalize(*strip_batches(blocks[:7])).expect_after(1_000, "sync_request 1 to 0")
-    s.respond(0).expect_after(250, "sync_request 1 to 1").respond(1, blocks[0]).expect(height=7)
-    yield "A validator requests a block that has lacked a batch for 1 s", "R2", s.wait(3_000).expect()
-    s = start_member(n, "sync_request").finalize(*strip_batches(blocks)).expect("sync_request 1 to 0").respond(0)
-    yield (
-        "A validator requests a block at once if 8 wait for its batch",
-        "R2",
-        s.expect_after(1_000, "sync_request 1 to 1"),
-    )
-    s = start_follower(n).respond(0, *strip_batches(blocks[:2])).expect_after(1_000, "sync_request 1 to 0 1")
-    s.respond(0).expect_after(250, "sync_request 1 to 1").receive(0, Batches(0, blocks[0].batches))
-    yield "Headers without batches are final, and are requested again after 1 s", "R2.3", s.expect(height=2)
+    name = "Once a peer is 8 blocks ahead, a validator asks one that is ahead, and a second one after 1 s"
+    scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.hello(1, finalized_height=7)
+    scenario.expect_silence()
+    scenario.hello(2, finalized_height=8)
+    scenario.expect("sync_request 1 to 1")
+    scenario.hello(0)
+    scenario.hello(2)
+    scenario.step(disconnect=0)
+    scenario.expect_after(1_000, "sync_request 1 to 2")
+    scenario.respond(2, *prove_by_last(blocks))
+    scenario.expect(height=10)
+    scenario.step(connect=0)
+    scenario.hello(0)
+    scenario.wait(3_000)
+    scenario.expect_silence()
 
-    s = start_follower(n).respond(2, blocks[0]).expect(height=0).wait(2_000).respond(0, blocks[0]).expect(height=1)
-    s.respond(0, blocks[1]).expect(height=1).respond(1, *blocks[:2]).expect(height=2).respond(1, blocks[2]).expect(
-        height=2
-    )
-    yield "One late response is accepted, and none that was not requested", "R2", s
-    s = start_follower(n).wait(10).step(disconnect=1).respond(0, oldest=2).expect("sync_request 1 to 2")
-    s.wait(2_000).wait(2_000).expect("sync_request 1 to 2")
-    yield "A full node skips the peers that have left or have pruned the next block", f"{FOLLOW}.2", s
-    s = start_follower(n)
+    name = "A certificate shows how far its signers are, until they fail to serve the next block"
+    scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.receive(1, network.certify_height(8))
+    scenario.expect("sync_request 1 to 0")
+    scenario.respond(0)
+    scenario.expect("sync_request 1 to 1")
+    scenario.step(disconnect=1)
+    scenario.expect("sync_request 1 to 2")
+    scenario.respond(2, blocks[1])
+    scenario.expect_silence()
+
+    name = "A validator skips the peers that are not connected or have pruned the next block"
+    scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.step(disconnect=0)
+    scenario.receive(1, network.certify_height(8))
+    scenario.expect("sync_request 1 to 1")
+    scenario.respond(1, oldest=2)
+    scenario.expect("sync_request 1 to 2")
+    scenario.hello(1, finalized_height=8)
+    scenario.wait(2_000)
+    scenario.expect("sync_request 1 to 2")
+
+
+def _add_missing_batches(suite: Suite) -> None:
+    """Add cases in which a node has final headers, but lacks the batch of the first."""
+    network = Network()
+    blocks = [network.extend(b"item"), *network.grow(7)]
+
+    name = "A validator requests a block that has lacked a batch for 1 s"
+    scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.finalize(*strip_batches(blocks[:7]))
+    scenario.expect_after(1_000, "sync_request 1 to 0")
+    scenario.respond(0)
+    scenario.expect_after(250, "sync_request 1 to 1")
+    scenario.respond(1, blocks[0])
+    scenario.expect(height=7)
+    scenario.wait(3_000)
+    scenario.expect_silence()
+
+    name = "A validator requests a block at once if 8 wait for its batch"
+    scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.finalize(*strip_batches(blocks))
+    scenario.expect("sync_request 1 to 0")
+    scenario.respond(0)
+    scenario.expect_after(1_000, "sync_request 1 to 1")
+
+    name = "Headers without batches are final, and are requested again after 1 s"
+    scenario = suite.case(name, "R2.3", start_follower(network))
+    scenario.respond(0, *strip_batches(blocks[:2]))
+    scenario.expect_after(1_000, "sync_request 1 to 0 1")
+    scenario.respond(0)
+    scenario.expect_after(250, "sync_request 1 to 1")
+    scenario.receive(0, Batches(lane=0, batches=blocks[0].batches))
+    scenario.expect(height=2)
+
+
+def _add_unreliable_peers(suite: Suite) -> None:
+    """Add cases in which the peers of a full node respond late, leave or send an invalid response."""
+    network = Network()
+    blocks = [network.extend(b"item"), *network.grow(32)]
+
+    name = "One late response is accepted, and none that was not requested"
+    scenario = suite.case(name, "R2", start_follower(network))
+    scenario.respond(2, blocks[0])
+    scenario.expect(height=0)
+    scenario.wait(2_000)
+    scenario.respond(0, blocks[0])
+    scenario.expect(height=1)
+    scenario.respond(0, blocks[1])
+    scenario.expect(height=1)
+    scenario.respond(1, *blocks[:2])
+    scenario.expect(height=2)
+    scenario.respond(1, blocks[2])
+    scenario.expect(height=2)
+
+    name = "A full node skips the peers that have left or have pruned the next block"
+    scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+    scenario.wait(10)
+    scenario.step(disconnect=1)
+    scenario.respond(0, oldest=2)
+    scenario.expect("sync_request 1 to 2")
+    scenario.wait(2_000)
+    scenario.wait(2_000)
+    scenario.expect("sync_request 1 to 2")
+
+    name = "A full node without peers waits for one"
+    scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
     for peer in ALL:
-        s.step(disconnect=peer)
-    yield (
-        "A full node without peers waits for one",
-        f"{FOLLOW}.2",
-        s.wait(100).step(connect=2).expect("sync_request 1 to 2"),
-    )
+        scenario.step(disconnect=peer)
+    scenario.wait(100)
+    scenario.step(connect=2)
+    scenario.expect("sync_request 1 to 2")
 
-    foreign = replace(blocks[0], finalization=n.finalize(blocks[0].header, (0, 1)))
-    yield (
-        "An invalid finalization before the last block bans its sender",
-        "R2.5",
-        start_follower(n).respond(0, foreign, blocks[1]).expect(banned=[0]),
-    )
-    long = [*blocks, *n.grow(25)]
-    s = (
-        start_follower(n, "")
-        .respond(0, *prove_by_last(long))
-        .expect(banned=[0])
-        .wait(10)
-        .respond(1, *prove_by_last(long[:32]))
-    )
-    yield "A response with batches has at most 32 blocks", "R2.5", s.expect(height=32)
+    name = "An invalid finalization before the last block bans its sender"
+    scenario = suite.case(name, "R2.5", start_follower(network))
+    without_quorum = network.finalize(blocks[0].header, signers=(0, 1))
+    scenario.respond(0, replace(blocks[0], finalization=without_quorum), blocks[1])
+    scenario.expect(banned=[0])
 
-    n = Network(epoch_ms=2_000)
-    blocks = n.grow(3)
-    s = start_member(n, "sync_request").receive(0, EpochChanges((n.end_epoch(0),))).expect("sync_request 1 to 0")
-    s.respond(0, *blocks[:2]).wait(3_000).expect(epoch=1)
-    yield "A validator follows its peers only while its epoch has ended", "E6", s
-    s = start_follower(n).respond(0, blocks[0], commitment=n.certify_height(3)).wait(2_050).respond(1, blocks[1])
-    yield (
-        "A certificate or a late block of the next epoch bans nobody",
-        "E6.1",
-        s.respond(0, blocks[2]).expect(height=2).wait(100).expect(),
-    )
-    s = start_follower(n).receive(1, EpochChanges((n.end_epoch(0),)))
-    s.respond(0, *prove_by_last(blocks)[:2], epoch_change=n.end_epoch(0, (0, 1))).expect(banned=[0], height=0).wait(10)
-    s.respond(1, blocks[0], replace(blocks[1], finalization=blocks[0].finalization), epoch_change=n.end_epoch(0))
-    yield (
-        "An invalid proof of the closing block bans its sender although the epoch's end is known",
-        "E6.10 R2.5",
-        s.expect(banned=[1]),
-    )
-    s = (
-        start_member(n, "get_epoch_changes")
-        .hello(1, newest_epoch=1)
-        .hello(0)
-        .wait(500)
-        .expect("get_epoch_changes 0 to 1")
-    )
-    yield (
-        "Epoch changes are requested until the peer that names them leaves",
-        "E6.4",
-        s.step(disconnect=1).wait(1_000).expect(),
-    )
-    n = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
-    n.grow(2)
-    s = start_member(n, "sync_request", start_ms=4_000).hello(0, finalized_height=8).expect("sync_request 1 to 0")
-    yield (
-        "After the trusting period, a new validator syncs only until it knows of a later epoch",
-        "E13.4",
-        s.receive(0, EpochChanges((n.end_epoch(0),))).wait(3_000).expect(),
-    )
-
-    n = Network()
-    first = n.make_block(n.genesis.header, epoch=1)
-    s = start_follower(n).respond(0, *prove_by_last([first, n.make_block(first.header, epoch=0)]))
-    yield "A header of another epoch before the last one bans its sender", "R2.5", s.expect(banned=[0], height=0)
-    s = start_member(n, "sync_request", offline=[1, 2]).finalize(n.extend_encrypted()).step(disconnect=0).wait(1_000)
-    s.step(connect=1).receive(1, make_first_hello(n.genesis), wait=250).expect("sync_request 1 to 1")
-    s.step(connect=0).step(connect=2).respond(1, oldest=2).receive(PEERS, NO_OFFER, wait=250).expect(
-        "sync_request 1 to 1"
-    )
-    yield "Shares are requested from a peer that is behind, or has pruned the block, if no other is left", "H10.2", s
-
-    n = Network(epoch_ms=1_000)
-    block = n.extend()
-    s = start_member(n, "sync_request").receive(1, block.finalization).expect_after(1_000, "sync_request 1 to 0")
-    yield (
-        "A validator requests a final block whose header it has lacked for 1 s",
-        "R2",
-        s.respond(0, block).expect(height=1),
-    )
-    s = start_member(n, "get_epoch_changes").step(disconnect=0).finalize(block)
-    yield "The end of an epoch is requested only from connected peers", "E6.5", s.expect("get_epoch_changes 0 to 1")
+    name = "A response with batches has at most 32 blocks"
+    scenario = suite.case(name, "R2.5", start_follower(network, observe=""))
+    scenario.respond(0, *prove_by_last(blocks[:33]))
+    scenario.expect(banned=[0])
+    scenario.wait(10)
+    scenario.respond(1, *prove_by_last(blocks[:32]))
+    scenario.expect(height=32)
 
 
-def _walk_backwards() -> Rows:
-    n = Network()
-    run = [FinalizedBlock(n.genesis.header, None, ())]
-    for _ in range(520):
-        parent = run[-1].header
+def _add_ended_epochs(suite: Suite) -> None:
+    """Add cases in which the peers have left the node's epoch."""
+    network = Network(epoch_ms=2_000)
+    first, closing, following = network.grow(3)
+
+    name = "A validator follows its peers only while its epoch has ended"
+    scenario = suite.case(name, "E6", start_member(network, "sync_request"))
+    scenario.receive_changes(0, network.end_epoch(0))
+    scenario.expect("sync_request 1 to 0")
+    scenario.respond(0, first, closing)
+    scenario.wait(3_000)
+    scenario.expect(epoch=1)
+
+    name = "A certificate or a late block of the next epoch bans nobody"
+    scenario = suite.case(name, "E6.1", start_follower(network))
+    scenario.respond(0, first, commitment=network.certify_height(3))
+    scenario.wait(2_050)
+    scenario.respond(1, closing)
+    scenario.respond(0, following)
+    scenario.expect(height=2)
+    scenario.wait(100)
+    scenario.expect_silence()
+
+    name = "An invalid proof of the closing block bans its sender although the epoch's end is known"
+    scenario = suite.case(name, "E6.10 R2.5", start_follower(network))
+    scenario.receive_changes(1, network.end_epoch(0))
+    scenario.respond(0, *strip_finalizations([first, closing]), epoch_change=network.end_epoch(0, signers=(0, 1)))
+    scenario.expect(banned=[0], height=0)
+    scenario.wait(10)
+    scenario.respond(1, first, replace(closing, finalization=first.finalization), epoch_change=network.end_epoch(0))
+    scenario.expect(banned=[1])
+
+    name = "Epoch changes are requested until the peer that names them leaves"
+    scenario = suite.case(name, "E6.4", start_member(network, "get_epoch_changes"))
+    scenario.hello(1, newest_epoch=1)
+    scenario.hello(0)
+    scenario.wait(500)
+    scenario.expect("get_epoch_changes 0 to 1")
+    scenario.step(disconnect=1)
+    scenario.wait(1_000)
+    scenario.expect_silence()
+
+    name = "After the trusting period, a new validator syncs only until it knows of a later epoch"
+    network = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
+    network.grow(2)
+    scenario = suite.case(name, "E13.4", start_member(network, "sync_request", start_ms=4_000))
+    scenario.hello(0, finalized_height=8)
+    scenario.expect("sync_request 1 to 0")
+    scenario.receive_changes(0, network.end_epoch(0))
+    scenario.wait(3_000)
+    scenario.expect_silence()
+
+    name = "A header of another epoch before the last one bans its sender"
+    network = Network()
+    scenario = suite.case(name, "R2.5", start_follower(network))
+    parent = network.make_block(network.genesis.header, epoch=1)
+    child = network.make_block(parent.header, epoch=0)
+    scenario.respond(0, *prove_by_last([parent, child]))
+    scenario.expect(banned=[0], height=0)
+
+
+def _add_missing_parts(suite: Suite) -> None:
+    """Add cases in which a validator lacks the shares, the header or the epoch change of a final block."""
+    name = "Shares are requested from a peer that is behind, or has pruned the block, if no other is left"
+    network = Network()
+    scenario = suite.case(name, "H10.2", start_member(network, "sync_request", offline=[1, 2]))
+    scenario.finalize(network.extend_encrypted())
+    scenario.step(disconnect=0)
+    scenario.wait(1_000)
+    scenario.step(connect=1)
+    scenario.receive(1, make_first_hello(network.genesis), wait=250)
+    scenario.expect("sync_request 1 to 1")
+    scenario.step(connect=0)
+    scenario.step(connect=2)
+    scenario.respond(1, oldest=2)
+    scenario.receive(PEERS, NO_OFFER, wait=250)
+    scenario.expect("sync_request 1 to 1")
+
+    network = Network(epoch_ms=1_000)
+    closing = network.extend()
+
+    name = "A validator requests a final block whose header it has lacked for 1 s"
+    scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.receive(1, closing.finalization)
+    scenario.expect_after(1_000, "sync_request 1 to 0")
+    scenario.respond(0, closing)
+    scenario.expect(height=1)
+
+    name = "The end of an epoch is requested only from connected peers"
+    scenario = suite.case(name, "E6.5", start_member(network, "get_epoch_changes"))
+    scenario.step(disconnect=0)
+    scenario.finalize(closing)
+    scenario.expect("get_epoch_changes 0 to 1")
+
+
+def _make_unproven_run(network: Network, length: int) -> list[FinalizedBlock]:
+    """Return the genesis and `length` empty blocks without finalizations, so that an index is a height."""
+    headers = [network.genesis.header]
+    for _ in range(length):
+        parent = headers[-1]
         header = replace(
             parent,
             view=parent.view + 1,
@@ -188,154 +274,219 @@ def _walk_backwards() -> Rows:
             parent_digest=parent.digest,
             time_ms=parent.time_ms + 1,
         )
-        run.append(FinalizedBlock(header, None, ()))
+        headers.append(header)
+    return [FinalizedBlock(header, finalization=None, batches=()) for header in headers]
 
-    def finalize(height: int, *signers: int) -> FinalizedBlock:
-        return replace(run[height], finalization=n.finalize(run[height].header, signers or PEERS))
 
-    def alter(height: int) -> FinalizedBlock:
+def _add_long_run(suite: Suite) -> None:
+    """Add a case in which 520 blocks, more than one response holds, have a single finalization.
+
+    The node requests the 512 heights below the lowest header that it has proven, until it reaches its own height.
+    """
+    name = "A long run is verified backwards from its finalization, and then executed forwards"
+    network = Network()
+    scenario = suite.case(name, "R2.1 R2.2 R2.5", start_follower(network))
+    run = _make_unproven_run(network, length=520)
+
+    def finalized(height: int, signers: Sequence[int] = PEERS) -> FinalizedBlock:
+        return replace(run[height], finalization=network.finalize(run[height].header, signers))
+
+    def altered(height: int) -> FinalizedBlock:
         return replace(run[height], header=replace(run[height].header, time_ms=1))
 
-    s = start_follower(n)
-    last = finalize(520)
-    for blocks, start, is_valid in (
-        ([*run[1:513], last], 8, True),
-        ([run[518], alter(519)], 8, False),
-        ([run[519], last], 7, True),
-        ([alter(517), run[518]], 7, False),
-        ([run[517], finalize(518, 0, 1)], 7, False),
-        ([run[518], last], 6, True),
-        ([run[515], run[516]], 6, False),
-        ([run[516], run[517]], 4, True),
-        ([run[516], finalize(517)], 4, True),
-        ([last], 4, True),
-        ([n.make_block(last.header, epoch=1)], 4, True),
-        ([*run[4:516], last], 1, True),
-        ([*run[1:5], last], 4, True),
-        ([run[4], finalize(5)], 6, True),
-    ):
-        peer = s.node.block_sync.last
-        s.receive(peer, SyncResponse(tuple(blocks), None, 1, 520), wait=200).expect(
-            f"sync_request {start} *", banned=None if is_valid else [peer]
-        )
-        if not is_valid:
-            s.step(connect=peer)
-    yield "A long run is verified backwards from its finalization, and then executed forwards", "R2.1 R2.2 R2.5", s
+    def respond(*blocks: FinalizedBlock, next_request: int, is_banned: bool = False) -> None:
+        """Deliver blocks, and check the height that the node requests next. A banned sender reconnects."""
+        peer = scenario.sync_peer
+        scenario.receive(peer, SyncResponse(blocks, commitment=None, oldest=1, newest=520), wait=200)
+        scenario.expect(f"sync_request {next_request} *", banned=[peer] if is_banned else None)
+        if is_banned:
+            scenario.step(connect=peer)
+
+    last = finalized(520)
+    # The finalization proves block 520, but a gap separates it from the other headers.
+    respond(*run[1:513], last, next_request=8)
+    # Block 519 counts only if it is the parent of block 520.
+    respond(run[518], altered(519), next_request=8, is_banned=True)
+    respond(run[519], last, next_request=7)
+    # Block 518 counts neither after a broken link nor with a finalization that lacks a quorum.
+    respond(altered(517), run[518], next_request=7, is_banned=True)
+    respond(run[517], finalized(518, signers=(0, 1)), next_request=7, is_banned=True)
+    respond(run[518], last, next_request=6)
+    # Headers without a finalization must end just below a proven one.
+    respond(run[515], run[516], next_request=6, is_banned=True)
+    respond(run[516], run[517], next_request=4)
+    # Responses that prove no lower header change nothing.
+    respond(run[516], finalized(517), next_request=4)
+    respond(last, next_request=4)
+    respond(network.make_block(last.header, epoch=1), next_request=4)
+    # The proven headers reach the genesis, and the node turns to executing them.
+    respond(*run[4:516], last, next_request=1)
+    respond(*run[1:5], last, next_request=4)
+    respond(run[4], finalized(5), next_request=6)
 
 
-def _collect_shares() -> Rows:
-    n = Network(epoch_ms=2_000)
-    bare = [n.extend_encrypted(), n.extend_encrypted()]
-    blocks = [replace(block, shares=tuple(n.shares[block.header.height])) for block in bare]
-    yield (
-        "A full node executes blocks with the shares that they carry",
-        "H10",
-        start_follower(n).respond(0, *blocks).expect(height=2),
-    )
-    s = (
-        start_follower(n, "")
-        .respond(0, blocks[0], bare[1])
-        .step(wait=1_000, observe=["sync_request"])
-        .expect("sync_request 2 to 0 1")
-    )
-    yield (
-        "A full node asks the next peer for the shares of a closing block",
-        "H10.2",
-        s.respond(1, blocks[1]).expect(height=2),
-    )
-    s = (
-        start_follower(n, "get_snapshot")
-        .respond(0, blocks[0], bare[1])
-        .wait(1_000)
-        .respond(1, oldest=3)
-        .wait(250)
-        .respond(2, oldest=3)
-    )
-    yield (
-        "A full node turns to state sync if a closing block that lacks shares is pruned",
-        "H10.6",
-        s.expect("get_snapshot *"),
-    )
-    for size in (28_906, 28_907):
-        s = start_follower(n).respond(
-            0, first_shares=BlockShares(9, (ValidatorShares(0, bytes(size - 1)), ValidatorShares(1, b"x")))
-        )
-        yield (
-            f"A response with {size} bytes of shares for a block is {'invalid' if size % 2 else 'valid'}",
-            "H10.5",
-            s.expect(banned=[0] * (size % 2) or None),
-        )
-    s = start_member(n).finalize(*bare).receive(1, DecryptionShares(0, 1, b"x")).expect(banned=[1]).step(connect=1)
-    send_shares(send_shares(s, n, 1, 0, 1), n, 2, 0, 1).expect(height=0)
-    yield (
-        "After invalid shares, a peer's others count only for later blocks",
-        "H7.9",
-        send_shares(s, n, 1, 2).expect(height=2),
-    )
+def _add_synced_shares(suite: Suite) -> None:
+    """Add cases in which two blocks need decryption shares. The second closes the epoch."""
+    network = Network(epoch_ms=2_000)
+    first = network.extend_encrypted()
+    closing = network.extend_encrypted()
+    first_with_shares = replace(first, shares=tuple(network.shares[1]))
+    closing_with_shares = replace(closing, shares=tuple(network.shares[2]))
 
-    s = (
-        send_shares(start_member(n), n, 1, 0, 1)
-        .finalize(*strip_batches(bare[:1]))
-        .receive(0, Batches(0, bare[0].batches))
+    name = "A full node executes blocks with the shares that they carry"
+    scenario = suite.case(name, "H10", start_follower(network))
+    scenario.respond(0, first_with_shares, closing_with_shares)
+    scenario.expect(height=2)
+
+    name = "A full node asks the next peer for the shares of a closing block"
+    scenario = suite.case(name, "H10.2", start_follower(network, observe=""))
+    scenario.respond(0, first_with_shares, closing)
+    scenario.step(wait=1_000, observe=["sync_request"])
+    scenario.expect("sync_request 2 to 0 1")
+    scenario.respond(1, closing_with_shares)
+    scenario.expect(height=2)
+
+    name = "A full node turns to state sync if a closing block that lacks shares is pruned"
+    scenario = suite.case(name, "H10.6", start_follower(network, "get_snapshot"))
+    scenario.respond(0, first_with_shares, closing)
+    scenario.wait(1_000)
+    scenario.respond(1, oldest=3)
+    scenario.wait(250)
+    scenario.respond(2, oldest=3)
+    scenario.expect("get_snapshot *")
+
+    max_size = 28_906
+    for size in (max_size, max_size + 1):
+        is_valid = size <= max_size
+        name = f"A response with {size} bytes of shares for a block is {'valid' if is_valid else 'invalid'}"
+        scenario = suite.case(name, "H10.5", start_follower(network))
+        shares = (ValidatorShares(0, bytes(size - 1)), ValidatorShares(1, b"x"))
+        scenario.respond(0, first_shares=BlockShares(height=9, shares=shares))
+        scenario.expect(banned=None if is_valid else [0])
+
+    name = "After invalid shares, a peer's others count only for later blocks"
+    scenario = suite.case(name, "H7.9", start_member(network))
+    scenario.finalize(first, closing)
+    scenario.receive(1, DecryptionShares(epoch=0, height=1, shares=b"x"))
+    scenario.expect(banned=[1])
+    scenario.step(connect=1)
+    scenario.receive_shares(height=1, peers=[0, 1])
+    scenario.receive_shares(height=2, peers=[0, 1])
+    scenario.expect(height=0)
+    scenario.receive_shares(height=1, peers=[2])
+    scenario.expect(height=2)
+
+    name = "A block whose shares have arrived is executed as soon as its batch does"
+    scenario = suite.case(name, "H7.3", start_member(network))
+    scenario.receive_shares(height=1, peers=[0, 1])
+    scenario.finalize(*strip_batches([first]))
+    scenario.receive(0, Batches(lane=0, batches=first.batches))
+    scenario.expect(height=1)
+
+
+def _expect_served(
+    scenario: Scenario,
+    request: SyncRequest,
+    *,
+    heights: Sequence[int],
+    with_shares: Sequence[int] = (),
+    batch_count: int = 0,
+    has_epoch_change: bool = False,
+    proven_head: int | None = None,
+) -> None:
+    """Deliver a request from peer 1, and check the response. `with_shares` and `proven_head` are heights too."""
+    scenario.receive(1, request)
+    fields = [*heights, "shares", *with_shares, batch_count, int(has_epoch_change)]
+    if proven_head is not None:
+        fields.append(proven_head)
+    scenario.expect(f"sync_response {' '.join(map(str, fields))} to 1")
+
+
+def _add_served_ranges(suite: Suite) -> None:
+    """Add cases in which a peer requests various ranges of heights."""
+    name = "A node serves blocks up to the last proof, and the batches of an earlier epoch"
+    network = Network(epoch_ms=4_000)
+    blocks = [network.extend(b"item") for _ in range(5)]
+    scenario = suite.case(name, "E6.9 L6", start_follower(network, "sync_response batches details"))
+    # Heights 2 and 5 have finalizations, and the epoch change proves height 4.
+    scenario.respond(
+        0, *prove_by_last(blocks[:2]), *strip_finalizations(blocks[2:4]), epoch_change=network.end_epoch(0)
     )
-    yield "A block whose shares have arrived is executed as soon as its batch does", "H7.3", s.expect(height=1)
-
-
-def _serve() -> Rows:
-    n = Network(epoch_ms=4_000)
-    blocks = [n.extend(b"item") for _ in range(5)]
-    s = start_follower(n, "sync_response batches details").respond(
-        0, *prove_by_last(blocks[:2]), *prove_by_last(blocks[2:])[:2], epoch_change=n.end_epoch(0)
+    scenario.wait(10)
+    scenario.respond(0, blocks[4])
+    _expect_served(
+        scenario,
+        SyncRequest(from_height=1, count=32),
+        heights=[1, 2, 3, 4],
+        batch_count=4,
+        has_epoch_change=True,
+        proven_head=5,
     )
-    s.wait(10).respond(0, blocks[4])
-    for first, count, expected in (
-        (1, 32, "1 2 3 4 shares 4 1 5"),
-        (1, 3, "1 2 shares 2 0 5"),
-        (3, 2, "3 4 shares 2 1 5"),
-        (5, 1, "5 shares 1 0"),
-        (1, 0, "shares 0 0"),
-        (0, 1, "shares 0 0"),
-        (6, 1, "shares 0 0"),
-    ):
-        s.receive(1, SyncRequest(first, count)).expect(f"sync_response {expected} to 1")
-    s.receive(1, GetBatches(0, blocks[2].batches[0].digest, 2, 3)).expect("batches 3 2 to 1")
-    yield "A node serves blocks up to the last proof, and the batches of an earlier epoch", "E6.9 L6", s
-
-    n = Network()
-    blocks = [n.extend_encrypted() for _ in range(2)]
-    s = send_shares(start_member(n, "sync_response details").finalize(blocks[0]), n, 1, 0, 1).finalize(blocks[1])
-    for first, count, expected in (
-        (1, 32, "1 shares 1 1 0"),
-        (2, 1, "2 shares 0 0"),
-        (2, 0, "shares 0 0"),
-        (3, 1, "shares 0 0"),
-        (0, 1, "shares 0 0"),
-    ):
-        s.receive(1, SyncRequest(first, count)).expect(f"sync_response {expected} to 1")
-    yield "A block that lacks shares is served only to a peer that requests it", "H10.4", s
-    n = Network()
-    blocks = [n.extend_encrypted(), *n.grow(32)]
-    s = send_shares(start_member(n, "sync_response details").finalize(*blocks), n, 1, 0, 1)
-    s.receive(1, SyncRequest(1, 32)).expect("sync_response 1 2 * 33 shares 1 0 0 to 1")
-    yield "A run of 33 blocks is served as headers, with the shares of the first", "H10.3", s
-    n = Network(epoch_ms=33_000)
-    s = start_follower(n, "sync_response details").respond(
-        0, *prove_by_last(n.grow(34))[:33], epoch_change=n.end_epoch(0)
+    _expect_served(scenario, SyncRequest(from_height=1, count=3), heights=[1, 2], batch_count=2, proven_head=5)
+    _expect_served(
+        scenario,
+        SyncRequest(from_height=3, count=2),
+        heights=[3, 4],
+        batch_count=2,
+        has_epoch_change=True,
+        proven_head=5,
     )
-    s.receive(1, SyncRequest(1, 32)).expect("sync_response 1 2 * 33 shares 0 1 to 1")
-    yield "A run of 33 blocks is served up to the epoch change that proves it", "E6.9 E6.10", s
-    n = Network(epoch_ms=1_000)
-    s = start_member(n, "sync_response").finalize(closing := n.extend(), n.make_block(closing.header))
-    s.receive(1, SyncRequest(1, 32)).expect("sync_response shares to 1", height=1)
-    yield "A closing block with neither a finalization nor an epoch change is not served", "E6.9", s
+    _expect_served(scenario, SyncRequest(from_height=5, count=1), heights=[5], batch_count=1)
+    _expect_served(scenario, SyncRequest(from_height=1, count=0), heights=[])
+    _expect_served(scenario, SyncRequest(from_height=0, count=1), heights=[])
+    _expect_served(scenario, SyncRequest(from_height=6, count=1), heights=[])
+    scenario.receive(1, GetBatches(lane=0, tip_digest=blocks[2].batches[0].digest, low=2, high=3))
+    scenario.expect("batches 3 2 to 1")
 
-    n = Network(max_lane_advance=9)
-    batches = list[Batch]()
-    s = start_member(n, "sync_response batches details")
-    for _ in range(9):
-        batches.append(n.make_batch(n.make_block(n.genesis.header, *batches).header, [bytes(60_000)] * 8))
-        s.receive(0, batches[-1], merge=True)
-    s.finalize(*strip_batches([n.make_block(n.genesis.header, *batches)])).step(restart=True)
-    s.receive(1, SyncRequest(1, 32)).expect("sync_response 1 shares 0 0 to 1")
-    s.receive(1, GetBatches(0, batches[-1].digest, 1, 9)).expect("batches 9 8 7 6 5 4 3 2 to 1")
-    yield "A block above 4 MiB is served as a header, and its batches as far as they fit", "R2 L6", s
+    name = "A block that lacks shares is served only to a peer that requests it"
+    network = Network()
+    scenario = suite.case(name, "H10.4", start_member(network, "sync_response details"))
+    scenario.finalize(network.extend_encrypted())
+    scenario.receive_shares(height=1, peers=[0, 1])
+    scenario.finalize(network.extend_encrypted())
+    _expect_served(scenario, SyncRequest(from_height=1, count=32), heights=[1], with_shares=[1], batch_count=1)
+    _expect_served(scenario, SyncRequest(from_height=2, count=1), heights=[2])
+    _expect_served(scenario, SyncRequest(from_height=2, count=0), heights=[])
+    _expect_served(scenario, SyncRequest(from_height=3, count=1), heights=[])
+    _expect_served(scenario, SyncRequest(from_height=0, count=1), heights=[])
+
+
+def _add_serving_limits(suite: Suite) -> None:
+    """Add cases in which the requested blocks lack a nearby proof or do not fit in a response."""
+    request = SyncRequest(from_height=1, count=32)
+
+    name = "A run of 33 blocks is served as headers, with the shares of the first"
+    network = Network()
+    scenario = suite.case(name, "H10.3", start_member(network, "sync_response details"))
+    scenario.finalize(network.extend_encrypted(), *network.grow(32))
+    scenario.receive_shares(height=1, peers=[0, 1])
+    _expect_served(scenario, request, heights=range(1, 34), with_shares=[1])
+
+    name = "A run of 33 blocks is served up to the epoch change that proves it"
+    network = Network(epoch_ms=33_000)
+    blocks = network.grow(33)
+    scenario = suite.case(name, "E6.9 E6.10", start_follower(network, "sync_response details"))
+    scenario.respond(0, *strip_finalizations(blocks), epoch_change=network.end_epoch(0))
+    _expect_served(scenario, request, heights=range(1, 34), has_epoch_change=True)
+
+    name = "A closing block with neither a finalization nor an epoch change is not served"
+    network = Network(epoch_ms=1_000)
+    scenario = suite.case(name, "E6.9", start_member(network, "sync_response"))
+    closing = network.extend()
+    suffix = network.make_block(closing.header)
+    scenario.finalize(closing, suffix)
+    scenario.receive(1, request)
+    scenario.expect("sync_response shares to 1", height=1)
+
+    name = "A block above 4 MiB is served as a header, and its batches as far as they fit"
+    network = Network(max_lane_advance=9)
+    scenario = suite.case(name, "R2 L6", start_member(network, "sync_response batches details"))
+    batches = network.make_lane(lane=0, length=9, items=[bytes(60_000)] * 8)
+    for batch in batches:
+        scenario.receive(0, batch, merge=True)
+    block = network.make_block(network.genesis.header, *batches)
+    scenario.finalize(*strip_batches([block]))
+    scenario.step(restart=True)
+    _expect_served(scenario, request, heights=[1], batch_count=0)
+    scenario.receive(1, GetBatches(lane=0, tip_digest=batches[-1].digest, low=1, high=9))
+    scenario.expect("batches 9 8 7 6 5 4 3 2 to 1")

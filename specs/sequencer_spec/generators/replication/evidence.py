@@ -3,186 +3,257 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 from sequencer_spec.generators.replication.network import Network
-from sequencer_spec.generators.replication.scenario import Rows, start_member
+from sequencer_spec.generators.replication.scenario import (
+    WRONG_DIGEST,
+    Scenario,
+    Suite,
+    start_member,
+)
 from sequencer_spec.generators.samples import fill
-from sequencer_spec.peer_messages import EpochChanges, EvidenceMessage
+from sequencer_spec.peer_messages import EvidenceMessage
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.commitment import CommitmentVote
 
 COMMITMENT = SignatureKind.COMMITMENT
-RULES = "messages#evidencemessage.1"
 
 
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (_certify, _detect, _spread):
-        yield from group()
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module."""
+    _add_repeated_votes(suite)
+    _add_closing_commitments(suite)
+    _add_signed_heights(suite)
+    _add_conflicts(suite)
+    _add_relayed_evidence(suite)
 
 
-def _certify() -> Rows:
-    n = Network(commitment_interval_ms=2_000)
+def _receive_votes(scenario: Scenario, *, height: int, signers: list[int], **changes: Any) -> None:
+    """Deliver each signer's vote on the commitment of a height, to which `changes` apply."""
+    for signer in signers:
+        scenario.receive(signer, scenario.network.vote(signer, height, **changes))
+
+
+def _make_arbitrary_vote(network: Network, *, signer: int, height: int, digest: bytes) -> CommitmentVote:
+    """Return a validly signed vote for a height that need not exist."""
+    signed = network.sign_digest(signer, COMMITMENT, height, digest)
+    return CommitmentVote(signed.epoch, height, digest, signed.signature)
+
+
+def _add_repeated_votes(suite: Suite) -> None:
+    """Add cases for what a validator sends on a new connection. Heights 2 and 4 are signed."""
+    network = Network(commitment_interval_ms=2_000)
+    blocks = network.grow(4)
     observe = "commitment_vote commitment_certificate"
-    blocks = n.grow(4)
-    s = (
-        start_member(n, observe)
-        .finalize(*blocks)
-        .step(connect=2)
-        .expect("commitment_vote 2 * to 2", "commitment_vote 4 * to 2")
-    )
-    s.receive(0, n.vote(0, 4)).receive((0, 0), n.vote(0, 2)).receive(1, n.vote(1, 2))
-    s.step(connect=2).expect("commitment_certificate 2 to 2", "commitment_vote 4 * to 2")
-    s.receive(1, n.vote(1, 4)).receive(0, n.certify_height(2)).step(restart=True).expect(
-        "commitment_certificate 4 to 0 1 2"
-    )
-    yield "A new peer gets the newest certificate and the votes above it", "E2.1 F5", s
 
-    s = start_member(n, observe).finalize(*blocks).receive(0, n.certify_height(2)).step(restart=True)
-    s.expect("commitment_certificate 2 *", "commitment_vote 4 *").receive(0, n.vote(0, 4)).receive(1, n.vote(1, 4))
-    yield (
-        "After a restart, a validator repeats and counts its uncertified vote",
-        "E2.1 R1",
-        s.step(connect=2).expect("commitment_certificate 4 to 2"),
-    )
+    name = "A new peer gets the newest certificate and the votes above it"
+    scenario = suite.case(name, "E2.1 F5", start_member(network, observe))
+    scenario.finalize(*blocks)
+    scenario.step(connect=2)
+    scenario.expect("commitment_vote 2 * to 2", "commitment_vote 4 * to 2")
+    _receive_votes(scenario, height=4, signers=[0])
+    scenario.receive((0, 0), network.vote(signer=0, height=2))
+    _receive_votes(scenario, height=2, signers=[1])
+    scenario.step(connect=2)
+    scenario.expect("commitment_certificate 2 to 2", "commitment_vote 4 * to 2")
+    _receive_votes(scenario, height=4, signers=[1])
+    scenario.receive(0, network.certify_height(2))
+    scenario.step(restart=True)
+    scenario.expect("commitment_certificate 4 to 0 1 2")
 
-    n = Network(epoch_ms=2_000)
-    blocks = n.grow(2)
-    s = start_member(n).finalize(*blocks).receive(0, n.vote(0, 2)).receive(1, n.vote(1, 2))
-    yield "Votes on the closing commitment end the epoch", "E5.10", s.expect(epoch=1)
-    for source in ("before", "after"):
-        s = start_member(n, last_epoch=0)
-        if source == "before":
-            s.receive(0, EpochChanges((n.end_epoch(0, exec_root=fill(9)),))).receive(0, n.certify_height(2)).finalize(
-                *blocks
-            )
-        else:
-            s.finalize(blocks[0]).receive(0, n.certify_height(2, exec_root=fill(9))).step(restart=True).finalize(
-                blocks[1]
-            )
-        name = (
-            "An epoch change beside a matching certificate"
-            if source == "before"
-            else "A certificate from before a restart"
-        )
-        yield f"{name} raises the alarm if it has another commitment", "E2.4 E5.10", s.expect(alarm=True)
+    name = "After a restart, a validator repeats and counts its uncertified vote"
+    scenario = suite.case(name, "E2.1 R1", start_member(network, observe))
+    scenario.finalize(*blocks)
+    scenario.receive(0, network.certify_height(2))
+    scenario.step(restart=True)
+    scenario.expect("commitment_certificate 2 *", "commitment_vote 4 *")
+    _receive_votes(scenario, height=4, signers=[0, 1])
+    scenario.step(connect=2)
+    scenario.expect("commitment_certificate 4 to 2")
 
-    s = start_member(n).finalize(*blocks).receive(2, n.vote(2, 1)).receive(2, n.vote(2, 1, exec_root=fill(9)))
-    s.receive(0, n.certify_height(1))
+
+def _add_closing_commitments(suite: Suite) -> None:
+    """Add cases for the certificate of block 2, which closes the epoch."""
+    network = Network(epoch_ms=2_000)
+    blocks = network.grow(2)
+
+    scenario = suite.case("Votes on the closing commitment end the epoch", "E5.10", start_member(network))
+    scenario.finalize(*blocks)
+    _receive_votes(scenario, height=2, signers=[0, 1])
+    scenario.expect(epoch=1)
+
+    name = "An epoch change beside a matching certificate raises the alarm if it has another commitment"
+    scenario = suite.case(name, "E2.4 E5.10", start_member(network, last_epoch=0))
+    scenario.receive_changes(0, network.end_epoch(0, exec_root=WRONG_DIGEST))
+    scenario.receive(0, network.certify_height(2))
+    scenario.finalize(*blocks)
+    scenario.expect(alarm=True)
+
+    name = "A certificate from before a restart raises the alarm if it has another commitment"
+    scenario = suite.case(name, "E2.4 E5.10", start_member(network, last_epoch=0))
+    scenario.finalize(blocks[0])
+    scenario.receive(0, network.certify_height(2, exec_root=WRONG_DIGEST))
+    scenario.step(restart=True)
+    scenario.finalize(blocks[1])
+    scenario.expect(alarm=True)
+
+    scenario = suite.case("One validator's many votes displace no other's", "E2", start_member(network))
+    scenario.finalize(*blocks)
+    _receive_votes(scenario, height=1, signers=[2])
+    _receive_votes(scenario, height=1, signers=[2], exec_root=WRONG_DIGEST)
+    scenario.receive(0, network.certify_height(1))
     for height in range(3, 72):
-        s.receive(
-            2,
-            CommitmentVote(0, height, fill(height), n.sign_digest(2, COMMITMENT, height, fill(height)).signature),
-            merge=True,
-        )
-    yield (
-        "One validator's many votes displace no other's",
-        "E2",
-        s.receive(0, n.vote(0, 2)).receive(1, n.vote(1, 2)).expect(epoch=1),
-    )
+        scenario.receive(2, _make_arbitrary_vote(network, signer=2, height=height, digest=fill(height)), merge=True)
+    _receive_votes(scenario, height=2, signers=[0, 1])
+    scenario.expect(epoch=1)
 
-    s = start_member(n, observe).finalize(*blocks).receive(0, EpochChanges((n.end_epoch(0),)))
-    yield (
-        "The certificate of an epoch change becomes the newest one",
-        "E2 E5",
-        s.expect("commitment_certificate 2 to 0 1 2"),
-    )
-    s = start_member(n).finalize(*blocks).receive(0, n.certify_height(1, exec_root=fill(9)))
-    yield (
-        "A node whose alarm is raised enters no epoch",
-        "E2.4",
-        s.receive(0, EpochChanges((n.end_epoch(0),))).expect(epoch=0, alarm=True),
-    )
-    n = Network()
-    blocks = n.grow(3)
-    s = start_member(n).finalize(*blocks)
-    for height in range(1, 67):
-        signature = n.sign_digest(2, COMMITMENT, height, fill(9)).signature
-        s.receive(2, n.vote(2, height) if height <= 3 else CommitmentVote(0, height, fill(9), signature), merge=True)
-        if height == 2:
-            s.receive(0, n.certify_height(2))
-    s.receive(0, n.vote(0, 3)).step(connect=1, observe=["commitment_certificate"]).expect(
-        "commitment_certificate 3 to 1"
-    )
-    yield "Votes on certified heights leave room for later ones", "E2", s
-    n = Network(commitment_interval_ms=2_000, snapshot_interval_heights=1)
-    s = start_member(n, observe).finalize(n.extend()).step(restart=True)
-    yield "A restart from a snapshot does not make its height a signed one", "E2.1", s.expect()
+    name = "The certificate of an epoch change becomes the newest one"
+    scenario = suite.case(name, "E2 E5", start_member(network, "commitment_vote commitment_certificate"))
+    scenario.finalize(*blocks)
+    scenario.receive_changes(0, network.end_epoch(0))
+    scenario.expect("commitment_certificate 2 to 0 1 2")
+
+    scenario = suite.case("A node whose alarm is raised enters no epoch", "E2.4", start_member(network))
+    scenario.finalize(*blocks)
+    scenario.receive(0, network.certify_height(1, exec_root=WRONG_DIGEST))
+    scenario.receive_changes(0, network.end_epoch(0))
+    scenario.expect(epoch=0, alarm=True)
 
 
-def _detect() -> Rows:
-    n = Network()
-    found = "evidence * to 0 1 2"
-    blocks = n.grow(6)
-    true = n.vote(1, 1)
-    false = n.vote(1, 1, exec_root=fill(9))
-    certificate = n.certify_height(1)
-    reported = n.sign_digest(1, COMMITMENT, 1, false.digest)
-    forged = replace(false, signature=true.signature)
-    batch = n.make_batch(n.genesis.header, [b"item"], lane=1)
-    for name, rule, first, second in (
-        ("Two commitment votes", "X6", true, false),
-        ("A certificate and a later vote", "X6", certificate, false),
-        ("A vote and a later certificate", "X6", false, certificate),
-        ("A vote and a reported signature", "X6", true, reported),
-        ("A certificate and a reported signature", "X6", certificate, reported),
-        ("A batch and a reported signature", "X5", batch, n.sign_digest(1, SignatureKind.BATCH_HEADER, 1, fill(9))),
-    ):
-        s = (
-            start_member(n, "evidence signed_digest")
-            .receive(1, first)
-            .receive(1, second)
-            .expect(found)
-            .receive(1, second)
-            .expect()
-        )
-        yield f"{name} that conflict give evidence once", rule, s
+def _add_signed_heights(suite: Suite) -> None:
+    """Add cases for the heights at which a validator holds votes and casts its own."""
+    network = Network()
+    scenario = suite.case("Votes on certified heights leave room for later ones", "E2", start_member(network))
+    scenario.finalize(*network.grow(3))
+    for height in (1, 2):
+        scenario.receive(2, network.vote(signer=2, height=height), merge=True)
+    scenario.receive(0, network.certify_height(2))
+    scenario.receive(2, network.vote(signer=2, height=3), merge=True)
+    for height in range(4, 67):
+        scenario.receive(2, _make_arbitrary_vote(network, signer=2, height=height, digest=WRONG_DIGEST), merge=True)
+    _receive_votes(scenario, height=3, signers=[0])
+    scenario.step(connect=1, observe=["commitment_certificate"])
+    scenario.expect("commitment_certificate 3 to 1")
 
-    s = start_member(n, "evidence signed_digest").finalize(blocks[0]).receive(1, certificate).receive(1, true)
-    for other in (
-        n.sign_digest(1, COMMITMENT, 2, fill(9)),
-        n.sign_digest(1, COMMITMENT, 1, true.digest),
-        replace(reported, signer=4),
-    ):
-        s.receive(0, other).expect()
-    yield "Signatures that do not conflict give no evidence", "X6", s.receive(1, false).expect(found)
-    s = start_member(n).receive(1, true).receive(2, replace(reported, signature=true.signature)).expect(banned=[2])
-    yield (
-        "A forged half of an equivocation bans its sender",
-        RULES,
-        s.receive(1, forged).expect(banned=[1], evidence=None),
-    )
+    name = "A restart from a snapshot does not make its height a signed one"
+    network = Network(commitment_interval_ms=2_000, snapshot_interval_heights=1)
+    scenario = suite.case(name, "E2.1", start_member(network, "commitment_vote commitment_certificate"))
+    scenario.finalize(network.extend())
+    scenario.step(restart=True)
+    scenario.expect_silence()
 
-    s = start_member(n, "signed_digest").finalize(*blocks).receive(2, forged).expect(banned=[2])
+
+def _add_conflicts(suite: Suite) -> None:
+    """Add cases in which the node compares two signatures of validator 1."""
+    network = Network()
+    blocks = network.grow(6)
+    certificate = network.certify_height(1)
+    true_vote = network.vote(signer=1, height=1)
+    false_vote = network.vote(signer=1, height=1, exec_root=WRONG_DIGEST)
+    forged_vote = replace(false_vote, signature=true_vote.signature)
+    reported_vote = network.sign_digest(signer=1, kind=COMMITMENT, number=1, digest=false_vote.digest)
+    batch = network.make_batch(network.genesis.header, [b"item"], lane=1)
+    reported_batch = network.sign_digest(signer=1, kind=SignatureKind.BATCH_HEADER, number=1, digest=WRONG_DIGEST)
+
+    def add_conflict(subject: str, rules: str, *, first: object, second: object) -> None:
+        name = f"{subject} that conflict give evidence once"
+        scenario = suite.case(name, rules, start_member(network, "evidence signed_digest"))
+        scenario.receive(1, first)
+        scenario.receive(1, second)
+        scenario.expect("evidence * to 0 1 2")
+        scenario.receive(1, second)
+        scenario.expect_silence()
+
+    add_conflict("Two commitment votes", "X6", first=true_vote, second=false_vote)
+    add_conflict("A certificate and a later vote", "X6", first=certificate, second=false_vote)
+    add_conflict("A vote and a later certificate", "X6", first=false_vote, second=certificate)
+    add_conflict("A vote and a reported signature", "X6", first=true_vote, second=reported_vote)
+    add_conflict("A certificate and a reported signature", "X6", first=certificate, second=reported_vote)
+    add_conflict("A batch and a reported signature", "X5", first=batch, second=reported_batch)
+
+    name = "Signatures that do not conflict give no evidence"
+    scenario = suite.case(name, "X6", start_member(network, "evidence signed_digest"))
+    scenario.finalize(blocks[0])
+    scenario.receive(1, certificate)
+    scenario.receive(1, true_vote)
+    other_height = network.sign_digest(signer=1, kind=COMMITMENT, number=2, digest=WRONG_DIGEST)
+    same_digest = network.sign_digest(signer=1, kind=COMMITMENT, number=1, digest=true_vote.digest)
+    unknown_signer = replace(reported_vote, signer=4)
+    for report in (other_height, same_digest, unknown_signer):
+        scenario.receive(0, report)
+        scenario.expect_silence()
+    scenario.receive(1, false_vote)
+    scenario.expect("evidence * to 0 1 2")
+
+    name = "A forged half of an equivocation bans its sender"
+    scenario = suite.case(name, "messages#evidencemessage.1", start_member(network))
+    scenario.receive(1, true_vote)
+    scenario.receive(2, replace(reported_vote, signature=true_vote.signature))
+    scenario.expect(banned=[2])
+    scenario.receive(1, forged_vote)
+    scenario.expect(banned=[1], evidence=None)
+
+    name = "A vote on another commitment is reported once, and at most 4 of a signer in 10 s"
+    scenario = suite.case(name, "messages#evidencemessage.1", start_member(network, "signed_digest"))
+    scenario.finalize(*blocks)
+    scenario.receive(2, forged_vote)
+    scenario.expect(banned=[2])
     for height in range(1, 5):
-        vote = n.vote(1, height, exec_root=fill(9))
-        s.receive(1, vote).expect(f"signed_digest 1 {height} to 0 1").receive(1, vote).expect()
-    s.wait(9_999).receive(1, n.vote(1, 5, exec_root=fill(9))).expect()
-    s.wait(1).receive(1, n.vote(1, 6, exec_root=fill(9))).expect("signed_digest 1 6 to 0 1")
-    yield "A vote on another commitment is reported once, and at most 4 of a signer in 10 s", RULES, s
+        _receive_votes(scenario, height=height, signers=[1], exec_root=WRONG_DIGEST)
+        scenario.expect(f"signed_digest 1 {height} to 0 1")
+        _receive_votes(scenario, height=height, signers=[1], exec_root=WRONG_DIGEST)
+        scenario.expect_silence()
+    scenario.wait(9_999)
+    _receive_votes(scenario, height=5, signers=[1], exec_root=WRONG_DIGEST)
+    scenario.expect_silence()
+    scenario.wait(1)
+    _receive_votes(scenario, height=6, signers=[1], exec_root=WRONG_DIGEST)
+    scenario.expect("signed_digest 1 6 to 0 1")
 
 
-def _spread() -> Rows:
-    n = Network(epoch_ms=1_000)
-    blocks = n.grow(2)
-    s = start_member(n, "evidence")
-    for number, is_stored in ((1, True), (1, False), (2, True), (3, True), (4, True), (5, False)):
-        s.receive(0, EvidenceMessage(n.equivocate(2, number, 5))).expect(*["evidence * to 0 1 2"] * is_stored)
-    s.finalize(blocks[0]).step(restart=True).expect(*["evidence * to 0 1 2"] * 4).receive(0, n.certify_height(1))
-    for number, epoch, is_stored in ((5, 0, False), (1, 1, True), (2, 1, False)):
-        s.receive(0, EvidenceMessage(n.equivocate(2, number, 5, epoch))).expect(*["evidence *"] * is_stored)
-    yield (
-        "A node keeps and relays 4 pieces per signer and kind, and the first fork of each epoch",
-        RULES,
-        s.step(connect=1).expect(*["evidence * to 1"] * 5),
-    )
+def _report_fork(scenario: Scenario, *, position: int, epoch: int = 0, is_relayed: bool) -> None:
+    """Deliver evidence of a fork in validator 2's lane (X5), and check whether the node relays it."""
+    evidence = scenario.network.equivocate(signer=2, number=position, rule=5, epoch=epoch)
+    scenario.receive(0, EvidenceMessage(evidence))
+    if is_relayed:
+        scenario.expect("evidence * to 0 1 2")
+    else:
+        scenario.expect_silence()
 
-    s = start_member(n, "evidence").receive(0, EvidenceMessage(n.equivocate(2, epoch=2))).expect()
-    s.receive(0, EpochChanges((n.end_epoch(0), n.end_epoch(1)))).receive(0, EvidenceMessage(n.equivocate(2, epoch=2)))
-    yield "Evidence of a later epoch counts once its committee is known", RULES, s.expect("evidence *")
-    s = start_member(n).receive(0, EvidenceMessage(replace(n.equivocate(2), signer=4)))
-    yield (
-        "Evidence against an index outside the committee bans its sender",
-        "messages#evidencemessage.2",
-        s.expect(banned=[0]),
-    )
+
+def _add_relayed_evidence(suite: Suite) -> None:
+    """Add cases for which evidence from its peers a node keeps and passes on."""
+    network = Network(epoch_ms=1_000)
+    blocks = network.grow(2)
+
+    name = "A node keeps and relays 4 pieces per signer and kind, and the first fork of each epoch"
+    scenario = suite.case(name, "messages#evidencemessage.1", start_member(network, "evidence"))
+    _report_fork(scenario, position=1, is_relayed=True)
+    _report_fork(scenario, position=1, is_relayed=False)
+    for position in (2, 3, 4):
+        _report_fork(scenario, position=position, is_relayed=True)
+    _report_fork(scenario, position=5, is_relayed=False)
+    scenario.finalize(blocks[0])
+    scenario.step(restart=True)
+    scenario.expect(*["evidence * to 0 1 2"] * 4)
+    scenario.receive(0, network.certify_height(1))
+    _report_fork(scenario, position=5, is_relayed=False)
+    _report_fork(scenario, position=1, epoch=1, is_relayed=True)
+    _report_fork(scenario, position=2, epoch=1, is_relayed=False)
+    scenario.step(connect=1)
+    scenario.expect(*["evidence * to 1"] * 5)
+
+    name = "Evidence of a later epoch counts once its committee is known"
+    scenario = suite.case(name, "messages#evidencemessage.1", start_member(network, "evidence"))
+    message = EvidenceMessage(network.equivocate(signer=2, epoch=2))
+    scenario.receive(0, message)
+    scenario.expect_silence()
+    scenario.receive_changes(0, network.end_epoch(0), network.end_epoch(1))
+    scenario.receive(0, message)
+    scenario.expect("evidence *")
+
+    name = "Evidence against an index outside the committee bans its sender"
+    scenario = suite.case(name, "messages#evidencemessage.2", start_member(network))
+    scenario.receive(0, EvidenceMessage(replace(network.equivocate(signer=2), signer=4)))
+    scenario.expect(banned=[0])

@@ -10,519 +10,767 @@ from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.execution.scenario import DIFFER, fail, leg, op, put, ref
 from sequencer_spec.generators.replication.rollups import ALPHA, NEW, OPTIMISTIC, OTHER, OWN, STEP_MS, RollupScenario
-from sequencer_spec.generators.replication.scenario import Rows, strip_batches
-from sequencer_spec.generators.samples import ALICE, BOB, CAROL, fill
-from sequencer_spec.peer_messages import Batches, EpochChanges, HeadProof, SyncResponse
+from sequencer_spec.generators.replication.scenario import (
+    WRONG_DIGEST,
+    Suite,
+    strip_batches,
+)
+from sequencer_spec.generators.samples import ALICE, BOB, CAROL
+from sequencer_spec.peer_messages import Batches, HeadProof, SyncResponse
 from sequencer_spec.types.attestation import HeartbeatAttestation, Verdict
 from sequencer_spec.types.batch import decode_payload
-from sequencer_spec.types.block import FLAG_SUFFIX, FinalizedBlock
+from sequencer_spec.types.block import FLAG_SUFFIX
 from sequencer_spec.types.bundle import Argument, Leg
 from sequencer_spec.types.directory import RollupRequest
 
 
-def _start_behind(epoch_ms: int = 60_000) -> tuple[RollupScenario, list[FinalizedBlock]]:
-    """Return an executor that may lag by 2 blocks, and the 4 blocks that it lacks. The first has a bundle for it."""
-    s = RollupScenario("verdict", max_delivery_lag=2, epoch_ms=epoch_ms)
-    s.add(put(OWN))
-    return s, [s.extend() for _ in range(4)]
-
-
-def _list_head_proof_cases() -> Rows:
-    for name, epoch_ms in (("its epoch", 60_000), ("the next epoch", 3_000), ("a later epoch", 1_000)):
-        s, blocks = _start_behind(epoch_ms)
-        s.deliver(blocks[0], head=s.prove_head()).expect_published().deliver(blocks[1]).expect_published("verdict")
-        yield f"An executor does not attest while a proven head in {name} is too far ahead", "A13.6 A14.9", s
-
-    s, blocks = _start_behind(4_000)
-    s.receive(0, EpochChanges((s.network.end_epoch(0),))).deliver(blocks[0]).expect_published()
-    yield "An executor does not attest while the end of its epoch is too far ahead", "A13.6 A14.9", s
-
-    s, blocks = _start_behind()
-    s.receive(s.node.block_sync.last, SyncResponse((blocks[0],), None, 1, 99), wait=STEP_MS)
-    yield "A height that a peer only claims does not silence an executor", "A14.4", s.expect_published("verdict")
-
-    s, blocks = _start_behind(3_000)
-    s.deliver(blocks[0], head=replace(s.prove_head(), changes=()))
-    yield "A head of an unknown epoch does not silence an executor", "A14.4", s.expect_published("verdict")
-
-    s, blocks = _start_behind()
-    suffix = replace(blocks[-1].header, flags=FLAG_SUFFIX)
-    s.deliver(blocks[0], head=HeadProof(suffix, s.network.finalize(suffix), ()))
-    yield "A finalized suffix block does not silence an executor", "A14.4", s.expect_published("verdict")
-
-    s, blocks = _start_behind()
-    proof = s.prove_head()
-    forged = replace(proof.finalization, signatures=proof.finalization.signatures[::-1])
-    s.deliver(blocks[0], head=replace(proof, finalization=forged))
-    yield "A head proof with invalid signatures bans its sender", "R2.5", s.expect(banned=[0])
-
-    s, blocks = _start_behind()
-    s.deliver(blocks[0]).step(restart=True, wait=STEP_MS).expect_published()
-    s.report_no_blocks().expect_published("verdict")
-    yield "A restarted executor attests only after a peer has answered its request for blocks", "A13.6", s
-
-
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (_predict, _believe, _divide_lists, _revise, _pass_values, _publish, _sign_roots, _recover, _skip):
-        yield from group()
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module."""
+    _add_predicted_writes(suite)
+    _add_predicted_aborts(suite)
+    _add_conflicting_verdicts(suite)
+    _add_list_parts(suite)
+    _add_revisions(suite)
+    _add_missing_inputs(suite)
+    _add_assumed_inputs(suite)
+    _add_repetitions(suite)
+    _add_lag(suite)
+    _add_status_changes(suite)
+    _add_registrations(suite)
+    _add_roots(suite)
+    _add_required_states(suite)
+    _add_state_downloads(suite)
+    _add_skipped_blocks(suite)
 
 
 def _spend(rollup: int, amount: Argument = 60) -> Leg:
+    """Return a leg that spends some of Alice's 100 usd. She can afford the default amount only once."""
     return leg(rollup, op("transfer", "usd", BOB, amount))
 
 
-def _read(rollup: int, key: str = "kv/n") -> Leg:
-    return leg(rollup, op("read", key))
+def _read(rollup: int) -> Leg:
+    """Return a leg whose output `value` is that of kv/n, which starts at 7 on an external rollup."""
+    return leg(rollup, op("read", "kv/n"))
 
 
-def _predict() -> Rows:
-    for name, own in (("an external", {}), ("a secured", OPTIMISTIC)):
-        s = RollupScenario("verdict", own)
-        first = s.add(_spend(OWN))
-        second = s.add(_spend(OWN, 30), _spend(OWN))
-        third = s.add(_spend(OWN, 40))
-        s.add(put(OTHER))
-        s.block().expect_verdicts(first, third, no=[second]).block(s.predict(first)).expect_verdicts()
-        s.restart().expect_verdicts(third, no=[second])
-        yield (
-            f"Each verdict on {name} rollup sees the writes of the predicted commits alone",
-            "A9.3 A9.4 A14.1 A14.4 A14.5",
-            s,
-        )
+def _add_predicted_writes(suite: Suite) -> None:
+    """Add cases in which a bundle is affordable only if an earlier one is predicted to abort."""
+    for kind, changes in {"an external": {}, "a secured": OPTIMISTIC}.items():
+        name = f"Each verdict on {kind} rollup sees the writes of the predicted commits alone"
+        scenario = suite.case(name, "A9.3 A9.4 A14.1 A14.4 A14.5", RollupScenario("verdict", own=changes))
+        first = scenario.add_bundle(_spend(OWN))
+        second = scenario.add_bundle(_spend(OWN, 30), _spend(OWN))
+        third = scenario.add_bundle(_spend(OWN, 40))
+        scenario.add_bundle(put(OTHER))
+        scenario.deliver_block()
+        scenario.expect_verdicts(yes=[first, third], no=[second])
+        scenario.deliver_block(scenario.predict(first))
+        scenario.expect_published([])
+        scenario.restart()
+        scenario.expect_verdicts(yes=[third], no=[second])
 
     for source in ("votes", "the log"):
-        s = RollupScenario("verdict")
-        s.add(put(OTHER))
-        first = s.add(_spend(OWN), put(OTHER), fail(OTHER))
-        second = s.add(_spend(OWN))
-        no = s.block().expect_verdicts(first, no=[second]).predict(first, OTHER)
-        learn = s.gossip if source == "votes" else s.block
-        learn(replace(no, assumption=fill(9))).expect_verdicts(second)
-        learn(no).expect_verdicts()
-        yield f"A NO from {source} changes later verdicts whatever it assumes", "A14.1 A14.2 A14.6", s
+        name = f"A NO from {source} changes later verdicts whatever it assumes"
+        scenario = suite.case(name, "A14.1 A14.2 A14.6", RollupScenario("verdict"))
+        deliver_verdict = scenario.gossip if source == "votes" else scenario.deliver_block
+        scenario.add_bundle(put(OTHER))
+        first = scenario.add_bundle(_spend(OWN), put(OTHER), fail(OTHER))
+        second = scenario.add_bundle(_spend(OWN))
+        scenario.deliver_block()
+        scenario.expect_verdicts(yes=[first], no=[second])
+        no = scenario.predict(first, OTHER)
+        deliver_verdict(replace(no, assumption=WRONG_DIGEST))
+        scenario.expect_verdicts(yes=[second])
+        deliver_verdict(no)
+        scenario.expect_published([])
 
-    s = RollupScenario("verdict", key="other-a", executes=OTHER)
-    first = s.add(_spend(OTHER), fail(OWN))
-    second = s.add(_spend(OTHER))
-    one, two = s.sign(s.block().predict(first))
-    s.gossip(one, one).block().expect_verdicts().gossip(two).expect_verdicts(second)
-    yield "A NO changes no prediction until a threshold has signed it", "A14.1", s
+    name = "A NO changes no prediction until a threshold has signed it"
+    scenario = suite.case(name, "A14.1", RollupScenario("verdict", key="other-a", executes=OTHER))
+    first = scenario.add_bundle(_spend(OTHER), fail(OWN))
+    second = scenario.add_bundle(_spend(OTHER))
+    scenario.deliver_block()
+    first_vote, second_vote = scenario.sign(scenario.predict(first))
+    scenario.gossip(first_vote, first_vote)
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.gossip(second_vote)
+    scenario.expect_verdicts(yes=[second])
 
-    s = RollupScenario("verdict")
-    first = s.add(_spend(ALPHA), put(OTHER), fail(OTHER))
-    second = s.add(_spend(ALPHA), _spend(OWN))
-    third = s.add(_spend(OWN))
-    s.block().expect_verdicts(second, third).gossip(s.predict(first, OTHER)).expect_verdicts(no=[third])
-    yield "A predicted NO of an embedded rollup makes a bundle abort", "A14.1 A14.6", s
-
-    s = RollupScenario("verdict")
-    first = s.add(fail(OTHER))
-    second = s.add(_spend(OWN), deps=(first,))
-    third = s.add(_spend(OWN))
-    s.block().expect_verdicts(second, no=[third]).gossip(s.predict(first, OTHER)).expect_verdicts(third)
-    yield "A bundle is predicted to abort with its dep", "A14.1 A14.6", s
-
-    s = RollupScenario("verdict")
-    first = s.add(_spend(OWN, 1))
-    second = s.add(_spend(OWN), fail(OTHER))
-    third = s.add(_spend(OWN))
-    s.block().block(s.predict(second, OTHER)).expect_verdicts(third).restart().expect_verdicts(first, third)
-    s.deliver(s.extend(s.predict(first)), merge=True).restart().expect_verdicts(third)
-    yield "An aborted ancestor gets no verdict, and stays in later assumptions", "A9.4 A14.6", s
-
-    s = RollupScenario("verdict")
-    s.add(put(OTHER, "kv/b"), within=6)
-    s.skip(4)
-    first = s.add(_spend(OWN), put(OTHER))
-    second = s.add(_spend(OWN))
-    s.idle(3).expect_verdicts(second).gossip(s.predict(first, OTHER), merge=True).block()
-    s.expect_verdicts(no=[second])
-    yield "A bundle is predicted to abort only while it awaits the verdict of a suspended rollup", "A14.1 A14.6", s
-
-    s = RollupScenario("verdict", OPTIMISTIC)
-    first = s.add(_spend(OWN, 1))
-    s.add(_spend(OWN, 100), within=0)
-    s.add(_spend(OWN), within=0)
-    second = s.add(_spend(OWN))
-    yield (
-        "An escape gets no verdict, and is predicted to commit even if it is void",
-        "A14.1",
-        s.block().expect_verdicts(first, no=[second]),
-    )
-
-    s = RollupScenario("verdict")
-    first = s.add(_spend(OWN), _spend(OTHER))
-    s.add(leg(ALPHA, op("send", OWN, "usd", ALICE, 20), op("send", OTHER, "usd", ALICE, 20)), within=0)
-    second = s.block().add(_spend(OWN))
-    yield "A verdict sees a delivery that waits before it", "A14.1", s.block().expect_verdicts(second)
-
-    s = RollupScenario("verdict")
-    chain = [s.add(put(OWN), fail(OTHER)) for _ in range(9)]
-    last = s.add(put(OWN))
-    s.block()
-    s.gossip(s.make_list(*(s.predict(bundle, OTHER) for bundle in chain))).expect_verdicts(*chain[1:], last)
-    yield "One list reveals all failures of another rollup", "A14.2 A14.6", s
+    name = "A predicted NO of an embedded rollup makes a bundle abort"
+    scenario = suite.case(name, "A14.1 A14.6", RollupScenario("verdict"))
+    first = scenario.add_bundle(_spend(ALPHA), put(OTHER), fail(OTHER))
+    second = scenario.add_bundle(_spend(ALPHA), _spend(OWN))
+    third = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[second, third])
+    scenario.gossip(scenario.predict(first, OTHER))
+    scenario.expect_verdicts(no=[third])
 
 
-def _believe() -> Rows:
-    s = RollupScenario("verdict")
-    parent = s.add(put(OTHER))
-    first = s.add(_spend(OWN), put(OTHER))
-    second = s.add(_spend(OWN))
-    yes = s.block().predict(first, OTHER)
-    no = replace(yes, verdict=Verdict.NO, reason=DIFFER, assumption=fill(9))
-    s.block(no).expect_verdicts(second)
-    s.block(yes).expect_verdicts(no=[second])
-    s.gossip(no).expect_verdicts(second)
-    s.block(s.predict(parent, OTHER)).expect_verdicts(no=[second])
-    yield "A final verdict overrides the held lists, which override the verdict that was stored last", "A14.2", s
+def _add_predicted_aborts(suite: Suite) -> None:
+    """Add cases for which ancestors are predicted to abort, given deps, suspensions, escapes and deliveries."""
+    name = "A bundle is predicted to abort with its dep"
+    scenario = suite.case(name, "A14.1 A14.6", RollupScenario("verdict"))
+    first = scenario.add_bundle(fail(OTHER))
+    second = scenario.add_bundle(_spend(OWN), deps=(first,))
+    third = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[second], no=[third])
+    scenario.gossip(scenario.predict(first, OTHER))
+    scenario.expect_verdicts(yes=[third])
 
-    s = RollupScenario("verdict", key="other-a", executes=OTHER)
-    first = s.add(_spend(OTHER), fail(OWN))
-    second = s.add(_spend(OTHER))
-    no = s.block().predict(first)
-    s.gossip(*s.sign(no, 0), *s.sign(replace(no, assumption=fill(9)), 1)).expect_verdicts(second)
-    yield "Lists agree on a NO although their assumptions differ", "A14.2", s
+    name = "An aborted ancestor gets no verdict, and stays in later assumptions"
+    scenario = suite.case(name, "A9.4 A14.6", RollupScenario("verdict"))
+    first = scenario.add_bundle(_spend(OWN, 1))
+    second = scenario.add_bundle(_spend(OWN), fail(OTHER))
+    third = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    scenario.deliver_block(scenario.predict(second, OTHER))
+    scenario.expect_verdicts(yes=[third])
+    scenario.restart()
+    scenario.expect_verdicts(yes=[first, third])
+    scenario.deliver_block(scenario.predict(first), merge=True)
+    scenario.restart()
+    scenario.expect_verdicts(yes=[third])
+
+    name = "A bundle is predicted to abort only while it awaits the verdict of a suspended rollup"
+    scenario = suite.case(name, "A14.1 A14.6", RollupScenario("verdict"))
+    scenario.add_bundle(put(OTHER, "kv/b"), within=6)  # Its timeout suspends the other rollup.
+    scenario.deliver_at_once(4)
+    first = scenario.add_bundle(_spend(OWN), put(OTHER))
+    second = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_blocks(3)
+    scenario.expect_verdicts(yes=[second])
+    scenario.gossip(scenario.predict(first, OTHER), merge=True)
+    scenario.deliver_block()
+    scenario.expect_verdicts(no=[second])
+
+    name = "An escape gets no verdict, and is predicted to commit even if it is void"
+    scenario = suite.case(name, "A14.1", RollupScenario("verdict", own=OPTIMISTIC))
+    first = scenario.add_bundle(_spend(OWN, 1))
+    scenario.add_bundle(_spend(OWN, 100), within=0)
+    scenario.add_bundle(_spend(OWN), within=0)
+    second = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[first], no=[second])
+
+    name = "A verdict sees a delivery that waits before it"
+    scenario = suite.case(name, "A14.1", RollupScenario("verdict"))
+    scenario.add_bundle(_spend(OWN), _spend(OTHER))
+    scenario.add_bundle(leg(ALPHA, op("send", OWN, "usd", ALICE, 20), op("send", OTHER, "usd", ALICE, 20)), within=0)
+    scenario.deliver_block()
+    second = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[second])
+
+    name = "One list reveals all failures of another rollup"
+    scenario = suite.case(name, "A14.2 A14.6", RollupScenario("verdict"))
+    failing = [scenario.add_bundle(put(OWN), fail(OTHER)) for _ in range(9)]
+    last = scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    verdicts = [scenario.predict(bundle, OTHER) for bundle in failing]
+    scenario.gossip(scenario.make_list(*verdicts))
+    scenario.expect_verdicts(yes=[*failing[1:], last])
 
 
-def _divide_lists() -> Rows:
-    s = RollupScenario("list")
-    s.pad(126)
+def _add_conflicting_verdicts(suite: Suite) -> None:
+    """Add cases in which the executor knows different verdicts of another rollup on one bundle."""
+    name = "A final verdict overrides the held lists, which override the verdict that was stored last"
+    scenario = suite.case(name, "A14.2", RollupScenario("verdict"))
+    parent = scenario.add_bundle(put(OTHER))
+    first = scenario.add_bundle(_spend(OWN), put(OTHER))
+    second = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    yes = scenario.predict(first, OTHER)
+    no = replace(yes, verdict=Verdict.NO, reason=DIFFER, assumption=WRONG_DIGEST)
+    scenario.deliver_block(no)
+    scenario.expect_verdicts(yes=[second])
+    scenario.deliver_block(yes)
+    scenario.expect_verdicts(no=[second])
+    scenario.gossip(no)
+    scenario.expect_verdicts(yes=[second])
+    scenario.deliver_block(scenario.predict(parent, OTHER))
+    scenario.expect_verdicts(no=[second])
+
+    name = "Lists agree on a NO although their assumptions differ"
+    scenario = suite.case(name, "A14.2", RollupScenario("verdict", key="other-a", executes=OTHER))
+    first = scenario.add_bundle(_spend(OTHER), fail(OWN))
+    second = scenario.add_bundle(_spend(OTHER))
+    scenario.deliver_block()
+    no = scenario.predict(first)
+    other_no = replace(no, assumption=WRONG_DIGEST)
+    scenario.gossip(*scenario.sign(no, seats=[0]), *scenario.sign(other_no, seats=[1]))
+    scenario.expect_verdicts(yes=[second])
+
+
+def _add_list_parts(suite: Suite) -> None:
+    """Add cases for the division of verdicts into lists, which appear as "list HEIGHT PART REVISION"."""
+    name = "Each run of 128 items in a block has its own list"
+    scenario = suite.case(name, "A14.4", RollupScenario("list"))
+    scenario.pad(126)
     for _ in range(3):
-        s.add(put(OWN))
-    s.block().expect_published("list 1 0 0", "list 1 2 0")
-    s.add(put(OWN))
-    s.block().expect_published("list 2 0 0")
-    yield "Each run of 128 items in a block has its own list", "A14.4", s
+        scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    scenario.expect_published(["list 1 0 0", "list 1 2 0"])
+    scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    scenario.expect_published(["list 2 0 0"])
 
-    s = RollupScenario("list")
-    for count in (8, 9):
-        writes = [op("put", "kv/a", ref(index, "value")) for index in range(count)]
-        s.add(*[_read(OWN)] * count, leg(OTHER, *writes))
-    s.block().expect_published("list 1 0 0", "list 1 3 0")
-    yield "A verdict with more than 8 outputs has its own list", "A14.4", s
+    name = "A verdict with more than 8 outputs has its own list"
+    scenario = suite.case(name, "A14.4", RollupScenario("list"))
+    for output_count in (8, 9):
+        reads = [_read(OWN)] * output_count
+        writes = [op("put", "kv/a", ref(index, "value")) for index in range(output_count)]
+        scenario.add_bundle(*reads, leg(OTHER, *writes))
+    scenario.deliver_block()
+    scenario.expect_published(["list 1 0 0", "list 1 3 0"])
 
 
-def _revise() -> Rows:
-    s = RollupScenario("list")
-    first = s.add(_spend(OWN), fail(OTHER))
-    s.add(_read(OTHER), put(OWN, value=ref(0, "value")))
-    s.block().expect_published("list 1 0 0")
-    s.block(s.predict(first)).expect_published()
-    s.block(s.predict(first, OTHER)).expect_published()
-    s.gossip(s.predict(s.state.undecided[0].item_id, OTHER)).expect_published("list 1 0 1")
-    yield "Revisions go on counting after all bundles that had a verdict are decided", "A14.6", s
+def _add_revisions(suite: Suite) -> None:
+    """Add cases for the numbering of a list's revisions, and for their limit."""
+    copying_legs = [_read(OTHER), put(OWN, value=ref(0, "value"))]
 
-    s = RollupScenario("list")
-    s.network.block_interval_ms = 1
-    source = _read(OTHER), put(OWN, value=ref(0, "value"))
-    first = s.add(*source)
-    s.block()
-    second = s.add(*source)
-    s.block()
-    true = [s.predict(first, OTHER), s.predict(second, OTHER)]
+    name = "Revisions go on counting after all bundles that had a verdict are decided"
+    scenario = suite.case(name, "A14.6", RollupScenario("list"))
+    first = scenario.add_bundle(_spend(OWN), fail(OTHER))
+    second = scenario.add_bundle(*copying_legs)
+    scenario.deliver_block()
+    scenario.expect_published(["list 1 0 0"])
+    scenario.deliver_block(scenario.predict(first))
+    scenario.expect_published([])
+    scenario.deliver_block(scenario.predict(first, OTHER))
+    scenario.expect_published([])
+    scenario.gossip(scenario.predict(second, OTHER))
+    scenario.expect_published(["list 1 0 1"])
+
+    name = "Beyond the allowance, only a list with a missing final verdict is signed"
+    scenario = suite.case(name, "A14.6 A14.8", RollupScenario("list"))
+    scenario.network.block_interval_ms = 1
+    first = scenario.add_bundle(*copying_legs)
+    scenario.deliver_block()
+    second = scenario.add_bundle(*copying_legs)
+    scenario.deliver_block()
+    true_verdicts = [scenario.predict(first, OTHER), scenario.predict(second, OTHER)]
     # Two lists of the other rollup take turns, so that neither of them uses up its own allowance.
-    for number in range(68):
-        s.idle(number % 24 == 23)  # A block renews the budget of walks.
-        s.gossip(replace(true[number % 2], outputs=((0, "value", 100 + number),)))
-    s.expect_published()
-    s.block(*true, s.predict(first, OWN, *true)).expect_published("list 2 0 64")
-    yield "Beyond the allowance, only a list with a missing final verdict is signed", "A14.6 A14.8", s
+    for turn in range(68):
+        if turn % 24 == 23:
+            scenario.deliver_block()  # A block renews the budget of walks.
+        scenario.gossip(replace(true_verdicts[turn % 2], outputs=((0, "value", 100 + turn),)))
+    scenario.expect_published([])
+    scenario.deliver_block(*true_verdicts, scenario.predict(first, known=true_verdicts))
+    scenario.expect_published(["list 2 0 64"])
 
 
-def _pass_values() -> Rows:
-    s = RollupScenario("verdict")
-    first = s.add(_read(OTHER), _spend(ALPHA, ref(0, "value")), _spend(OWN, ref(1, "amount")))
-    s.add(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
-    second = s.block().add(_spend(OWN, 94))
-    third = s.add(put(OWN))
-    s.block().expect_verdicts(third).gossip(s.predict(first, OTHER)).expect_verdicts(first, no=[second])
-    yield "A verdict and its descendants wait for inputs that pass through an embedded rollup", "A14.1 A14.4", s
+def _add_missing_inputs(suite: Suite) -> None:
+    """Add cases in which a leg needs an output that only another rollup's verdict reveals."""
+    name = "A verdict and its descendants wait for inputs that pass through an embedded rollup"
+    scenario = suite.case(name, "A14.1 A14.4", RollupScenario("verdict"))
+    first = scenario.add_bundle(_read(OTHER), _spend(ALPHA, ref(0, "value")), _spend(OWN, ref(1, "amount")))
+    scenario.add_bundle(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
+    scenario.deliver_block()
+    second = scenario.add_bundle(_spend(OWN, 94))
+    third = scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[third])
+    scenario.gossip(scenario.predict(first, OTHER))
+    scenario.expect_verdicts(yes=[first], no=[second])
 
-    s = RollupScenario("verdict")
-    first = s.add(_read(OTHER), _spend(OWN, ref(0, "value")))
-    s.add(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
-    second = s.block().add(_spend(OWN, 94))
-    s.block().expect_verdicts().gossip(s.predict(first, OTHER)).expect_verdicts(first, second)
-    yield "No verdict follows a delivery whose ancestor lacks its inputs", "A14.1", s
+    name = "No verdict follows a delivery whose ancestor lacks its inputs"
+    scenario = suite.case(name, "A14.1", RollupScenario("verdict"))
+    first = scenario.add_bundle(_read(OTHER), _spend(OWN, ref(0, "value")))
+    scenario.add_bundle(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
+    scenario.deliver_block()
+    second = scenario.add_bundle(_spend(OWN, 94))
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.gossip(scenario.predict(first, OTHER))
+    scenario.expect_verdicts(yes=[first, second])
 
-    s = RollupScenario("verdict")
-    first = s.add(_read(OTHER), fail(OTHER), put(OWN, value=ref(0, "value")))
-    second = s.add(put(OWN))
-    s.block().expect_verdicts().gossip(s.predict(first, OTHER)).expect_verdicts(second)
-    yield "An ancestor that is predicted to abort needs no inputs", "A14.1", s
+    name = "An ancestor that is predicted to abort needs no inputs"
+    scenario = suite.case(name, "A14.1", RollupScenario("verdict"))
+    first = scenario.add_bundle(_read(OTHER), fail(OTHER), put(OWN, value=ref(0, "value")))
+    second = scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.gossip(scenario.predict(first, OTHER))
+    scenario.expect_verdicts(yes=[second])
 
-    s = RollupScenario("verdict")
-    first = s.add(_read(OTHER), put(OWN, value=ref(0, "missing")))
-    s.block().gossip(s.predict(first, OTHER), merge=True).block().expect_verdicts(no=[first])
-    yield "A YES that lacks a referenced output gives a NO", "A14.4 A14.6", s
+    name = "A YES that lacks a referenced output gives a NO"
+    scenario = suite.case(name, "A14.4 A14.6", RollupScenario("verdict"))
+    first = scenario.add_bundle(_read(OTHER), put(OWN, value=ref(0, "missing")))
+    scenario.deliver_block()
+    scenario.gossip(scenario.predict(first, OTHER), merge=True)
+    scenario.deliver_block()
+    scenario.expect_verdicts(no=[first])
 
-    s = RollupScenario("verdict")
-    first = s.add(fail(OWN), _read(OTHER), put(OWN, value=ref(1, "value")))
-    second = s.add(put(OWN))
-    s.block().expect_verdicts().gossip(s.predict(first, OTHER)).expect_verdicts(second, no=[first])
-    yield "A NO waits for the inputs that its assumption covers", "A9.3 A14.1", s
+    name = "A NO waits for the inputs that its assumption covers"
+    scenario = suite.case(name, "A9.3 A14.1", RollupScenario("verdict"))
+    first = scenario.add_bundle(fail(OWN), _read(OTHER), put(OWN, value=ref(1, "value")))
+    second = scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.gossip(scenario.predict(first, OTHER))
+    scenario.expect_verdicts(yes=[second], no=[first])
 
-    s = RollupScenario("verdict")
-    s.add(_spend(ALPHA), put(OTHER))
-    first = s.add(_spend(ALPHA), _read(OTHER), put(ALPHA, value=ref(1, "value")), _spend(OWN))
-    second = s.add(_spend(OWN))
-    yield "An embedded rollup's NO does not wait for inputs", "A14.1", s.block().expect_verdicts(first, second)
-
-    s = RollupScenario("verdict")
-    first = s.add(_read(OWN), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER))
-    second = s.add(_spend(OWN))
-    s.block().expect_verdicts(first, no=[second]).gossip(s.predict(first, OTHER, s.predict(first))).expect_verdicts(
-        second
-    )
-    yield "A YES has the outputs that another rollup's verdict then assumes", "A9.3 A14.1", s
-
-    s = RollupScenario("verdict")
-    first = s.add(put(ALPHA, "kv/n", 200), fail(OTHER))
-    second = s.add(_read(ALPHA), put(OWN, value=ref(0, "value")), put(OTHER))
-    third = s.add(put(OWN))
-    s.block().expect_verdicts(second, third).gossip(s.predict(second, OTHER)).block().expect_verdicts()
-    s.gossip(s.predict(first, OTHER)).expect_verdicts(second, third)
-    yield "Another input changes the assumptions of a bundle and of its descendants", "A14.6", s
-
-    s = RollupScenario("verdict")
-    s.add(_read(OTHER), put(ALPHA, "kv/n", ref(0, "value")))
-    first = s.add(_read(ALPHA), put(OTHER, value=ref(0, "value")), put(OWN))
-    second = s.add(put(OTHER), put(OWN))
-    yield (
-        "A verdict does not wait for the inputs of other rollups",
-        "A14.1 A14.4",
-        s.block().expect_verdicts(first, second),
-    )
-
-    s = RollupScenario("verdict")
-    first = s.add(put(ALPHA, "kv/n", 200), fail(OTHER))
-    second = s.add(_read(ALPHA), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER))
-    third = s.add(_spend(OWN))
-    no = s.block().predict(first, OTHER)
-    s.gossip(no).expect_verdicts().gossip(s.make_list(no, s.predict(second, OTHER, no))).expect_verdicts(third)
-    yield "A revision of another rollup adds a NO that follows from its first one", "A14.1 A14.6", s
+    name = "An embedded rollup's NO does not wait for inputs"
+    scenario = suite.case(name, "A14.1", RollupScenario("verdict"))
+    scenario.add_bundle(_spend(ALPHA), put(OTHER))
+    first = scenario.add_bundle(_spend(ALPHA), _read(OTHER), put(ALPHA, value=ref(1, "value")), _spend(OWN))
+    second = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[first, second])
 
 
-def _publish() -> Rows:
-    s = RollupScenario("verdict")
-    first = s.add(put(OWN, "kv/a"))
-    second = s.add(put(OWN, "kv/b"), put(OTHER))
-    third = s.add(put(OWN, "kv/c"))
-    s.block().block(s.predict(second), s.predict(third)).idle(3).expect_verdicts(first, second)
-    s.idle(4).expect_verdicts(first, second).block(s.predict(first)).idle(3).expect_verdicts()
-    yield "A list is signed again every 4 heights while the log lacks one of its verdicts", "A14.7", s
+def _add_assumed_inputs(suite: Suite) -> None:
+    """Add cases in which a verdict assumes an input that is only predicted."""
+    name = "A YES has the outputs that another rollup's verdict then assumes"
+    scenario = suite.case(name, "A9.3 A14.1", RollupScenario("verdict"))
+    first = scenario.add_bundle(_read(OWN), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER))
+    second = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[first], no=[second])
+    own_yes = scenario.predict(first)
+    scenario.gossip(scenario.predict(first, OTHER, known=[own_yes]))
+    scenario.expect_verdicts(yes=[second])
 
-    s = RollupScenario("verdict")
-    s.network.block_interval_ms = s.state.parameters.idle_ms // 4
-    first = s.add(put(OWN, "kv/a"))
-    s.block().idle(4).expect_verdicts().idle(4).expect_verdicts(first)
-    yield "Frequent blocks do not make an executor send a verdict again sooner", "A14.7", s
+    name = "Another input changes the assumptions of a bundle and of its descendants"
+    scenario = suite.case(name, "A14.6", RollupScenario("verdict"))
+    first = scenario.add_bundle(put(ALPHA, "kv/n", 200), fail(OTHER))
+    second = scenario.add_bundle(_read(ALPHA), put(OWN, value=ref(0, "value")), put(OTHER))
+    third = scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[second, third])
+    scenario.gossip(scenario.predict(second, OTHER))
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.gossip(scenario.predict(first, OTHER))
+    scenario.expect_verdicts(yes=[second, third])
 
-    s = RollupScenario("verdict roots", max_delivery_lag=2)
-    _deliver_to(s).add(put(OWN))
-    blocks = [s.extend() for _ in range(4)]
-    s.deliver(blocks[0], certified=4).expect_published().deliver(blocks[1]).expect_published("roots 2", "verdict")
-    yield "An executor does not attest while a certificate is more than max_delivery_lag ahead", "A13.6 A14.9", s
-    yield from _list_head_proof_cases()
+    name = "A verdict does not wait for the inputs of other rollups"
+    scenario = suite.case(name, "A14.1 A14.4", RollupScenario("verdict"))
+    scenario.add_bundle(_read(OTHER), put(ALPHA, "kv/n", ref(0, "value")))
+    first = scenario.add_bundle(_read(ALPHA), put(OTHER, value=ref(0, "value")), put(OWN))
+    second = scenario.add_bundle(put(OTHER), put(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[first, second])
 
-    s = _deliver_to(RollupScenario("roots", max_delivery_lag=2))
-    s.deliver(*strip_batches([s.extend(b"item") for _ in range(4)]))
-    for block in s.network.blocks[:2]:
-        s.expect_published().receive(0, Batches(0, block.batches))
-    yield (
-        "An executor does not attest while more than max_delivery_lag blocks wait",
-        "A13.6",
-        s.expect_published("roots 2"),
-    )
+    name = "A revision of another rollup adds a NO that follows from its first one"
+    scenario = suite.case(name, "A14.1 A14.6", RollupScenario("verdict"))
+    first = scenario.add_bundle(put(ALPHA, "kv/n", 200), fail(OTHER))
+    second = scenario.add_bundle(_read(ALPHA), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER))
+    third = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    first_no = scenario.predict(first, OTHER)
+    scenario.gossip(first_no)
+    scenario.expect_published([])
+    second_no = scenario.predict(second, OTHER, known=[first_no])
+    scenario.gossip(scenario.make_list(first_no, second_no))
+    scenario.expect_verdicts(yes=[third])
 
-    s = RollupScenario("heartbeat")
-    s.add(put(OWN), within=6)
-    s.skip(5).idle(3).expect_published("heartbeat 8").idle(2).expect_published("heartbeat 10")
-    yield (
-        "A heartbeat is signed at each even height of a suspension",
-        "A13.5",
-        s.block(HeartbeatAttestation(OWN, 8)).block().expect_published(),
-    )
 
-    s = RollupScenario("verdict roots")
-    first = s.add(fail(OWN))
-    s.block().add(put(OWN))
-    s.block(replace(s.predict(first), verdict=Verdict.YES, reason="")).expect_published().restart().is_negative = True
-    yield "An executor signs nothing after a false YES has committed", "A12.2", s.block().expect_published()
+def _add_repetitions(suite: Suite) -> None:
+    """Add cases in which a published verdict does not reach the log."""
+    name = "A list is signed again every 4 heights while the log lacks one of its verdicts"
+    scenario = suite.case(name, "A14.7", RollupScenario("verdict"))
+    first = scenario.add_bundle(put(OWN, "kv/a"))
+    second = scenario.add_bundle(put(OWN, "kv/b"), put(OTHER))
+    third = scenario.add_bundle(put(OWN, "kv/c"))
+    scenario.deliver_block()
+    scenario.deliver_block(scenario.predict(second), scenario.predict(third))
+    scenario.deliver_blocks(3)
+    scenario.expect_verdicts(yes=[first, second])
+    scenario.deliver_blocks(4)
+    scenario.expect_verdicts(yes=[first, second])
+    scenario.deliver_block(scenario.predict(first))
+    scenario.deliver_blocks(3)
+    scenario.expect_published([])
 
-    for key, name in (("own-a", "An old key publishes until"), ("new key", "A new key publishes only after")):
-        s = RollupScenario("verdict", key=key, epoch_ms=3_000)
-        s.set_key(OWN, "new key")
-        first = s.add(put(OWN))
-        s.block().expect_verdicts(*[first] * (key == "own-a")).idle(4).expect_verdicts(*[first] * (key != "own-a"))
-        yield f"{name} the end of the epoch", "A52.3", s
+    name = "Frequent blocks do not make an executor send a verdict again sooner"
+    scenario = suite.case(name, "A14.7", RollupScenario("verdict"))
+    scenario.network.block_interval_ms = scenario.state.parameters.idle_ms // 4
+    bundle = scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    scenario.deliver_blocks(4)
+    scenario.expect_published([])
+    scenario.deliver_blocks(4)
+    scenario.expect_verdicts(yes=[bundle])
 
-    s = RollupScenario("verdict", epoch_ms=2_000)
-    first = s.add(_spend(OWN), fail(OTHER))
-    second = s.add(_spend(OWN))
-    s.set_key(OTHER, "new key")
-    s.block().gossip(s.predict(first, OTHER)).block().expect_verdicts(no=[second])
-    yield "A prediction forgets the votes of a replaced key", "A52.3 A14.6", s
 
-    first = (s := _register()).idle(2).add(put(NEW))
-    yield "The executor of a registered rollup votes once that has started", "A14.4", s.block().expect_verdicts(first)
+def _start_behind(epoch_ms: int = 60_000) -> RollupScenario:
+    """Return an executor that may lag by 2 blocks and lacks the network's 4. The first has a bundle for it."""
+    scenario = RollupScenario("verdict", max_delivery_lag=2, epoch_ms=epoch_ms)
+    scenario.add_bundle(put(OWN))
+    scenario.grow(4)
+    return scenario
 
-    s = _deliver_to(_register().idle(2), NEW)
+
+def _add_lag(suite: Suite) -> None:
+    """Add cases for what does and does not prove to an executor that it is too far behind to attest."""
+    name = "An executor does not attest while a certificate is more than max_delivery_lag ahead"
+    scenario = suite.case(name, "A13.6 A14.9", RollupScenario("verdict roots", max_delivery_lag=2))
+    scenario.add_transfer()
+    scenario.add_bundle(put(OWN))
+    blocks = scenario.grow(4)
+    scenario.deliver(blocks[0], certified=4)
+    scenario.expect_published([])
+    scenario.deliver(blocks[1])
+    scenario.expect_published(["roots 2", "verdict"])
+
+    for subject, epoch_ms in {"its epoch": 60_000, "the next epoch": 3_000, "a later epoch": 1_000}.items():
+        name = f"An executor does not attest while a proven head in {subject} is too far ahead"
+        scenario = suite.case(name, "A13.6 A14.9", _start_behind(epoch_ms))
+        scenario.deliver(scenario.network.blocks[0], head=scenario.prove_head())
+        scenario.expect_published([])
+        scenario.deliver(scenario.network.blocks[1])
+        scenario.expect_published(["verdict"])
+
+    name = "An executor does not attest while the end of its epoch is too far ahead"
+    scenario = suite.case(name, "A13.6 A14.9", _start_behind(epoch_ms=4_000))
+    scenario.receive_changes(0, scenario.network.end_epoch(0))
+    scenario.deliver(scenario.network.blocks[0])
+    scenario.expect_published([])
+
+    name = "A height that a peer only claims does not silence an executor"
+    scenario = suite.case(name, "A14.4", _start_behind())
+    response = SyncResponse(blocks=(scenario.network.blocks[0],), commitment=None, oldest=1, newest=99)
+    scenario.receive(scenario.sync_peer, response, wait=STEP_MS)
+    scenario.expect_published(["verdict"])
+
+    name = "A head of an unknown epoch does not silence an executor"
+    scenario = suite.case(name, "A14.4", _start_behind(epoch_ms=3_000))
+    scenario.deliver(scenario.network.blocks[0], head=replace(scenario.prove_head(), changes=()))
+    scenario.expect_published(["verdict"])
+
+    name = "A finalized suffix block does not silence an executor"
+    scenario = suite.case(name, "A14.4", _start_behind())
+    suffix = replace(scenario.network.blocks[-1].header, flags=FLAG_SUFFIX)
+    scenario.deliver(scenario.network.blocks[0], head=HeadProof(suffix, scenario.network.finalize(suffix)))
+    scenario.expect_published(["verdict"])
+
+    name = "A head proof with invalid signatures bans its sender"
+    scenario = suite.case(name, "R2.5", _start_behind())
+    proof = scenario.prove_head()
+    forged = replace(proof.finalization, signatures=proof.finalization.signatures[::-1])
+    scenario.deliver(scenario.network.blocks[0], head=replace(proof, finalization=forged))
+    scenario.expect(banned=[0])
+
+    name = "A restarted executor attests only after a peer has answered its request for blocks"
+    scenario = suite.case(name, "A13.6", _start_behind())
+    scenario.deliver(scenario.network.blocks[0])
+    scenario.step(restart=True, wait=STEP_MS)
+    scenario.expect_published([])
+    scenario.report_no_blocks()
+    scenario.expect_published(["verdict"])
+
+    name = "An executor does not attest while more than max_delivery_lag blocks wait"
+    scenario = suite.case(name, "A13.6", RollupScenario("roots", max_delivery_lag=2))
+    scenario.add_transfer()
+    blocks = [scenario.extend(b"item") for _ in range(4)]
+    scenario.deliver(*strip_batches(blocks))
+    for block in blocks[:2]:
+        scenario.expect_published([])
+        scenario.receive(0, Batches(lane=0, batches=block.batches))
+    scenario.expect_published(["roots 2"])
+
+
+def _add_status_changes(suite: Suite) -> None:
+    """Add cases in which a rollup is suspended, freezes or gets a new executor key."""
+    name = "A heartbeat is signed at each even height of a suspension"
+    scenario = suite.case(name, "A13.5", RollupScenario("heartbeat"))
+    scenario.add_bundle(put(OWN), within=6)
+    scenario.deliver_at_once(5)
+    scenario.deliver_blocks(3)
+    scenario.expect_published(["heartbeat 8"])
+    scenario.deliver_blocks(2)
+    scenario.expect_published(["heartbeat 10"])
+    scenario.deliver_block(HeartbeatAttestation(OWN, height=8))
+    scenario.deliver_block()
+    scenario.expect_published([])
+
+    name = "An executor signs nothing after a false YES has committed"
+    scenario = suite.case(name, "A12.2", RollupScenario("verdict roots"), is_negative=True)
+    failing = scenario.add_bundle(fail(OWN))
+    scenario.deliver_block()
+    scenario.add_bundle(put(OWN))
+    scenario.deliver_block(scenario.make_false_yes(failing))
+    scenario.expect_published([])
+    scenario.restart()
+    scenario.deliver_block()
+    scenario.expect_published([])
+
+    for key, subject in {"own-a": "An old key publishes until", "new key": "A new key publishes only after"}.items():
+        name = f"{subject} the end of the epoch"
+        scenario = suite.case(name, "A52.3", RollupScenario("verdict", key=key, epoch_ms=3_000))
+        scenario.set_key(OWN, "new key")
+        bundle = scenario.add_bundle(put(OWN))
+        scenario.deliver_block()
+        scenario.expect_verdicts(yes=[bundle] if key == "own-a" else [])
+        scenario.deliver_blocks(4)
+        scenario.expect_verdicts(yes=[bundle] if key == "new key" else [])
+
+    name = "A prediction forgets the votes of a replaced key"
+    scenario = suite.case(name, "A52.3 A14.6", RollupScenario("verdict", epoch_ms=2_000))
+    first = scenario.add_bundle(_spend(OWN), fail(OTHER))
+    second = scenario.add_bundle(_spend(OWN))
+    scenario.set_key(OTHER, "new key")
+    scenario.deliver_block()
+    scenario.gossip(scenario.predict(first, OTHER))
+    scenario.deliver_block()
+    scenario.expect_verdicts(no=[second])
+
+
+def _start_with_registration() -> RollupScenario:
+    """Return the executor of the rollup `NEW`, which block 1 registers and which starts after block 2."""
+    scenario = RollupScenario("verdict", key="new-a", executes=NEW, epoch_ms=2_000, registration_fee=1_000)
+    request = RollupRequest("new", "transfer", seats=(CAROL,))
+    scenario.add_bundle(leg(0, op("register", encode(request))), within=0)
+    scenario.set_key(NEW, "new-a")
+    return scenario
+
+
+def _add_registrations(suite: Suite) -> None:
+    """Add cases for the executor of a rollup that the genesis lacks."""
+    name = "The executor of a registered rollup votes once that has started"
+    scenario = suite.case(name, "A14.4", _start_with_registration())
+    scenario.deliver_blocks(2)
+    bundle = scenario.add_bundle(put(NEW))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[bundle])
+
+    name = "The roots of a registered rollup are signed after a change, and again while they are outdated"
+    scenario = suite.case(name, "A13.8", _start_with_registration())
+    scenario.deliver_blocks(2)
+    scenario.add_transfer(NEW)
     for height in (3, 4):
-        s.deliver(s.extend(), observe=["roots"]).expect_published(f"roots {height}")
-    yield "The roots of a registered rollup are signed after a change, and again while they are outdated", "A13.8", s
+        scenario.deliver_block(observe=["roots"])
+        scenario.expect_published([f"roots {height}"])
 
-    s = _register()
-    bundle = s.add(put(NEW))
-    block = s.extend()
-    s.deliver(block).block().block(decode_payload(block.batches[0].payload)[-1]).expect_verdicts(no=[bundle])
-    yield "An item that is ordered again is checked with the directory of its new epoch", "A50.1", s
-
-    s = RollupScenario("verdict roots", max_delivery_lag=2, snapshot_interval_heights=1)
-    bundle = _deliver_to(s).add(fail(OWN))
-    block = s.extend()
-    false = s.extend(replace(s.predict(bundle), verdict=Verdict.YES, reason=""))
-    s.network.grow(2)
-    s.deliver(block, certified=4).deliver(false).expect_published().restart().is_negative = True
-    yield "An executor that freezes while it catches up does not sign the roots that were due", "A12.2", s
-
-
-def _deliver_to(s: RollupScenario, rollup: int = OWN) -> RollupScenario:
-    """Add a transfer whose delivery changes the rollup in the next block."""
-    s.add(leg(ALPHA, op("send", rollup, "usd", BOB, 1)), within=0)
-    return s
+    name = "An item that is ordered again is checked with the directory of its new epoch"
+    scenario = suite.case(name, "A50.1", _start_with_registration())
+    bundle = scenario.add_bundle(put(NEW))
+    scenario.deliver_blocks(2)
+    item = decode_payload(scenario.network.blocks[0].batches[0].payload)[-1]
+    scenario.deliver_block(item)
+    scenario.expect_verdicts(no=[bundle])
 
 
 def _start_with_fast_blocks(**parameters: Any) -> RollupScenario:
     """Return an executor whose chain starts a new second at every fourth height."""
-    s = RollupScenario("roots", **parameters)
-    s.network.block_interval_ms = 250
-    return s
+    scenario = RollupScenario("roots", **parameters)
+    scenario.network.block_interval_ms = 250
+    return scenario
 
 
-def _sign_roots() -> Rows:
-    for outcome, own_leg in (("commits", put(OWN)), ("aborts", fail(OWN))):
-        s = _start_with_fast_blocks()
-        bundle = s.add(own_leg)
-        s.block().expect_published().block(s.predict(bundle)).expect_published("roots 2")
-        s.block(make_root_attestation(s.state, OWN)).expect_published().block().expect_published()
-        yield f"Roots are signed when a bundle on the rollup {outcome}", "A13.7 A13.8", s
+def _add_roots(suite: Suite) -> None:
+    """Add cases for the heights at which an executor signs its rollup's roots."""
+    name = "An executor that freezes while it catches up does not sign the roots that were due"
+    scenario = suite.case(
+        name,
+        "A12.2",
+        RollupScenario("verdict roots", max_delivery_lag=2, snapshot_interval_heights=1),
+        is_negative=True,
+    )
+    scenario.add_transfer()
+    bundle = scenario.add_bundle(fail(OWN))
+    first_block = scenario.extend()
+    freezing_block = scenario.extend(scenario.make_false_yes(bundle))
+    scenario.network.grow(2)
+    scenario.deliver(first_block, certified=4)
+    scenario.deliver(freezing_block)
+    scenario.expect_published([])
+    scenario.restart()
 
-    s = _deliver_to(_start_with_fast_blocks(snapshot_interval_heights=1)).block().expect_published("roots 1")
-    s.idle(2).expect_published().block().expect_published("roots 4")
-    s.block().step(restart=True, observe=[]).skip(1).block().expect_published().block().expect_published("roots 8")
-    yield "Outdated roots are signed at the start of each second, also after a restart", "A13.8", s
+    for outcome, own_leg in {"commits": put(OWN), "aborts": fail(OWN)}.items():
+        name = f"Roots are signed when a bundle on the rollup {outcome}"
+        scenario = suite.case(name, "A13.7 A13.8", _start_with_fast_blocks())
+        bundle = scenario.add_bundle(own_leg)
+        scenario.deliver_block()
+        scenario.expect_published([])
+        scenario.deliver_block(scenario.predict(bundle))
+        scenario.expect_published(["roots 2"])
+        scenario.deliver_block(make_root_attestation(scenario.state, OWN))
+        scenario.expect_published([])
+        scenario.deliver_block()
+        scenario.expect_published([])
 
-    s = _start_with_fast_blocks().block()
-    s.block(replace(make_root_attestation(s.state, OWN), state_root=fill(9))).idle(2).expect_published("roots 4")
-    yield "Certified roots with another state root are outdated", "A13.8", s
+    name = "Outdated roots are signed at the start of each second, also after a restart"
+    scenario = suite.case(name, "A13.8", _start_with_fast_blocks(snapshot_interval_heights=1))
+    scenario.add_transfer()
+    scenario.deliver_block()
+    scenario.expect_published(["roots 1"])
+    scenario.deliver_blocks(2)
+    scenario.expect_published([])
+    scenario.deliver_block()
+    scenario.expect_published(["roots 4"])
+    scenario.deliver_block()
+    scenario.step(restart=True, observe=[])
+    scenario.deliver_block(observe=[])
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.deliver_block()
+    scenario.expect_published(["roots 8"])
 
-    s = _start_with_fast_blocks()
-    s.add(put(OWN))
-    _deliver_to(s).block().block(make_root_attestation(s.state, OWN)).idle(2).expect_published("roots 4")
-    yield "Certified roots whose resolved height is below the last change are outdated", "A13.8", s
+    name = "Certified roots with another state root are outdated"
+    scenario = suite.case(name, "A13.8", _start_with_fast_blocks())
+    scenario.deliver_block()
+    scenario.deliver_block(replace(make_root_attestation(scenario.state, OWN), state_root=WRONG_DIGEST))
+    scenario.deliver_blocks(2)
+    scenario.expect_published(["roots 4"])
 
-    s = _deliver_to(RollupScenario("roots"), OTHER).block().expect_published()
-    s.skip(27).block().expect_published().block().expect_published("roots 30").block().expect_published()
-    s.skip(30).block().expect_published("roots 62")
-    yield "An idle rollup signs its roots every 32 seconds, whatever other rollups do", "A13.8", s
+    name = "Certified roots whose resolved height is below the last change are outdated"
+    scenario = suite.case(name, "A13.8", _start_with_fast_blocks())
+    scenario.add_bundle(put(OWN))
+    scenario.add_transfer()
+    scenario.deliver_block()
+    scenario.deliver_block(make_root_attestation(scenario.state, OWN))
+    scenario.deliver_blocks(2)
+    scenario.expect_published(["roots 4"])
+
+    name = "An idle rollup signs its roots every 32 seconds, whatever other rollups do"
+    scenario = suite.case(name, "A13.8", RollupScenario("roots"))
+    scenario.add_transfer(OTHER)
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.deliver_at_once(27)
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.deliver_block()
+    scenario.expect_published(["roots 30"])
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.deliver_at_once(30)
+    scenario.deliver_block()
+    scenario.expect_published(["roots 62"])
 
 
-def _register() -> RollupScenario:
-    s = RollupScenario("verdict", key="new-a", executes=NEW, epoch_ms=2_000, registration_fee=1_000)
-    s.add(leg(0, op("register", encode(RollupRequest("new", "transfer", seats=(CAROL,))))), within=0)
-    s.set_key(NEW, "new-a")
-    return s
+def _add_required_states(suite: Suite) -> None:
+    """Add cases in which block 2 changes the rollup, and the executor then installs the snapshot of height 3."""
 
+    def add_case(outcome: str, *, has_executed_change: bool, is_root_certified: bool) -> None:
+        scenario = suite.case(f"After a snapshot, an executor {outcome}", "A49.2", RollupScenario("verdict"))
+        first = scenario.add_bundle(_spend(OWN))
+        scenario.deliver_block()
+        change = scenario.extend(scenario.predict(first))
+        if has_executed_change:
+            scenario.deliver(change)
+        roots = make_root_attestation(scenario.state, OWN)
+        certified = [roots] if is_root_certified else []
+        scenario.extend(*certified)
 
-def _recover() -> Rows:
-    for name, is_seen, is_certified in (
-        ("keeps its state if it has executed the last change", True, False),
-        ("needs the root that was certified at the last change", False, True),
-        ("needs offers from the last change on if the certified root is older", False, False),
-    ):
-        s = RollupScenario("verdict")
-        first = s.add(_spend(OWN))
-        change = s.block().extend(s.predict(first))
-        if is_seen:
-            s.deliver(change)
-        roots = make_root_attestation(s.state, OWN)
-        s.extend(*[roots] * is_certified)
-        if not is_seen:
-            s.install_snapshot().expect(height=1, needs_state=[2, to_hex(roots.state_root) if is_certified else None])
-        (s.install_snapshot() if is_seen else s.wait(11_000).send_state()).expect(height=3)
-        second = s.add(_spend(OWN, 30), fail(OTHER))
-        third = s.add(_spend(OWN, 30))
-        s.block().expect_verdicts(second, no=[third]).gossip(s.predict(second, OTHER)).expect_verdicts(third)
-        yield f"After a snapshot, an executor {name}", "A49.2", s
+        scenario.install_snapshot()
+        if not has_executed_change:
+            required_root = to_hex(roots.state_root) if is_root_certified else None
+            scenario.expect(height=1, needs_state=[2, required_root])
+            scenario.wait(11_000)
+            scenario.send_state()
+        scenario.expect(height=3)
 
-    s = RollupScenario("get_snapshot")
-    s.add(leg(ALPHA, op("send", OWN, "usd", BOB, 1)), within=0)
-    s.extend()
-    s.install_snapshot().step(rollup_state=None).expect(height=0).expect_after(1_000, "get_snapshot to 0 1 2 3")
-    yield "An executor that cannot get its rollup's state installs nothing and tries again", "A49.2", s
+        # These verdicts show that the executor's state has the first bundle's payment.
+        second = scenario.add_bundle(_spend(OWN, 30), fail(OTHER))
+        third = scenario.add_bundle(_spend(OWN, 30))
+        scenario.deliver_block()
+        scenario.expect_verdicts(yes=[second], no=[third])
+        scenario.gossip(scenario.predict(second, OTHER))
+        scenario.expect_verdicts(yes=[third])
 
-    s = _register()
-    for _ in range(3):
-        s.extend()
-    s.receive(0, EpochChanges((s.network.end_epoch(0),))).install_snapshot().expect(height=3)
-    _deliver_to(s, NEW).add(put(NEW))
-    yield (
-        "An executor whose rollup has started in the skipped blocks uses its initial state",
-        "A49",
-        s.deliver(s.extend(), observe=["roots", "verdict"]).expect_published("roots 4", "verdict"),
+    add_case("keeps its state if it has executed the last change", has_executed_change=True, is_root_certified=False)
+    add_case("needs the root that was certified at the last change", has_executed_change=False, is_root_certified=True)
+    add_case(
+        "needs offers from the last change on if the certified root is older",
+        has_executed_change=False,
+        is_root_certified=False,
     )
 
-    s = RollupScenario("").block()
-    s.add(leg(ALPHA, op("send", OWN, "usd", BOB, 1)), within=0)
-    s.extend()
-    s.install_snapshot().respond(0, commitment=s.network.certify_height(1, exec_root=fill(9)))
-    yield (
-        "An alarm during the download of a rollup prevents the installation",
-        "E2.4",
-        s.send_state().expect(height=1, alarm=True),
-    )
 
-    s = RollupScenario("", {"vm": "evm", "state": (), "chain_id": 902, "gas_per_second": 2**22})
-    s.extend()
-    yield (
-        "After a snapshot, an executor keeps an EVM rollup that has not changed",
-        "A49",
-        s.install_snapshot().expect(height=1),
-    )
+def _add_state_downloads(suite: Suite) -> None:
+    """Add cases in which the download of a rollup's state fails, is interrupted or is unnecessary."""
+    name = "An executor that cannot get its rollup's state installs nothing and tries again"
+    scenario = suite.case(name, "A49.2", RollupScenario("get_snapshot"))
+    scenario.add_transfer()
+    scenario.extend()
+    scenario.install_snapshot()
+    scenario.step(rollup_state=None)
+    scenario.expect(height=0)
+    scenario.expect_after(1_000, "get_snapshot to 0 1 2 3")
 
-    s = RollupScenario("").wait(2_000)
-    s.add(leg(ALPHA, op("send", OWN, "usd", BOB, 1)), within=0)
-    block = s.extend()
-    s.install_snapshot().respond(0, block).expect(height=1).send_state().block().expect(height=2)
-    yield "An executor that overtakes a snapshot during the download of its rollup resumes block sync", "A49 R2", s
+    name = "An executor whose rollup has started in the skipped blocks uses its initial state"
+    scenario = suite.case(name, "A49", _start_with_registration())
+    scenario.grow(3)
+    scenario.receive_changes(0, scenario.network.end_epoch(0))
+    scenario.install_snapshot()
+    scenario.expect(height=3)
+    scenario.add_transfer(NEW)
+    scenario.add_bundle(put(NEW))
+    scenario.deliver_block(observe=["roots", "verdict"])
+    scenario.expect_published(["roots 4", "verdict"])
+
+    name = "An alarm during the download of a rollup prevents the installation"
+    scenario = suite.case(name, "E2.4", RollupScenario(observe=""))
+    scenario.deliver_block()
+    scenario.add_transfer()
+    scenario.extend()
+    scenario.install_snapshot()
+    scenario.respond(0, commitment=scenario.network.certify_height(1, exec_root=WRONG_DIGEST))
+    scenario.send_state()
+    scenario.expect(height=1, alarm=True)
+
+    name = "After a snapshot, an executor keeps an EVM rollup that has not changed"
+    evm = {"vm": "evm", "state": (), "chain_id": 902, "gas_per_second": 2**22}
+    scenario = suite.case(name, "A49", RollupScenario(observe="", own=evm))
+    scenario.extend()
+    scenario.install_snapshot()
+    scenario.expect(height=1)
+
+    name = "An executor that overtakes a snapshot during the download of its rollup resumes block sync"
+    scenario = suite.case(name, "A49 R2", RollupScenario(observe=""))
+    scenario.wait(2_000)
+    scenario.add_transfer()
+    block = scenario.extend()
+    scenario.install_snapshot()
+    scenario.respond(0, block)
+    scenario.expect(height=1)
+    scenario.send_state()
+    scenario.deliver_block()
+    scenario.expect(height=2)
 
 
-def _skip() -> Rows:
-    for name, own, missed in (
-        ("An executor that is less than retain_heights behind", {}, 3),
-        ("A watcher that is far behind", OPTIMISTIC, 4),
-    ):
-        s = RollupScenario("get_snapshot", own, retain_heights=3)
-        blocks = [s.extend() for _ in range(missed)]
-        s.deliver(blocks[0], head=s.prove_head()).expect().deliver(*blocks[1:]).expect(height=missed)
-        yield f"{name} requests no snapshot", "A49", s
+def _add_skipped_blocks(suite: Suite) -> None:
+    """Add cases in which an executor chooses between a snapshot and blocks that its peers still have."""
 
-    s = RollupScenario("get_snapshot", retain_heights=3)
-    blocks = [s.extend() for _ in range(4)]
-    s.reveal_history().deliver(blocks[0], head=s.prove_head()).expect("get_snapshot to 0 1 2 3")
-    s.send_snapshot().expect(height=4)
-    yield "An executor that is far behind takes a snapshot if its rollup has not changed", "A49", s
+    def add_replay(name: str, *, own: dict[str, Any], missed_blocks: int) -> None:
+        scenario = suite.case(name, "A49", RollupScenario("get_snapshot", own, retain_heights=3))
+        blocks = scenario.grow(missed_blocks)
+        scenario.deliver(blocks[0], head=scenario.prove_head())
+        scenario.expect_silence()
+        scenario.deliver(*blocks[1:])
+        scenario.expect(height=missed_blocks)
 
-    s = RollupScenario("get_snapshot", retain_heights=3)
-    blocks = [s.extend() for _ in range(2)]
-    s.add(leg(ALPHA, op("send", OWN, "usd", BOB, 1)), within=0)
-    blocks += [s.extend() for _ in range(4)]
-    s.reveal_history().deliver(blocks[0], head=s.prove_head()).expect("get_snapshot to 0 1 2 3")
-    s.send_snapshot().expect(height=1)
-    s.wait(1_000).deliver(blocks[1]).expect(height=2)
-    s.deliver(blocks[2]).expect("get_snapshot to 0 1 2 3", height=3)
-    s.send_snapshot().expect(height=6)
-    yield "An executor that is far behind replays its rollup's last change before it takes a snapshot", "A49", s
+    add_replay("An executor that is less than retain_heights behind requests no snapshot", own={}, missed_blocks=3)
+    add_replay("A watcher that is far behind requests no snapshot", own=OPTIMISTIC, missed_blocks=4)
+
+    name = "An executor that is far behind takes a snapshot if its rollup has not changed"
+    scenario = suite.case(name, "A49", RollupScenario("get_snapshot", retain_heights=3))
+    blocks = scenario.grow(4)
+    scenario.reveal_history()
+    scenario.deliver(blocks[0], head=scenario.prove_head())
+    scenario.expect("get_snapshot to 0 1 2 3")
+    scenario.send_snapshot()
+    scenario.expect(height=4)
+
+    name = "An executor that is far behind replays its rollup's last change before it takes a snapshot"
+    scenario = suite.case(name, "A49", RollupScenario("get_snapshot", retain_heights=3))
+    blocks = scenario.grow(2)
+    scenario.add_transfer()
+    blocks += scenario.grow(4)
+    scenario.reveal_history()
+    scenario.deliver(blocks[0], head=scenario.prove_head())
+    scenario.expect("get_snapshot to 0 1 2 3")
+    scenario.send_snapshot()
+    scenario.expect(height=1)
+    scenario.wait(1_000)
+    scenario.deliver(blocks[1])
+    scenario.expect(height=2)
+    scenario.deliver(blocks[2])
+    scenario.expect("get_snapshot to 0 1 2 3", height=3)
+    scenario.send_snapshot()
+    scenario.expect(height=6)

@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import sha256
 from typing import Any
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.generators.case import to_hex
-from sequencer_spec.generators.inbox import certify, deposit
+from sequencer_spec.generators.case import Json, to_hex
+from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.replication.network import STAKE_UNIT, Network
 from sequencer_spec.generators.replication.scenario import (
     ALL,
     NO_OFFER,
-    Rows,
+    WRONG_DIGEST,
     Scenario,
+    Suite,
     prove_by_last,
     start_follower,
+    strip_finalizations,
 )
-from sequencer_spec.generators.samples import ALICE, BOB, fill, make_leg
-from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.generators.samples import ALICE, BOB, make_leg
 from sequencer_spec.peer_messages import (
-    EpochChanges,
     GetEpochChanges,
     GetStateNodes,
     SnapshotChunk,
@@ -32,423 +33,660 @@ from sequencer_spec.peer_messages import (
 from sequencer_spec.replication.state_sync import read_tree
 from sequencer_spec.snapshots import Snapshot
 from sequencer_spec.state_tree import list_preimages
-from sequencer_spec.types.block import FinalizedBlock
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.genesis import Rollup, RollupKind
-from sequencer_spec.types.inbox import InboxBody
 from sequencer_spec.types.vote import Certificate, VoteKind
 
-FOLLOW = "p2p#requesting-blocks"
 POSITIONS = ("first", "middle", "last")
 
 
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (
-        _verify_blocks,
-        _choose_sources,
-        _verify_snapshots,
-        _fetch_large_states,
-        _cross_epochs,
-        _fetch_changes,
-        _trust,
-    ):
-        yield from group()
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module."""
+    _add_valid_blocks(suite)
+    _add_faulty_runs(suite)
+    _add_block_proofs(suite)
+    _add_sources(suite)
+    _add_manifests(suite)
+    _add_altered_snapshots(suite)
+    _add_state_nodes(suite)
+    _add_state_providers(suite)
+    _add_closing_blocks(suite)
+    _add_later_offers(suite)
+    _add_trusted_epochs(suite)
+    _add_trusting_periods(suite)
 
 
-def _offer(s: Scenario, manifest: SnapshotManifest, *providers: int) -> Scenario:
+def _offer(scenario: Scenario, manifest: SnapshotManifest, providers: Sequence[int] = (1,)) -> None:
     """Let the providers offer a snapshot, after the other peers have offered none."""
-    s.receive([peer for peer in ALL if peer not in providers], NO_OFFER)
-    return s.receive(providers, SnapshotOffer(1, manifest.header.height, manifest))
+    scenario.receive([peer for peer in ALL if peer not in providers], NO_OFFER)
+    scenario.receive(providers, SnapshotOffer(oldest=1, newest=manifest.header.height, manifest=manifest))
 
 
 def _forge(certificate: Any) -> Any:
+    """Return a certificate whose last signature is a copy of its first."""
     return replace(certificate, signatures=(*certificate.signatures[:-1], certificate.signatures[0]))
 
 
-def _make_run(n: Network, fault: str = "", position: int = 0) -> list[FinalizedBlock]:
-    """Return three blocks with two batches each. A quorum has finalized the last, whatever the fault."""
-    parent = n.genesis.header
+def _make_block(network: Network, parent: BlockHeader, fault: str | None) -> FinalizedBlock:
+    """Return a block with two batches, which is valid apart from the named fault."""
+    first = network.make_batch(parent, [b"a"])
+    if fault == "a batch of another position":
+        first = network.make_batch(parent, [b"a"], position=9)
+    second = network.make_batch(parent, [], position=parent.cut[0].position + 2, parent=first.digest)
+    header_changes: dict[str | None, Any] = {
+        "another parent": {"parent_digest": WRONG_DIGEST},
+        "a lane too many": {"cut": (*parent.cut, parent.cut[1])},
+        "a skipped height": {"height": parent.height + 2},
+    }
+    block = network.make_block(parent, first, second, **header_changes.get(fault, {}))
+    faulty_batches = {
+        "a batch with a forged signature": (replace(first, signature=second.signature), second),
+        "a batch with an altered payload": (replace(first, payload=encode([b"b"])), second),
+        "a batch that its successor does not name": (network.make_batch(parent, [b"b"]), second),
+        "a batch that its cut does not name": (first, network.make_batch(parent, [], position=second.header.position)),
+        "a missing batch": (second,),
+        "a batch too many": (first, second, network.make_batch(block.header, [])),
+    }
+    if fault in faulty_batches:
+        return replace(block, batches=faulty_batches[fault])
+    return block
+
+
+def _make_run(network: Network, *, faults: dict[str, str]) -> list[FinalizedBlock]:
+    """Return a block for each of the `POSITIONS`, with that position's fault. A quorum has finalized the last."""
+    parent = network.genesis.header
     blocks = []
-    for index in range(3):
-        own = fault if index == position else ""
-        first = n.make_batch(parent, [b"a"], **({"position": 9} if own == "a batch of another position" else {}))
-        second = n.make_batch(parent, [], position=parent.cut[0].position + 2, parent=first.digest)
-        changes: dict[str, Any] = {
-            "another parent": {"parent_digest": fill(9)},
-            "a lane too many": {"cut": (*parent.cut, parent.cut[1])},
-            "a skipped height": {"height": parent.height + 2},
-        }
-        block = n.make_block(parent, first, second, **changes.get(own, {}))
-        batches = {
-            "a batch with a forged signature": (replace(first, signature=second.signature), second),
-            "a batch with an altered payload": (replace(first, payload=encode([b"b"])), second),
-            "a batch that its successor does not name": (n.make_batch(parent, [b"b"]), second),
-            "a batch that its cut does not name": (first, n.make_batch(parent, [], position=second.header.position)),
-            "a missing batch": (second,),
-            "a batch too many": (first, second, n.make_batch(block.header, [])),
-        }
-        blocks.append(replace(block, batches=batches.get(own, block.batches)))
+    for position in POSITIONS:
+        block = _make_block(network, parent, faults.get(position))
+        blocks.append(block)
         parent = block.header
     return prove_by_last(blocks)
 
 
-def _verify_blocks() -> Rows:
-    n = Network()
-    blocks = prove_by_last([n.extend(n.make_item(sequence=number)) for number in range(3)])
-    s = start_follower(n).expect("sync_request 1 to 0").respond(0, *blocks, commitment=n.certify_height(3))
-    s.expect(height=3, alarm=None).expect_after(10, "sync_request 4 to 0")
-    yield "One finalization proves three blocks, which the node executes", f"R2.2 R2.4 {FOLLOW}.5", s
+def _expect_rejection(scenario: Scenario) -> None:
+    """Check that the node has executed nothing, has banned peer 0 and turns to peer 1."""
+    scenario.expect(banned=[0], height=0)
+    scenario.wait(10)
+    scenario.expect("sync_request 1 to 1")
+
+
+def _add_valid_blocks(suite: Suite) -> None:
+    """Add cases in which the node executes three blocks and compares its results with a certificate."""
+    network = Network()
+    blocks = prove_by_last([network.extend(network.make_item(sequence=sequence)) for sequence in range(3)])
+
+    name = "One finalization proves three blocks, which the node executes"
+    scenario = suite.case(name, "R2.2 R2.4 p2p#requesting-blocks.5", start_follower(network))
+    scenario.expect("sync_request 1 to 0")
+    scenario.respond(0, *blocks, commitment=network.certify_height(3))
+    scenario.expect(height=3, alarm=None)
+    scenario.expect_after(10, "sync_request 4 to 0")
 
     for height in (1, 3):
-        s = (
-            start_follower(n)
-            .respond(0, *blocks, commitment=n.certify_height(height, exec_root=fill(9)))
-            .expect(alarm=True)
-        )
-        yield f"A certificate for another result of block {height} raises the alarm", f"R2.4 {FOLLOW}.5 {FOLLOW}.6", s
+        name = f"A certificate for another result of block {height} raises the alarm"
+        scenario = suite.case(name, "R2.4 p2p#requesting-blocks.5 p2p#requesting-blocks.6", start_follower(network))
+        scenario.respond(0, *blocks, commitment=network.certify_height(height, exec_root=WRONG_DIGEST))
+        scenario.expect(alarm=True)
 
-    def reject(*blocks: FinalizedBlock) -> Scenario:
-        return start_follower(n).respond(0, *blocks).expect(banned=[0], height=0).wait(10).expect("sync_request 1 to 1")
 
-    for fault, rule, positions in (
-        ("another parent", "R2.1", (0, 1, 2)),
-        ("a skipped height", "R2.1", (1, 2)),
-        ("a batch with a forged signature", "R2.3", (0, 1, 2)),
-        ("a batch with an altered payload", "R2.3", (0, 1, 2)),
-        ("a batch that its successor does not name", "R2.3", (1,)),
-        ("a batch that its cut does not name", "R2.3", (0, 1, 2)),
-        ("a batch of another position", "R2.3", (1,)),
-        ("a lane too many", "R2.1", (2,)),
-        ("a missing batch", "R2.3", (0, 2)),
-        ("a batch too many", "R2.3", (2,)),
-    ):
+def _add_faulty_runs(suite: Suite) -> None:
+    """Add cases in which one of three blocks has a faulty header or faulty batches."""
+    network = Network()
+
+    def add_fault(fault: str, rule: str, *, positions: Sequence[str] = POSITIONS) -> None:
         for position in positions:
-            name = f"A response whose {POSITIONS[position]} block has {fault} bans its sender"
-            yield name, f"{rule} R2.5 {FOLLOW}.4", reject(*_make_run(n, fault, position))
+            name = f"A response whose {position} block has {fault} bans its sender"
+            scenario = suite.case(name, f"{rule} R2.5 p2p#requesting-blocks.4", start_follower(network))
+            scenario.respond(0, *_make_run(network, faults={position: fault}))
+            _expect_rejection(scenario)
 
-    first, second, last = _make_run(n)
-    second = replace(second, finalization=n.finalize(second.header))
-    other_view = VoteKind.FINALIZE, 0, last.header.view + 1, last.header.digest
-    for fault, certificate in (
-        ("no finalization", None),
-        ("only a notarization", n.finalize(last.header, kind=VoteKind.NOTARIZE)),
-        ("the finalization of another block", n.finalize(replace(last.header, time_ms=1))),
-        ("a finalization in another view", Certificate(*other_view, *n.sign_quorum(*other_view))),
-        ("a finalization by two of four", n.finalize(last.header, (0, 1))),
-        ("a finalization with a forged signature", _forge(last.finalization)),
-    ):
-        s = reject(first, second, replace(last, finalization=certificate))
-        yield f"A response whose last block has {fault} bans its sender", f"R2.2 R2.5 {FOLLOW}.4", s
-
-    s = start_follower(n).respond(0, second, last).expect(height=0).wait(10).expect("sync_request 1 to 1")
-    s.respond(1, first, second, last).expect(height=3)
-    yield "A response that starts above the requested height is discarded without a ban", "R2", s
-
-    n = Network(has_l1=True)
-    body = InboxBody(0, 0, ZERO_DIGEST, (deposit(1, BOB, 5),), ())
-    s = start_follower(n).respond(0, n.extend(certify(n.genesis.hash, body, ("v0", "v1", "v2")))).expect(height=1)
-    assert n.ledger.inbox[0] == 1
-    yield "A block with a deposit is executed without the L1", "B4.11", s
+    add_fault("another parent", "R2.1")
+    add_fault("a skipped height", "R2.1", positions=["middle", "last"])
+    add_fault("a batch with a forged signature", "R2.3")
+    add_fault("a batch with an altered payload", "R2.3")
+    add_fault("a batch that its successor does not name", "R2.3", positions=["middle"])
+    add_fault("a batch that its cut does not name", "R2.3")
+    add_fault("a batch of another position", "R2.3", positions=["middle"])
+    add_fault("a lane too many", "R2.1", positions=["last"])
+    add_fault("a missing batch", "R2.3", positions=["first", "last"])
+    add_fault("a batch too many", "R2.3", positions=["last"])
 
 
-def _choose_sources() -> Rows:
-    n = Network()
-    s = start_follower(n).expect_after(1_000, "sync_request 1 to 1").expect_after(1_000, "sync_request 1 to 1 2")
-    s.respond(1).expect_after(10, "sync_request 1 to 2")
-    s.wait(10).step(disconnect=2).expect("sync_request 1 to 3")
-    yield "Silence, an empty response and a disconnection each switch to the next validator", f"{FOLLOW}.2", s
+def _add_block_proofs(suite: Suite) -> None:
+    """Add cases for what a node does and does not need before it executes well-formed blocks."""
+    network = Network()
+    first, second, last = _make_run(network, faults={})
+    second = replace(second, finalization=network.finalize(second.header))
+    other_view = VoteKind.FINALIZE, last.header.epoch, last.header.view + 1, last.header.digest
+    certificates_by_fault = {
+        "no finalization": None,
+        "only a notarization": network.finalize(last.header, kind=VoteKind.NOTARIZE),
+        "the finalization of another block": network.finalize(replace(last.header, time_ms=1)),
+        "a finalization in another view": Certificate(*other_view, *network.sign_quorum(*other_view)),
+        "a finalization by two of four": network.finalize(last.header, signers=(0, 1)),
+        "a finalization with a forged signature": _forge(last.finalization),
+    }
+    for fault, certificate in certificates_by_fault.items():
+        name = f"A response whose last block has {fault} bans its sender"
+        scenario = suite.case(name, "R2.2 R2.5 p2p#requesting-blocks.4", start_follower(network))
+        scenario.respond(0, first, second, replace(last, finalization=certificate))
+        _expect_rejection(scenario)
 
-    first, second, third = n.grow(3)
-    s = start_follower(n).expect_after(1_000, "sync_request 1 to 1").respond(1, first).expect("sync_request 2 to 1")
-    s.wait(10).respond(0, first).expect().respond(1, second).expect("sync_request 3 to 1")
-    yield "A validator that supplies a block before the source becomes the source", f"{FOLLOW}.2", s
+    name = "A response that starts above the requested height is discarded without a ban"
+    scenario = suite.case(name, "R2", start_follower(network))
+    scenario.respond(0, second, last)
+    scenario.expect(height=0)
+    scenario.wait(10)
+    scenario.expect("sync_request 1 to 1")
+    scenario.respond(1, first, second, last)
+    scenario.expect(height=3)
 
-    s = start_follower(n).expect_after(1_000, "sync_request 1 to 1").respond(0, first).expect("sync_request 2 to 0")
-    s.wait(10).respond(1, first).expect().respond(0, second).expect("sync_request 3 to 0")
-    yield "A source that supplies a block first remains the source", f"{FOLLOW}.2", s
-
-    s = start_follower(n).expect_after(1_000, "sync_request 1 to 1").respond(0, first).expect("sync_request 2 to 0")
-    s.wait(10).respond(1, first, second, third).expect("sync_request 4 to 1")
-    yield "A source that answers at once, but supplies fewer blocks than another, is left", f"{FOLLOW}.2", s
-
-    n.grow(3)
-    data = encode(n.ledger.take_snapshot())
-    s = start_follower(n, "sync_request get_snapshot get_snapshot_chunk").wait(1_000)
-    s.respond(0, oldest=5).expect("sync_request 1 to 1").respond(1, oldest=5).expect("get_snapshot to 0 1 2 3")
-    _offer(s, n.make_manifest(data, 6), 1).expect("get_snapshot_chunk 6 0 to 1").wait(10).expect()
-    s.receive(1, SnapshotChunk(6, 0, data)).expect("sync_request 7 to 2", height=6)
-    yield "If the next block is pruned, the node installs a snapshot and requests the blocks above", f"{FOLLOW}.1", s
+    network = Network(has_l1=True)
+    scenario = suite.case("A block with a deposit is executed without the L1", "B4.11", start_follower(network))
+    item = network.make_inbox_item([deposit(rollup=1, recipient=BOB, gwei=5)])
+    scenario.respond(0, network.extend(item))
+    scenario.expect(height=1)
+    assert network.ledger.inbox[0] == 1, "the deposit must be executed"
 
 
-def _verify_snapshots() -> Rows:
-    n = Network(retain_heights=2)
-    n.extend(n.make_item())
-    n.extend(n.make_item(sequence=1))
-    snapshot = n.ledger.take_snapshot()
-    n.grow(3)
+def _add_sources(suite: Suite) -> None:
+    """Add cases for the choice of the validator that the node follows, which is its source."""
+    network = Network()
+    first, second, third = network.grow(3)
+
+    name = "Silence, an empty response and a disconnection each switch to the next validator"
+    scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+    scenario.expect_after(1_000, "sync_request 1 to 1")
+    scenario.expect_after(1_000, "sync_request 1 to 1 2")
+    scenario.respond(1)
+    scenario.expect_after(10, "sync_request 1 to 2")
+    scenario.wait(10)
+    scenario.step(disconnect=2)
+    scenario.expect("sync_request 1 to 3")
+
+    def add_comparison(name: str, *, faster: int, slower: int) -> None:
+        scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+        scenario.expect_after(1_000, "sync_request 1 to 1")
+        scenario.respond(faster, first)
+        scenario.expect(f"sync_request 2 to {faster}")
+        scenario.wait(10)
+        scenario.respond(slower, first)
+        scenario.expect_silence()
+        scenario.respond(faster, second)
+        scenario.expect(f"sync_request 3 to {faster}")
+
+    add_comparison("A validator that supplies a block before the source becomes the source", faster=1, slower=0)
+    add_comparison("A source that supplies a block first remains the source", faster=0, slower=1)
+
+    name = "A source that answers at once, but supplies fewer blocks than another, is left"
+    scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+    scenario.expect_after(1_000, "sync_request 1 to 1")
+    scenario.respond(0, first)
+    scenario.expect("sync_request 2 to 0")
+    scenario.wait(10)
+    scenario.respond(1, first, second, third)
+    scenario.expect("sync_request 4 to 1")
+
+    name = "If the next block is pruned, the node installs a snapshot and requests the blocks above"
+    observe = "sync_request get_snapshot get_snapshot_chunk"
+    scenario = suite.case(name, "p2p#requesting-blocks.1", start_follower(network, observe))
+    network.grow(3)
+    data = encode(network.ledger.take_snapshot())
+    scenario.wait(1_000)
+    scenario.respond(0, oldest=5)
+    scenario.expect("sync_request 1 to 1")
+    scenario.respond(1, oldest=5)
+    scenario.expect("get_snapshot to 0 1 2 3")
+    _offer(scenario, network.make_manifest(data, height=6))
+    scenario.expect("get_snapshot_chunk 6 0 to 1")
+    scenario.wait(10)
+    scenario.expect_silence()
+    scenario.receive(1, SnapshotChunk(height=6, index=0, data=data))
+    scenario.expect("sync_request 7 to 2", height=6)
+
+
+def _make_snapshot() -> tuple[Network, Snapshot]:
+    """Return a network at height 5 and its snapshot of height 2. Blocks 1 and 2 each decide a bundle."""
+    network = Network(retain_heights=2)
+    for sequence in range(2):
+        network.extend(network.make_item(sequence=sequence))
+    snapshot = network.ledger.take_snapshot()
+    network.grow(3)
+    return network, snapshot
+
+
+def _supply(scenario: Scenario, snapshot: Snapshot, providers: Sequence[int] = (1,)) -> None:
+    """Let the providers offer a snapshot of height 2, and let the first send its only chunk."""
     data = encode(snapshot)
-    manifest = n.make_manifest(data, 2)
+    _offer(scenario, scenario.network.make_manifest(data, height=2), providers)
+    if "get_snapshot_chunk" in scenario.input["observe"]:
+        scenario.expect(f"get_snapshot_chunk 2 0 to {providers[0]}")
+    scenario.receive(providers[0], SnapshotChunk(height=2, index=0, data=data))
 
-    def download(data: bytes, offered: bytes, *providers: int) -> Scenario:
-        s = _offer(Scenario(n, "get_snapshot_chunk"), n.make_manifest(offered, 2), *providers)
-        return s.expect("get_snapshot_chunk 2 0 to 1").receive(1, SnapshotChunk(2, 0, data))
 
-    yield (
-        "A snapshot that matches a certified commitment is installed",
-        "R2.6 R2.7",
-        download(data, data, 1).expect(height=2),
-    )
+def _break_link(manifest: SnapshotManifest, index: int) -> SnapshotManifest:
+    """Alter a manifest's commitments up to `index` and link them again, so that only the link above that breaks."""
+    commitments = list(manifest.chain.commitments)
+    commitments[0] = replace(commitments[0], exec_root=WRONG_DIGEST)
+    for child in range(1, index + 1):
+        commitments[child] = replace(commitments[child], exec_root=WRONG_DIGEST, parent=commitments[child - 1].digest)
+    return replace(manifest, chain=replace(manifest.chain, commitments=tuple(commitments)))
 
+
+def _add_manifests(suite: Suite) -> None:
+    """Add cases for the proof that a snapshot's block is certified."""
+    network, snapshot = _make_snapshot()
+
+    name = "A snapshot that matches a certified commitment is installed"
+    scenario = suite.case(name, "R2.6 R2.7", Scenario(network, "get_snapshot_chunk"))
+    _supply(scenario, snapshot)
+    scenario.expect(height=2)
+
+    manifest = network.make_manifest(encode(snapshot), height=2)
     chain = manifest.chain
-    invalid = {
+    manifests_by_fault = {
         "another header": replace(manifest, header=replace(manifest.header, time_ms=1)),
-        "a certificate by two of four": n.make_manifest(data, 2, (0, 1)),
+        "a certificate by two of four": network.make_manifest(encode(snapshot), height=2, signers=(0, 1)),
         "a forged signature": replace(manifest, chain=replace(chain, certificate=_forge(chain.certificate))),
         "a certificate for another block": replace(manifest, chain=replace(chain, commitments=chain.commitments[:3])),
+        "a broken first link": _break_link(manifest, 0),
+        "a broken middle link": _break_link(manifest, 1),
+        "a broken last link": _break_link(manifest, 2),
     }
-    for index, position in enumerate(POSITIONS):
-        commitments = list(chain.commitments)
-        for below in range(index, -1, -1):  # Only the link above `index` breaks.
-            commitments[below] = replace(commitments[below], exec_root=fill(9))
-        for above in range(1, index + 1):
-            commitments[above] = replace(commitments[above], parent=commitments[above - 1].digest)
-        invalid[f"a broken {position} link"] = replace(manifest, chain=replace(chain, commitments=tuple(commitments)))
-    for fault, faulty in invalid.items():
-        s = _offer(Scenario(n, "get_snapshot_chunk"), faulty, 1).expect(banned=[1])
-        yield f"A manifest with {fault} bans its sender before any chunk is requested", "R2.6", s
+    for fault, faulty in manifests_by_fault.items():
+        name = f"A manifest with {fault} bans its sender before any chunk is requested"
+        scenario = suite.case(name, "R2.6", Scenario(network, "get_snapshot_chunk"))
+        _offer(scenario, faulty)
+        scenario.expect(banned=[1])
 
-    def alter_state(index: int) -> Snapshot:
-        namespaces = list(snapshot.namespaces)
-        state = snapshot.namespaces[index].state
-        assert isinstance(state, tuple)
-        entries = tuple((key, 10**6 if ALICE.hex() in key and type(value) is int else value) for key, value in state[0])
-        namespaces[index] = replace(namespaces[index], state=(entries,))
-        return replace(snapshot, namespaces=tuple(namespaces))
 
-    genesis, parent, newest = snapshot.decided
+def _alter_balance(snapshot: Snapshot, *, namespace: int) -> Snapshot:
+    """Return a snapshot in which each of Alice's integers in a namespace is a million."""
+    namespaces = list(snapshot.namespaces)
+    state = namespaces[namespace].state
+    assert isinstance(state, tuple)
+    entries = tuple((key, 10**6 if ALICE.hex() in key and type(value) is int else value) for key, value in state[0])
+    namespaces[namespace] = replace(namespaces[namespace], state=(entries,))
+    return replace(snapshot, namespaces=tuple(namespaces))
+
+
+def _add_altered_snapshots(suite: Suite) -> None:
+    """Add cases in which a valid manifest leads to contents that its commitment does not cover."""
+    network, snapshot = _make_snapshot()
+    genesis, parent, newest = snapshot.decided  # Each is a commitment and the outcomes of its block.
+    altered_genesis = (replace(genesis[0], time_ms=1), ())
+    emptied_parent = (parent[0], ())
+    emptied_newest = (newest[0], ())
     system, rollup = snapshot.namespaces
     assert isinstance(system.state, tuple)
-    reordered = replace(system, state=(tuple(sorted(system.state[0])),))
-    for fault, altered in (
-        ("an altered system state", alter_state(0)),
-        ("entries that are not in tree order", replace(snapshot, namespaces=(reordered, rollup))),
-        ("a history that omits its last block", replace(snapshot, decided=(genesis, parent))),
-        ("an altered balance on a rollup", alter_state(1)),
-        ("no outcome in its last block", replace(snapshot, decided=(genesis, parent, (newest[0], ())))),
-        ("no outcome in an earlier block", replace(snapshot, decided=(genesis, (parent[0], ()), newest))),
-        (
-            "an altered old commitment",
-            replace(snapshot, decided=((replace(genesis[0], time_ms=1), ()), parent, newest)),
-        ),
-    ):
-        s = download(encode(altered), encode(altered), 1, 3).expect(banned=[1, 3], height=0)
-        s.forbid("R2.8", height=2)
-        yield f"A snapshot with {fault} bans all of its providers", "R2.7 R2.8 messages#snapshotmanifest.1", s
-
-    s = download(encode(alter_state(1)), data, 1).expect(banned=[1], height=0)
-    yield "A chunk that differs from the manifest bans its sender", "R2", s
-
-
-def _fetch_large_states() -> Rows:
-    sparse = Rollup(2, "sparse", "key_value", RollupKind.EMBEDDED, tuple((f"kv/{index}", 1) for index in range(10, 27)))
-    n = Network(rollups=[sparse], retain_heights=2)
-    n.extend(n.make_item())
-    n.grow(1)
-    snapshot = n.ledger.take_snapshot()
-    n.grow(3)
-    roots = tuple(replace(stored, state=stored.entry.state_root) for stored in snapshot.namespaces)
-    preimages = {
-        sha256(preimage).digest(): preimage for state in snapshot.states.values() for preimage in list_preimages(state)
+    reordered_system = replace(system, state=(tuple(sorted(system.state[0])),))
+    snapshots_by_fault = {
+        "an altered system state": _alter_balance(snapshot, namespace=0),
+        "entries that are not in tree order": replace(snapshot, namespaces=(reordered_system, rollup)),
+        "a history that omits its last block": replace(snapshot, decided=(genesis, parent)),
+        "an altered balance on a rollup": _alter_balance(snapshot, namespace=1),
+        "no outcome in its last block": replace(snapshot, decided=(genesis, parent, emptied_newest)),
+        "no outcome in an earlier block": replace(snapshot, decided=(genesis, emptied_parent, newest)),
+        "an altered old commitment": replace(snapshot, decided=(altered_genesis, parent, newest)),
     }
-    received = dict[bytes, bytes]()
-    responses = []
-    for root in roots:
-        while missing := read_tree(received, b"", root.entry.state_root, {}):
-            nodes = {digest: preimages[digest] for _, digest in missing}
-            request = GetStateNodes(2, root.namespace, tuple(missing))
-            responses.append(StateNodes(sha256(encode(request)).digest(), tuple(nodes.values())))
-            received |= nodes
+    for fault, altered in snapshots_by_fault.items():
+        name = f"A snapshot with {fault} bans all of its providers"
+        scenario = suite.case(name, "R2.7 R2.8 messages#snapshotmanifest.1", Scenario(network, "get_snapshot_chunk"))
+        _supply(scenario, altered, providers=[1, 3])
+        scenario.expect(banned=[1, 3], height=0)
+        scenario.forbid("R2.8", height=2)
 
-    def download(offered: Snapshot, *responses: StateNodes, max_inline_bytes: int = 0) -> Scenario:
-        s = Scenario(n, "get_state_nodes", max_inline_bytes=max_inline_bytes)
-        _offer(s, n.make_manifest(encode(offered), 2), 1).receive(1, SnapshotChunk(2, 0, encode(offered)))
-        for response in responses:
-            s.receive(1, response)
-        return s
+    name = "A chunk that differs from the manifest bans its sender"
+    scenario = suite.case(name, "R2", Scenario(network, "get_snapshot_chunk"))
+    _offer(scenario, network.make_manifest(encode(snapshot), height=2))
+    scenario.expect("get_snapshot_chunk 2 0 to 1")
+    scenario.receive(1, SnapshotChunk(height=2, index=0, data=encode(_alter_balance(snapshot, namespace=1))))
+    scenario.expect(banned=[1], height=0)
 
-    large = replace(snapshot, namespaces=roots)
-    *others, last = responses
-    yield (
-        "A snapshot is installed once its large states have arrived",
-        "R2.12",
-        download(large, *responses).expect(height=2),
-    )
-    for fault, wrong in ("an altered", (*last.preimages[:-1], b"node")), ("an additional", (*last.preimages, b"node")):
-        s = download(large, *others, replace(last, preimages=wrong)).expect(banned=[1], height=0)
-        yield f"A response with {fault} node bans its sender", "R2.11", s
-    s = download(large, *others, responses[0]).expect(height=0).forbid("R2.12", height=2)
-    s.receive(1, last).expect(height=2)
-    yield "A response to an earlier request for nodes is ignored", "R2.12", s
-    s = download(large).receive(2, responses[0]).receive(1, SnapshotChunk(2, 0, b"x")).expect()
-    s.receive(1, replace(responses[0], preimages=())).expect().receive(1, responses[0])
-    yield "Only the provider that was asked counts, and none that has responded without nodes", "R2.12", s.expect()
-    data = encode(large)
+
+class _LargeSnapshot:
+    """A snapshot of height 2 for a node that treats every state as large, and so downloads it as tree nodes."""
+
+    def __init__(self) -> None:
+        entries = tuple((f"kv/{index}", 1) for index in range(10, 27))
+        sparse = Rollup(2, "sparse", "key_value", RollupKind.EMBEDDED, entries)
+        self.network = Network(rollups=[sparse], retain_heights=2)
+        self.network.extend(self.network.make_item())
+        self.network.extend()
+        self.with_entries = self.network.ledger.take_snapshot()
+        self.network.grow(3)
+        roots = tuple(replace(stored, state=stored.entry.state_root) for stored in self.with_entries.namespaces)
+        self.with_roots = replace(self.with_entries, namespaces=roots)
+        self.chunk = SnapshotChunk(height=2, index=0, data=encode(self.with_roots))
+        self.manifest = self.network.make_manifest(self.chunk.data, height=2)
+
+    def start(self, observe: str = "get_state_nodes", max_inline_bytes: int = 0) -> Scenario:
+        """Return a full node that has requested offers."""
+        return Scenario(self.network, observe, max_inline_bytes=max_inline_bytes)
+
+    def list_responses(self) -> list[StateNodes]:
+        """Return the true responses to all requests for tree nodes, in the order of the requests."""
+        preimages: dict[bytes, bytes] = {}
+        for state in self.with_entries.states.values():
+            preimages |= {sha256(preimage).digest(): preimage for preimage in list_preimages(state)}
+        received: dict[bytes, bytes] = {}
+        responses = []
+        for stored in self.with_roots.namespaces:
+            while missing := read_tree(received, b"", stored.entry.state_root, {}):
+                nodes = {digest: preimages[digest] for _, digest in missing}
+                request = GetStateNodes(height=2, namespace=stored.namespace, nodes=tuple(missing))
+                responses.append(StateNodes(sha256(encode(request)).digest(), tuple(nodes.values())))
+                received |= nodes
+        return responses
+
+
+def _add_state_nodes(suite: Suite) -> None:
+    """Add cases for the responses that a download of large states accepts."""
+    large = _LargeSnapshot()
+    responses = large.list_responses()
+    last = responses[-1]
+
+    def start_before_last_response() -> Scenario:
+        scenario = large.start()
+        _supply(scenario, large.with_roots)
+        for response in responses[:-1]:
+            scenario.receive(1, response)
+        return scenario
+
+    name = "A snapshot is installed once its large states have arrived"
+    scenario = suite.case(name, "R2.12", start_before_last_response())
+    scenario.receive(1, last)
+    scenario.expect(height=2)
+
+    preimages_by_fault = {"an altered": (*last.preimages[:-1], b"node"), "an additional": (*last.preimages, b"node")}
+    for fault, preimages in preimages_by_fault.items():
+        scenario = suite.case(f"A response with {fault} node bans its sender", "R2.11", start_before_last_response())
+        scenario.receive(1, replace(last, preimages=preimages))
+        scenario.expect(banned=[1], height=0)
+
+    name = "A response to an earlier request for nodes is ignored"
+    scenario = suite.case(name, "R2.12", start_before_last_response())
+    scenario.receive(1, responses[0])
+    scenario.expect(height=0)
+    scenario.forbid("R2.12", height=2)
+    scenario.receive(1, last)
+    scenario.expect(height=2)
+
+    name = "Only the provider that was asked counts, and none that has responded without nodes"
+    scenario = suite.case(name, "R2.12", large.start())
+    _supply(scenario, large.with_roots)
+    scenario.receive(2, responses[0])
+    scenario.receive(1, replace(large.chunk, data=b"x"))
+    scenario.expect_silence()
+    scenario.receive(1, replace(responses[0], preimages=()))
+    scenario.expect_silence()
+    scenario.receive(1, responses[0])
+    scenario.expect_silence()
+
     for count in (1, len(responses) - 1):
-        s = Scenario(n, "get_state_nodes", max_inline_bytes=0)
+        name = f"A download resumes after a restart that follows response {count}"
+        scenario = suite.case(name, "R2.12", large.start())
         for part in (responses[:count], responses[count:]):
-            _offer(s.step(restart=True), n.make_manifest(data, 2), 1).receive(1, part[0]).receive(
-                1, SnapshotChunk(2, 0, data), wait=5
-            )
+            scenario.step(restart=True)
+            _offer(scenario, large.manifest)
+            scenario.receive(1, part[0])  # The node has not requested this yet.
+            scenario.receive(1, large.chunk, wait=5)
             for response in part:
-                s.receive(1, response, wait=5)
-        yield f"A download resumes after a restart that follows response {count}", "R2.12", s.wait(5).expect(height=2)
-    yield "A snapshot with the entries of a large state bans its providers", "R2", download(snapshot).expect(banned=[1])
-    s = download(replace(snapshot, namespaces=(snapshot.namespaces[0], *roots[1:])), max_inline_bytes=1 << 20)
-    yield "A snapshot with only the root of a small state bans its providers", "R2", s.expect(banned=[1])
-
-    manifest = n.make_manifest(data, 2)
-    chunk = SnapshotChunk(2, 0, data)
-    s = _offer(Scenario(n, "get_state_nodes", max_inline_bytes=0), manifest, 1, 2)
-    s.receive(1, replace(chunk, data=b"x")).step(connect=1).receive(2, chunk).expect("get_state_nodes 0 1 to 2")
-    yield "An excluded provider that reconnects is not asked for nodes", "R2", s
-
-    s = _offer(Scenario(n, "sync_request", max_inline_bytes=0), manifest, 1).wait(1_500).receive(1, chunk)
-    s.expect_after(500, "sync_request 1 to 0").receive(1, replace(responses[0], preimages=()))
-    s.step(wait=1_000).hello((0, 1), finalized_height=5).step(disconnect=0).step(connect=0)
-    _offer(s, manifest, 1).expect_after(2_000, "sync_request 1 *")
-    yield "Chunks and nodes together pause block sync for 2 s in each round", "R2", s
+                scenario.receive(1, response, wait=5)
+        scenario.wait(5)
+        scenario.expect(height=2)
 
 
-def _cross_epochs() -> Rows:
-    n = Network(epoch_ms=2_000)
-    first, closing, following = n.grow(3)
-    unproven = prove_by_last([first, closing, closing])[:2]
+def _add_state_providers(suite: Suite) -> None:
+    """Add cases in which the provider of a snapshot with large states is faulty or slow."""
+    large = _LargeSnapshot()
 
-    s = start_follower(n).respond(0, *unproven, epoch_change=n.end_epoch(0)).expect(height=2, epoch=1).wait(10)
-    yield (
-        "An epoch change replaces the finalization of the closing block",
-        "E6.10 R2.2",
-        s.respond(0, following).expect(height=3),
-    )
-    for fault, change in (
-        ("by two of four", n.end_epoch(0, (0, 1))),
-        ("of another block", n.end_epoch(0, block_digest=fill(9))),
-    ):
-        s = start_follower(n).respond(0, *unproven, epoch_change=change).expect(banned=[0], height=0)
-        yield f"An epoch change {fault} does not replace a finalization", "E6.10 R2.2", s
+    scenario = suite.case("A snapshot with the entries of a large state bans its providers", "R2", large.start())
+    _supply(scenario, large.with_entries)
+    scenario.expect(banned=[1])
 
-    for subject, block in (("a suffix block", n.make_block(closing.header)), ("the next epoch", following)):
-        s = start_follower(n).respond(0, first, closing, block).expect(banned=[0], height=0)
-        yield f"A response that continues with {subject} bans its sender", "E6.9", s
+    name = "A snapshot with only the root of a small state bans its providers"
+    scenario = suite.case(name, "R2", large.start(max_inline_bytes=1 << 20))
+    namespaces = (large.with_entries.namespaces[0], *large.with_roots.namespaces[1:])
+    _supply(scenario, replace(large.with_entries, namespaces=namespaces))
+    scenario.expect(banned=[1])
 
-    s = start_follower(n, "get_epoch_changes").respond(0, first, closing).expect("get_epoch_changes 0 to 0", epoch=0)
-    s.expect_after(500, "get_epoch_changes 0 to 1").receive(1, EpochChanges((n.end_epoch(0),))).expect(epoch=1)
-    yield (
-        "After the closing block, the node asks for the epoch change until it has it",
-        "E6.5 E5.10",
-        s.wait(900).expect(),
-    )
+    scenario = suite.case("An excluded provider that reconnects is not asked for nodes", "R2", large.start())
+    _offer(scenario, large.manifest, providers=[1, 2])
+    scenario.receive(1, replace(large.chunk, data=b"x"))
+    scenario.step(connect=1)
+    scenario.receive(2, large.chunk)
+    scenario.expect("get_state_nodes 0 1 to 2")
 
-    s = start_follower(n).receive(0, EpochChanges((n.end_epoch(0),))).expect(changes=1, epoch=0)
-    s.respond(0, first).expect(epoch=0).wait(10).respond(0, closing).expect(epoch=1)
-    yield "An epoch change does not end the epoch before the closing block is executed", "E5.10", s
-
-    s = start_follower(n).respond(0, first, closing).receive(0, EpochChanges((n.end_epoch(0, exec_root=fill(9)),)))
-    yield "An epoch change with another commitment raises the alarm", "E5.10", s.expect(alarm=True, epoch=0)
+    name = "Chunks and nodes together pause block sync for 2 s in each round"
+    scenario = suite.case(name, "R2", large.start("sync_request"))
+    _offer(scenario, large.manifest)
+    scenario.wait(1_500)
+    scenario.receive(1, large.chunk)
+    scenario.expect_after(500, "sync_request 1 to 0")
+    scenario.receive(1, replace(large.list_responses()[0], preimages=()))
+    scenario.wait(1_000)
+    scenario.hello((0, 1), finalized_height=5)
+    scenario.step(disconnect=0)
+    scenario.step(connect=0)
+    _offer(scenario, large.manifest)
+    scenario.expect_after(2_000, "sync_request 1 *")
 
 
-def _fetch_changes() -> Rows:
-    n = Network(epoch_ms=2_000, retain_heights=2)
+def _add_closing_blocks(suite: Suite) -> None:
+    """Add cases in which block sync reaches the end of an epoch."""
+    network = Network(epoch_ms=2_000)
+    first, closing, following = network.grow(3)
+    unproven = strip_finalizations([first, closing])
+
+    name = "An epoch change replaces the finalization of the closing block"
+    scenario = suite.case(name, "E6.10 R2.2", start_follower(network))
+    scenario.respond(0, *unproven, epoch_change=network.end_epoch(0))
+    scenario.expect(height=2, epoch=1)
+    scenario.wait(10)
+    scenario.respond(0, following)
+    scenario.expect(height=3)
+
+    changes_by_fault = {
+        "by two of four": network.end_epoch(0, signers=(0, 1)),
+        "of another block": network.end_epoch(0, block_digest=WRONG_DIGEST),
+    }
+    for fault, change in changes_by_fault.items():
+        name = f"An epoch change {fault} does not replace a finalization"
+        scenario = suite.case(name, "E6.10 R2.2", start_follower(network))
+        scenario.respond(0, *unproven, epoch_change=change)
+        scenario.expect(banned=[0], height=0)
+
+    for subject, block in {"a suffix block": network.make_block(closing.header), "the next epoch": following}.items():
+        name = f"A response that continues with {subject} bans its sender"
+        scenario = suite.case(name, "E6.9", start_follower(network))
+        scenario.respond(0, first, closing, block)
+        scenario.expect(banned=[0], height=0)
+
+    name = "After the closing block, the node asks for the epoch change until it has it"
+    scenario = suite.case(name, "E6.5 E5.10", start_follower(network, "get_epoch_changes"))
+    scenario.respond(0, first, closing)
+    scenario.expect("get_epoch_changes 0 to 0", epoch=0)
+    scenario.expect_after(500, "get_epoch_changes 0 to 1")
+    scenario.receive_changes(1, network.end_epoch(0))
+    scenario.expect(epoch=1)
+    scenario.wait(900)
+    scenario.expect_silence()
+
+    name = "An epoch change does not end the epoch before the closing block is executed"
+    scenario = suite.case(name, "E5.10", start_follower(network))
+    scenario.receive_changes(0, network.end_epoch(0))
+    scenario.expect(changes=1, epoch=0)
+    scenario.respond(0, first)
+    scenario.expect(epoch=0)
+    scenario.wait(10)
+    scenario.respond(0, closing)
+    scenario.expect(epoch=1)
+
+    scenario = suite.case("An epoch change with another commitment raises the alarm", "E5.10", start_follower(network))
+    scenario.respond(0, first, closing)
+    scenario.receive_changes(0, network.end_epoch(0, exec_root=WRONG_DIGEST))
+    scenario.expect(alarm=True, epoch=0)
+
+
+def _add_later_offers(suite: Suite) -> None:
+    """Add cases for an offer from epoch 2, in which validators 0 and 1 have only half of their former power."""
+    network = Network(epoch_ms=2_000, retain_heights=2)
     unbond = Operation("unbond", (STAKE_UNIT,))
-    n.extend(*(n.make_item(make_leg(0, unbond, signer=owner), payer=owner) for owner in (ALICE, BOB)))
-    n.grow(4)
-    assert sorted(validator.power for validator in n.ledger.get_committee(2).validators) == [1, 1, 2, 2]
-    data = encode(n.ledger.take_snapshot())
-    changes = (n.end_epoch(0), n.end_epoch(1))
-    manifest = n.make_manifest(data, 5, (0, 2, 3))
+    items = [network.make_item(make_leg(0, unbond, signer=owner), payer=owner) for owner in (ALICE, BOB)]
+    network.extend(*items)
+    network.grow(4)
+    assert sorted(validator.power for validator in network.ledger.get_committee(2).validators) == [1, 1, 2, 2]
+    data = encode(network.ledger.take_snapshot())
+    changes = [network.end_epoch(0), network.end_epoch(1)]
 
-    def offer(manifest: SnapshotManifest, *providers: int) -> Scenario:
-        s = _offer(Scenario(n, "get_epoch_changes get_snapshot_chunk epoch_changes"), manifest, *providers)
-        return s.expect(f"get_epoch_changes 0 to {providers[0]}")
+    def start_with_offer(*, providers: Sequence[int], signers: Sequence[int] = (0, 2, 3)) -> Scenario:
+        scenario = Scenario(network, "get_epoch_changes get_snapshot_chunk epoch_changes")
+        _offer(scenario, network.make_manifest(data, height=5, signers=signers), providers)
+        scenario.expect(f"get_epoch_changes 0 to {providers[0]}")
+        return scenario
 
-    s = offer(manifest, 1, 3).expect_after(500, "get_epoch_changes 0 to 3")
-    s.receive(3, EpochChanges(changes[:1])).expect("get_epoch_changes 1 to 1")
-    s.receive(1, EpochChanges(changes[1:])).expect("get_snapshot_chunk 5 0 to 1")
-    s.receive(1, SnapshotChunk(5, 0, data)).expect(height=5, epoch=2)
-    s.receive(0, GetEpochChanges(0)).expect("epoch_changes 0 1 to 0")
-    yield "An offer of a later epoch waits for its committee, and the changes outlast the blocks", "E6.4 E6.7 E6.11", s
+    name = "An offer of a later epoch waits for its committee, and the changes outlast the blocks"
+    scenario = suite.case(name, "E6.4 E6.7 E6.11", start_with_offer(providers=[1, 3]))
+    scenario.expect_after(500, "get_epoch_changes 0 to 3")
+    scenario.receive_changes(3, changes[0])
+    scenario.expect("get_epoch_changes 1 to 1")
+    scenario.receive_changes(1, changes[1])
+    scenario.expect("get_snapshot_chunk 5 0 to 1")
+    scenario.receive(1, SnapshotChunk(height=5, index=0, data=data))
+    scenario.expect(height=5, epoch=2)
+    scenario.receive(0, GetEpochChanges(first=0))
+    scenario.expect("epoch_changes 0 1 to 0")
 
-    s = offer(n.make_manifest(data, 5), 1).receive(1, EpochChanges(changes)).expect(banned=[1], changes=2)
-    yield "An offer whose signers were a quorum only in earlier epochs bans its sender", "E6.11", s
+    name = "An offer whose signers were a quorum only in earlier epochs bans its sender"
+    scenario = suite.case(name, "E6.11", start_with_offer(providers=[1], signers=(0, 1, 2)))
+    scenario.receive_changes(1, *changes)
+    scenario.expect(banned=[1], changes=2)
 
-    for position in (0, 1):
-        forged = list(changes)
-        forged[position] = n.end_epoch(position, (0, 1))
-        s = offer(manifest, 1, 3).receive(1, EpochChanges(tuple(forged)))
-        s.expect(f"get_epoch_changes {position} to 3", banned=[1], changes=position)
-        yield f"An invalid end of epoch {position} bans its sender after the earlier ones are stored", "E6.6", s
+    for epoch in (0, 1):
+        name = f"An invalid end of epoch {epoch} bans its sender after the earlier ones are stored"
+        scenario = suite.case(name, "E6.6", start_with_offer(providers=[1, 3]))
+        forged = changes.copy()
+        forged[epoch] = network.end_epoch(epoch, signers=(0, 1))
+        scenario.receive_changes(1, *forged)
+        scenario.expect(f"get_epoch_changes {epoch} to 3", banned=[1], changes=epoch)
 
-    s = offer(manifest, 1).receive(1, EpochChanges(changes[1:])).expect(changes=0)
-    yield "An epoch change that skips an epoch is not stored", "E6.6", s
+    scenario = suite.case("An epoch change that skips an epoch is not stored", "E6.6", start_with_offer(providers=[1]))
+    scenario.receive_changes(1, changes[1])
+    scenario.expect(changes=0)
 
 
-def _trust() -> Rows:
-    """Epoch 0 is trusted until 4,000 ms, and epoch 1 until 6,000 ms."""
-    n = Network(epoch_ms=2_000, unbonding_ms=3_000, retain_heights=1, has_open_staking=True)
-    n.grow(1)
-    old = encode(n.ledger.take_snapshot())
-    n.grow(2)
-    new = encode(n.ledger.take_snapshot())
-    n.grow(1)
-    changes = (n.end_epoch(0), n.end_epoch(1))
-    trusts = [{"epoch": epoch, "digest": to_hex(change.commitment.digest)} for epoch, change in enumerate(changes)]
+def _make_open_network() -> Network:
+    """Return a network whose epoch 0 is trusted until 4,000 ms, and epoch 1 until 6,000 ms. Each has two blocks."""
+    return Network(epoch_ms=2_000, unbonding_ms=3_000, retain_heights=1, has_open_staking=True)
 
-    s = Scenario(n, "get_epoch_changes", trust=trusts[0]).expect("get_epoch_changes 0 to 0")
-    s.receive(0, EpochChanges((n.end_epoch(0, exec_root=fill(9)),)))
-    s.expect("get_epoch_changes 0 to 1", banned=[0], changes=0).receive(1, EpochChanges(changes[:1])).expect(changes=1)
-    yield "A validly signed epoch change that contradicts the trusted epoch bans its sender", "E13.1", s
 
-    s = Scenario(n, "sync_request get_snapshot", trust=trusts[1]).expect().wait(1_100).expect()
-    s.receive(2, EpochChanges(changes[:1])).expect(changes=1).wait(1_100).expect()
-    s.forbid("E13.2", sent={"sync_request *": "*"}).forbid("E13.2", sent={"get_snapshot": "*"})
-    s.receive(2, EpochChanges(changes[1:])).expect("get_snapshot to 0 1 2 3").receive(ALL, NO_OFFER)
-    yield "Nothing is requested before the end of the trusted epoch", "E13.2", s.expect("sync_request 1 to 0")
+def _trust(network: Network, *, epoch: int) -> Json:
+    """Return the input with which the operator vouches for the end of an epoch."""
+    return {"epoch": epoch, "digest": to_hex(network.end_epoch(epoch).commitment.digest)}
 
-    for subject, start_ms, trust, height, is_installed in (
-        ("that the genesis committee still vouches for", 3_999, None, 1, True),
-        ("after the trusting period of the genesis committee", 4_000, None, 1, False),
-        ("of a recent epoch without a trusted epoch", 5_000, None, 3, False),
-        ("of the epoch after the trusted one", 5_999, trusts[0], 3, True),
-        ("of the expired trusted epoch itself", 5_000, trusts[0], 1, False),
-        ("after the trusting period of the trusted epoch's successor", 6_000, trusts[0], 3, False),
-    ):
-        s = Scenario(n, "", start_ms=start_ms, trust=trust)
-        data = old if height == 1 else new
-        _offer(s.receive(0, EpochChanges(changes[:1])), n.make_manifest(data, height), 1)
-        s.receive(1, SnapshotChunk(height, 0, data)).expect(height=height * is_installed).is_negative = not is_installed
-        yield f"A snapshot {subject} is {'installed' if is_installed else 'ignored'}", "E13.3", s
 
-    s = Scenario(n, "sync_request", start_ms=4_000).expect().receive(0, EpochChanges(changes[:1])).wait(1_100)
-    s.forbid("E13.4", sent={"sync_request *": "*"})
-    yield "No block is requested after the trusting period of the genesis committee", "E13.4", s.expect()
+def _add_trusted_epochs(suite: Suite) -> None:
+    """Add cases in which the node first obtains the end of the epoch that its operator trusts."""
+    network = _make_open_network()
+    network.grow(4)
 
-    s = Scenario(n, "sync_request", start_ms=4_000, trust=trusts[0]).receive(0, EpochChanges(changes[:1]))
-    s.receive(ALL, NO_OFFER).expect("sync_request 1 to 0")
-    yield "Old blocks are requested once a recent epoch is trusted", "E13.4", s
-    s = _offer(Scenario(n, "get_snapshot_chunk", start_ms=3_999).wait(1), n.make_manifest(old, 1), 3)
-    yield "An offer is ignored if the trusting period has ended since its request", "E13.3", s.expect()
+    name = "A validly signed epoch change that contradicts the trusted epoch bans its sender"
+    scenario = suite.case(name, "E13.1", Scenario(network, "get_epoch_changes", trust=_trust(network, epoch=0)))
+    scenario.expect("get_epoch_changes 0 to 0")
+    scenario.receive_changes(0, network.end_epoch(0, exec_root=WRONG_DIGEST))
+    scenario.expect("get_epoch_changes 0 to 1", banned=[0], changes=0)
+    scenario.receive_changes(1, network.end_epoch(0))
+    scenario.expect(changes=1)
 
-    s = Scenario(Network(epoch_ms=2_000, unbonding_ms=3_000), "sync_request", start_ms=4_000).receive(ALL, NO_OFFER)
-    yield "With closed staking, blocks are requested at any age", "E13.4", s.expect("sync_request 1 to 0")
+    name = "Nothing is requested before the end of the trusted epoch"
+    scenario = suite.case(name, "E13.2", Scenario(network, "sync_request get_snapshot", trust=_trust(network, epoch=1)))
+    scenario.expect_silence()
+    scenario.wait(1_100)
+    scenario.expect_silence()
+    scenario.receive_changes(2, network.end_epoch(0))
+    scenario.expect(changes=1)
+    scenario.wait(1_100)
+    scenario.expect_silence()
+    scenario.forbid("E13.2", sent={"sync_request *": "*"})
+    scenario.forbid("E13.2", sent={"get_snapshot": "*"})
+    scenario.receive_changes(2, network.end_epoch(1))
+    scenario.expect("get_snapshot to 0 1 2 3")
+    scenario.receive(ALL, NO_OFFER)
+    scenario.expect("sync_request 1 to 0")
 
-    n = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
-    blocks = n.grow(4)
-    s = start_follower(n).respond(0, blocks[0]).receive(0, EpochChanges((n.end_epoch(0),)))
+
+def _add_trusting_periods(suite: Suite) -> None:
+    """Add cases for the snapshots and blocks that a node accepts around the end of a trusting period."""
+    network = _make_open_network()
+    snapshots = {}
+    for height in range(1, 5):
+        network.extend()
+        snapshots[height] = encode(network.ledger.take_snapshot())
+    trust = _trust(network, epoch=0)
+
+    def add_snapshot(subject: str, *, start_ms: int, trust: Json = None, height: int, is_installed: bool) -> None:
+        name = f"A snapshot {subject} is {'installed' if is_installed else 'ignored'}"
+        scenario = suite.case(
+            name, "E13.3", Scenario(network, start_ms=start_ms, trust=trust), is_negative=not is_installed
+        )
+        scenario.receive_changes(0, network.end_epoch(0))
+        _offer(scenario, network.make_manifest(snapshots[height], height))
+        scenario.receive(1, SnapshotChunk(height, index=0, data=snapshots[height]))
+        scenario.expect(height=height if is_installed else 0)
+
+    add_snapshot("that the genesis committee still vouches for", start_ms=3_999, height=1, is_installed=True)
+    add_snapshot("after the trusting period of the genesis committee", start_ms=4_000, height=1, is_installed=False)
+    add_snapshot("of a recent epoch without a trusted epoch", start_ms=5_000, height=3, is_installed=False)
+    add_snapshot("of the epoch after the trusted one", start_ms=5_999, trust=trust, height=3, is_installed=True)
+    add_snapshot("of the expired trusted epoch itself", start_ms=5_000, trust=trust, height=1, is_installed=False)
+    add_snapshot(
+        "after the trusting period of the trusted epoch's successor",
+        start_ms=6_000,
+        trust=trust,
+        height=3,
+        is_installed=False,
+    )
+
+    name = "No block is requested after the trusting period of the genesis committee"
+    scenario = suite.case(name, "E13.4", Scenario(network, "sync_request", start_ms=4_000))
+    scenario.expect_silence()
+    scenario.receive_changes(0, network.end_epoch(0))
+    scenario.wait(1_100)
+    scenario.expect_silence()
+    scenario.forbid("E13.4", sent={"sync_request *": "*"})
+
+    name = "Old blocks are requested once a recent epoch is trusted"
+    scenario = suite.case(name, "E13.4", Scenario(network, "sync_request", start_ms=4_000, trust=trust))
+    scenario.receive_changes(0, network.end_epoch(0))
+    scenario.receive(ALL, NO_OFFER)
+    scenario.expect("sync_request 1 to 0")
+
+    name = "An offer is ignored if the trusting period has ended since its request"
+    scenario = suite.case(name, "E13.3", Scenario(network, "get_snapshot_chunk", start_ms=3_999))
+    scenario.wait(1)
+    _offer(scenario, network.make_manifest(snapshots[1], height=1), providers=[3])
+    scenario.expect_silence()
+
+    name = "With closed staking, blocks are requested at any age"
+    network = Network(epoch_ms=2_000, unbonding_ms=3_000)
+    scenario = suite.case(name, "E13.4", start_follower(network, start_ms=4_000))
+    scenario.expect("sync_request 1 to 0")
+
+    name = "A node with blocks resumes after the trusting period, unless as many epochs have passed"
+    network = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
+    blocks = network.grow(4)
+    scenario = suite.case(name, "E13.4", start_follower(network))
+    scenario.respond(0, blocks[0])
+    scenario.receive_changes(0, network.end_epoch(0))
     for peer in ALL:
-        s.step(disconnect=peer)
-    s.wait(7_000)
-    s.step(connect=1).expect("sync_request 2 to 1", height=1)
-    s.receive(1, EpochChanges((n.end_epoch(1),))).step(disconnect=1).wait(5_000)
-    s.step(connect=2).expect()
-    yield "A node with blocks resumes after the trusting period, unless as many epochs have passed", "E13.4", s
+        scenario.step(disconnect=peer)
+    scenario.wait(7_000)
+    scenario.step(connect=1)
+    scenario.expect("sync_request 2 to 1", height=1)
+    scenario.receive_changes(1, network.end_epoch(1))
+    scenario.step(disconnect=1)
+    scenario.wait(5_000)
+    scenario.step(connect=2)
+    scenario.expect_silence()

@@ -9,9 +9,9 @@ from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.generators.execution.scenario import fail, leg, op, put
 from sequencer_spec.generators.replication.rollups import OTHER, OWN, RollupScenario
-from sequencer_spec.generators.replication.scenario import Rows
-from sequencer_spec.generators.samples import bind, fill, make_transaction, sign_as_sender
-from sequencer_spec.types.attestation import BundleVerdict, RootAttestation, Verdict
+from sequencer_spec.generators.replication.scenario import WRONG_DIGEST, Suite
+from sequencer_spec.generators.samples import bind, make_transaction, sign_as_sender
+from sequencer_spec.types.attestation import BundleVerdict, RootAttestation
 from sequencer_spec.types.bundle import TimeWindow
 from sequencer_spec.types.primitives import Digest
 
@@ -19,203 +19,301 @@ CHAIN_ID = 902
 VALID_UNTIL = 1_800_001_000
 
 
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (_simulate, _seal, _recover, _lose_blocks, _forget_results, _limit_results, _build_many):
-        yield from group()
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module."""
+    _add_simulations(suite)
+    _add_delayed_verdicts(suite)
+    _add_roots(suite)
+    _add_audits(suite)
+    _add_recoveries(suite)
+    _add_long_histories(suite)
 
 
-def _start(observe: str, **options: Any) -> RollupScenario:
-    return RollupScenario(
-        observe, {"vm": "geth", "state": (), "chain_id": CHAIN_ID, "gas_per_second": 2**22}, **options
-    )
+class GethScenario(RollupScenario):
+    """A scenario in which `OWN` is a geth rollup. A transaction reverts if an earlier one had the same data."""
+
+    def __init__(self, observe: str, **options: Any) -> None:
+        geth = {"vm": "geth", "state": (), "chain_id": CHAIN_ID, "gas_per_second": 2**22}
+        super().__init__(observe, own=geth, **options)
+
+    def add_bound(self, *, nonce: int, data: bytes = b"", sender: str = "alice", **options: Any) -> Digest:
+        """Put a bundle of one bound transaction, which needs a verdict, in the next block and return its id."""
+        unsigned = make_transaction(sender, chain_id=CHAIN_ID, nonce=nonce, data=data)
+        (signed,) = bind(EvmTerms(VALID_UNTIL), unsigned, network_id=self.genesis.network_id)
+        window = TimeWindow(0, 1_000 * VALID_UNTIL + 999)
+        return self.add_bundle(leg(OWN, window, op("transact", signed.gas), entries=[signed.raw]), **options)
+
+    def add_plain(self, *, nonce: int, data: bytes = b"") -> Digest:
+        """Put the wrapper of a plain transaction, which needs no verdict, in the next block and return its id."""
+        signed = sign_as_sender(make_transaction(chain_id=CHAIN_ID, nonce=nonce, data=data))
+        return self.add_bundle(leg(OWN, op("transact", signed.gas), entries=[signed.raw]), within=0)
+
+    def deliver_plain_blocks(self, count: int) -> None:
+        """Deliver blocks with one plain transaction each, in a single step that observes nothing."""
+        blocks = []
+        for _ in range(count):
+            self.add_plain(nonce=0)
+            blocks.append(self.extend())
+        self.deliver(*blocks, observe=[])
+
+    def make_roots(self) -> RootAttestation:
+        """Return the rollup's roots, with the hash of the client's newest block."""
+        return replace(make_root_attestation(self.state, OWN), receipt_root=self.node.client_chain.hashes[-1])
 
 
-def _wrap(s: RollupScenario, nonce: int, data: bytes = b"", sender: str = "alice", **options: Any) -> Digest:
-    """Add a bundle of one transaction, which reverts if its data has been used."""
-    unsigned = make_transaction(sender, chain_id=CHAIN_ID, nonce=nonce, data=data)
-    (signed,) = bind(EvmTerms(VALID_UNTIL), unsigned, network_id=s.genesis.network_id)
-    return s.add(
-        leg(OWN, TimeWindow(0, 1_000 * VALID_UNTIL + 999), op("transact", signed.gas), entries=[signed.raw]), **options
-    )
+def _add_simulations(suite: Suite) -> None:
+    """Add cases for the transactions that precede a bundle when the client simulates it."""
+    name = "A simulation has the plain transactions and the bundles that get a YES"
+    scenario = suite.case(name, "A38.7 A14.1", GethScenario("verdict"))
+    scenario.add_plain(nonce=0, data=b"a")
+    reverted = scenario.add_bound(nonce=1, data=b"a")
+    refused = scenario.add_bound(nonce=2)
+    first = scenario.add_bound(nonce=1, data=b"b")
+    scenario.add_plain(nonce=2, data=b"a")
+    scenario.add_plain(nonce=9)
+    second = scenario.add_bound(nonce=3, data=b"c")
+    third = scenario.add_bound(nonce=0, data=b"c", sender="bob")
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[first, second], no=[reverted, refused, third])
+    scenario.deliver_block(scenario.predict(reverted))
+    scenario.restart()
+    scenario.expect_verdicts(yes=[first, second], no=[refused, third])
+
+    name = "A bundle that is predicted to abort gets a verdict, but later ones do not see it"
+    scenario = suite.case(name, "A38 A14.6", GethScenario("verdict"))
+    dep = scenario.add_bundle(fail(OTHER))
+    first = scenario.add_bound(nonce=0)
+    second = scenario.add_bound(nonce=1, data=b"a", deps=(dep,))
+    third = scenario.add_bound(nonce=1, data=b"a")
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[first, second], no=[third])
+    scenario.gossip(scenario.predict(dep, OTHER))
+    scenario.expect_verdicts(yes=[third])
+    scenario.step(client="slow")
+    scenario.restart()
+    scenario.gossip(scenario.predict(dep, OTHER))
+    scenario.step(client="ready")
+    scenario.expect_verdicts(yes=[first, second, third])
 
 
-def _wrap_plain(s: RollupScenario, nonce: int, data: bytes = b"") -> Digest:
-    signed = sign_as_sender(make_transaction(chain_id=CHAIN_ID, nonce=nonce, data=data))
-    return s.add(leg(OWN, op("transact", signed.gas), entries=[signed.raw]), within=0)
+def _add_delayed_verdicts(suite: Suite) -> None:
+    """Add cases in which the client is slow or has failed, or the rollup is suspended."""
+    name = "A verdict waits until a block has taken the bundle and the client has built its parent"
+    scenario = suite.case(name, "A38.2", GethScenario("verdict"))
+    first = scenario.add_bound(nonce=0)
+    scenario.deliver_block()
+    second = scenario.add_bound(nonce=1)
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.deliver_block(scenario.predict(first))
+    scenario.expect_verdicts(yes=[second])
+    third = scenario.add_bound(nonce=2)
+    yes = scenario.predict(second)
+    scenario.step(client="slow")
+    scenario.deliver_block(yes)
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.step(client="ready")
+    scenario.expect_verdicts(yes=[third])
+
+    name = "The bundles that were pending at a suspension get their verdicts"
+    scenario = suite.case(name, "A38.2 A14.1", GethScenario("verdict"))
+    scenario.add_bundle(put(OTHER), within=6)
+    scenario.add_bound(nonce=0, within=6)
+    scenario.deliver_block()
+    scenario.deliver_at_once(4)
+    first = scenario.add_bound(nonce=0)
+    scenario.add_plain(nonce=1)
+    second = scenario.add_bound(nonce=2)
+    scenario.deliver_blocks(2)
+    scenario.expect_verdicts(yes=[first, second])
+
+    name = "An executor signs nothing from an error of its client until that works again"
+    scenario = suite.case(name, "A38.2", GethScenario("verdict roots"))
+    scenario.add_plain(nonce=0)
+    scenario.deliver_blocks(2)
+    scenario.step(client="failed")
+    scenario.add_bound(nonce=1)
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.step(client="failed")
+    scenario.step(client="ready")
+    scenario.expect_published(["roots 3", "verdict"])
+
+    name = "A plain wrapper on a suspended rollup is still predicted to commit"
+    scenario = suite.case(name, "A14.1", GethScenario("verdict", key="other-a", executes=OTHER))
+    scenario.add_bound(nonce=0, within=6)
+    scenario.deliver_at_once(4)
+    scenario.add_bound(nonce=1)
+    wrapper = scenario.add_plain(nonce=2)
+    scenario.add_bundle(put(OTHER), deps=(wrapper,))
+    scenario.add_bundle(put(OTHER))
+    scenario.deliver_blocks(3)
+    scenario.expect_published([])
 
 
-def _add_plain(s: RollupScenario, nonce: int, data: bytes = b"") -> RollupScenario:
-    _wrap_plain(s, nonce, data)
-    return s
+def _add_roots(suite: Suite) -> None:
+    """Add cases in which roots wait until a block is sealed and built."""
+    name = "Roots carry the hash of the last sealed block, and wait until the client has built it"
+    scenario = suite.case(name, "A38.3 A13.8", GethScenario("roots"))
+    scenario.add_plain(nonce=0, data=b"a")
+    scenario.add_plain(nonce=1, data=b"a")
+    first = scenario.add_bound(nonce=2, data=b"a")
+    second = scenario.add_bound(nonce=2)
+    scenario.deliver_block()
+    scenario.deliver_block(scenario.predict(first), scenario.predict(second))
+    scenario.expect_published(["roots 2"])
+    scenario.add_plain(nonce=3)
+    scenario.deliver_block()
+    scenario.deliver_block(scenario.make_roots())
+    scenario.expect_published(["roots 4"])
+    scenario.deliver_block(scenario.make_roots())
+    scenario.add_plain(nonce=4)
+    scenario.deliver_block()
+    scenario.step(client="slow")
+    scenario.add_plain(nonce=5)
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.step(restart=True)
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.step(client="ready")
+    scenario.expect_published(["roots 8"])
+
+    name = "A decision makes no roots due until its block is sealed"
+    scenario = suite.case(name, "A13.8", GethScenario("roots"))
+    scenario.network.block_interval_ms = 250
+    bundle = scenario.add_bound(nonce=0)
+    scenario.deliver_block()
+    scenario.deliver_block(scenario.predict(bundle))
+    scenario.expect_published([])
+    scenario.deliver_blocks(2)
+    scenario.expect_published(["roots 4"])
+
+    name = "Sealing a block makes roots due in the middle of a second"
+    scenario = suite.case(name, "A13.8", GethScenario("roots"))
+    scenario.network.block_interval_ms = 250
+    bundle = scenario.add_bound(nonce=0)
+    scenario.deliver_at_once(8)
+    scenario.deliver_block(scenario.predict(bundle))
+    scenario.expect_published(["roots 9"])
+
+    name = "Roots are signed as soon as their block is built"
+    scenario = suite.case(name, "A38.3", GethScenario("roots"))
+    scenario.add_plain(nonce=0)
+    scenario.deliver_block()
+    scenario.step(client="slow")
+    scenario.deliver_block()
+    scenario.expect_published([])
+    scenario.step(client="ready")
+    scenario.expect_published(["roots 2"])
 
 
-def _simulate() -> Rows:
-    s = _add_plain(_start("verdict"), 0, b"a")
-    reverted = _wrap(s, 1, b"a")
-    refused = _wrap(s, 2)
-    first = _wrap(s, 1, b"b")
-    second = _wrap(_add_plain(_add_plain(s, 2, b"a"), 9), 3, b"c")
-    third = _wrap(s, 0, b"c", "bob")
-    s.block().expect_verdicts(first, second, no=[reverted, refused, third])
-    s.block(s.predict(reverted)).restart().expect_verdicts(first, second, no=[refused, third])
-    yield "A simulation has the plain transactions and the bundles that get a YES", "A38.7 A14.1", s
+def _add_audits(suite: Suite) -> None:
+    """Add cases in which the client contradicts what the other executors have certified."""
+    for failure, nonce in {"reverts": 1, "is refused": 2}.items():
+        name = f"A committed bundle that {failure} freezes the rollup"
+        scenario = suite.case(name, "A38.5 A12.2", GethScenario("roots verdict"), is_negative=True)
+        scenario.add_plain(nonce=0, data=b"a")
+        failing = scenario.add_bound(nonce=nonce, data=b"a")
+        scenario.deliver_block()
+        scenario.add_bound(nonce=0, sender="bob")
+        scenario.deliver_block(scenario.make_false_yes(failing))
+        scenario.deliver_block()
+        scenario.expect_published([])
+        scenario.step(restart=True)
+        scenario.deliver_block()
+        scenario.expect_published([])
 
-    s = _start("verdict")
-    dep = s.add(fail(OTHER))
-    first = _wrap(s, 0)
-    second = _wrap(s, 1, b"a", deps=(dep,))
-    third = _wrap(s, 1, b"a")
-    s.block().expect_verdicts(first, second, no=[third]).gossip(s.predict(dep, OTHER)).expect_verdicts(third)
-    s.step(client="slow").restart().gossip(s.predict(dep, OTHER)).step(client="ready").expect_verdicts(
-        first, second, third
-    )
-    yield "A bundle that is predicted to abort gets a verdict, but later ones do not see it", "A38 A14.6", s
-
-    first = _wrap(s := _start("verdict"), 0)
-    second = _wrap(s.block(), 1)
-    s.block().expect_verdicts().block(s.predict(first)).expect_verdicts(second)
-    third = _wrap(s, 2)
-    yes = s.predict(second)
-    s.step(client="slow").block(yes).block().expect_verdicts().step(client="ready").expect_verdicts(third)
-    yield "A verdict waits until a block has taken the bundle and the client has built its parent", "A38.2", s
-
-    s = _start("verdict")
-    s.add(put(OTHER), within=6)
-    _wrap(s, 0, within=6)
-    s.block().skip(4)
-    first = _wrap(s, 0)
-    second = _wrap(_add_plain(s, 1), 2)
-    s.idle(2).expect_verdicts(first, second)
-    yield "The bundles that were pending at a suspension get their verdicts", "A38.2 A14.1", s
-
-    s = _add_plain(_start("verdict roots"), 0).idle(2).step(client="failed")
-    _wrap(s, 1)
-    s.block().expect_published().step(client="failed").step(client="ready").expect_published("roots 3", "verdict")
-    yield "An executor signs nothing from an error of its client until that works again", "A38.2", s
-
-    _wrap(s := _start("verdict", key="other-a", executes=OTHER), 0, within=6)
-    _wrap(s.skip(4), 1)
-    s.add(put(OTHER), deps=(_wrap_plain(s, 2),))
-    s.add(put(OTHER))
-    yield "A plain wrapper on a suspended rollup is still predicted to commit", "A14.1", s.idle(3).expect_verdicts()
+    name = "Another certified hash freezes the rollup"
+    scenario = suite.case(name, "A38.6", GethScenario("roots"), is_negative=True)
+    scenario.add_plain(nonce=0)
+    scenario.deliver_blocks(2)
+    scenario.deliver_block(replace(scenario.make_roots(), receipt_root=WRONG_DIGEST), b"item")
+    scenario.expect_published([])
 
 
-def _seal() -> Rows:
-    s = _add_plain(_add_plain(_start("roots"), 0, b"a"), 1, b"a")
-    first = _wrap(s, 2, b"a")
-    second = _wrap(s, 2)
-    s.block().block(s.predict(first), s.predict(second)).expect_published("roots 2")
-    _add_plain(s, 3).block().block(_get_roots(s)).expect_published("roots 4").block(_get_roots(s))
-    _add_plain(s, 4).block().step(client="slow")
-    _add_plain(s, 5).block().expect_published().step(restart=True).block().expect_published()
-    s.step(client="ready").expect_published("roots 8")
-    yield "Roots carry the hash of the last sealed block, and wait until the client has built it", "A38.3 A13.8", s
+def _add_recoveries(suite: Suite) -> None:
+    """Add cases in which the node or its client has lost or missed blocks."""
+    name = "A client that is ahead of the node gives no verdict"
+    scenario = suite.case(name, "A38.2", GethScenario("verdict"))
+    first = scenario.add_bound(nonce=0)
+    scenario.deliver_block()
+    second = scenario.add_bound(nonce=1)
+    scenario.deliver_block(scenario.predict(first))
+    scenario.step(restart="without_blocks")
+    scenario.deliver(scenario.network.blocks[0])
+    scenario.expect_published([])
+    scenario.deliver(scenario.network.blocks[1])
+    scenario.expect_verdicts(yes=[second])
 
-    s = _start("roots")
-    s.network.block_interval_ms = 250
-    bundle = _wrap(s, 0)
-    s.block().block(s.predict(bundle)).expect_published().idle(2).expect_published("roots 4")
-    yield "A decision makes no roots due until its block is sealed", "A13.8", s
-
-    s = _start("roots")
-    s.network.block_interval_ms = 250
-    bundle = _wrap(s, 0)
-    s.skip(8).block(s.predict(bundle)).expect_published("roots 9")
-    yield "Sealing a block makes roots due in the middle of a second", "A13.8", s
-
-    s = _add_plain(_start("roots"), 0).block().step(client="slow").block().expect_published()
-    yield (
-        "Roots are signed as soon as their block is built",
-        "A38.3",
-        s.step(client="ready").expect_published("roots 2"),
-    )
-
-    for name, nonce in (("reverts", 1), ("is refused", 2)):
-        first = _wrap(s := _add_plain(_start("roots verdict"), 0, b"a"), nonce, b"a")
-        _wrap(s.block(), 0, sender="bob")
-        s.block(replace(s.predict(first), verdict=Verdict.YES, reason="")).block().expect_published()
-        s.step(restart=True).block().expect_published().is_negative = True
-        yield f"A committed bundle that {name} freezes the rollup", "A38.5 A12.2", s
-
-    s = _add_plain(_start("roots"), 0).idle(2)
-    s.block(replace(_get_roots(s), receipt_root=fill(9)), b"item").expect_published().is_negative = True
-    yield "Another certified hash freezes the rollup", "A38.6", s
-
-    first = _wrap(s := _start("verdict"), 0)
-    second = _wrap(s.block(), 1)
-    s.block(s.predict(first)).step(restart="without_blocks").deliver(s.network.blocks[0]).expect_verdicts()
-    yield (
-        "A client that is ahead of the node gives no verdict",
-        "A38.2",
-        s.deliver(s.network.blocks[1]).expect_verdicts(second),
-    )
-
-    s = _start("roots").step(client="slow")
+    name = "A client that lacks 33 blocks builds them all"
+    scenario = suite.case(name, "A38.3", GethScenario("roots"))
+    scenario.step(client="slow")
     for _ in range(2):
-        s.deliver(*(_add_plain(s, 0).extend() for _ in range(17)), observe=[])
-    s.step(client="ready", observe=[]).block().expect_published("roots 35")
-    yield "A client that lacks 33 blocks builds them all", "A38.3", s
+        scenario.deliver_plain_blocks(17)
+    scenario.step(client="ready", observe=[])
+    scenario.deliver_block()
+    scenario.expect_published(["roots 35"])
+
+    name = "After a snapshot, an executor keeps a geth rollup whose blocks are certified"
+    scenario = suite.case(name, "A49", GethScenario("verdict"))
+    scenario.add_plain(nonce=0)
+    scenario.deliver_blocks(2)
+    scenario.deliver_block(scenario.make_roots())
+    scenario.extend()
+    scenario.install_snapshot()
+    bundle = scenario.add_bound(nonce=1)
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[bundle])
+
+    for cause, executed_height in {"a missed item": 0, "an uncertified block": 1}.items():
+        name = f"After {cause}, an executor needs the state of the snapshot's height"
+        scenario = suite.case(name, "A49.2", GethScenario(observe=""))
+        scenario.add_plain(nonce=0)
+        scenario.deliver_blocks(executed_height)
+        scenario.grow(3 - executed_height)
+        scenario.install_snapshot()
+        scenario.expect(needs_state=[3, None])
+
+    name = "A false YES freezes the rollup again after the node has lost its blocks"
+    scenario = suite.case(name, "A38.5 A12.2", GethScenario("roots"), is_negative=True)
+    scenario.add_plain(nonce=0, data=b"a")
+    failing = scenario.add_bound(nonce=1, data=b"a")
+    scenario.deliver_block()
+    scenario.deliver_block(scenario.make_false_yes(failing))
+    scenario.step(restart="without_blocks")
+    scenario.deliver(*scenario.network.blocks, observe=[])
+    scenario.deliver_block()
+    scenario.expect_published([])
 
 
-def _get_roots(s: RollupScenario) -> RootAttestation:
-    return replace(make_root_attestation(s.state, OWN), receipt_root=s.node.client_chain.hashes[-1])
-
-
-def _recover() -> Rows:
-    s = _add_plain(_start("verdict"), 0).idle(2)
-    s.block(_get_roots(s)).extend()
-    first = _wrap(s.install_snapshot(), 1)
-    yield (
-        "After a snapshot, an executor keeps a geth rollup whose blocks are certified",
-        "A49",
-        s.block().expect_verdicts(first),
-    )
-    for name, executed in (("a missed item", 0), ("an uncertified block", 1)):
-        s = _add_plain(_start(""), 0).idle(executed)
-        for _ in range(3 - executed):
-            s.extend()
-        yield (
-            f"After {name}, an executor needs the state of the snapshot's height",
-            "A49.2",
-            s.install_snapshot().expect(needs_state=[3, None]),
-        )
-
-
-def _lose_blocks() -> Rows:
-    first = _wrap(s := _add_plain(_start("roots"), 0, b"a"), 1, b"a")
-    s.block().block(replace(s.predict(first), verdict=Verdict.YES, reason="")).step(restart="without_blocks")
-    s.deliver(*s.network.blocks, observe=[]).block().expect_published().is_negative = True
-    yield "A false YES freezes the rollup again after the node has lost its blocks", "A38.5 A12.2", s
-
-
-def _forget_results() -> Rows:
-    s = _start("verdict exceeded", max_pending_items_per_rollup=2)
+def _add_long_histories(suite: Suite) -> None:
+    """Add cases with many bundles, predictions or blocks."""
+    name = "An executor forgets its results and votes on decided bundles"
+    scenario = suite.case(name, "I11.1", GethScenario("verdict exceeded", max_pending_items_per_rollup=2))
     for nonce in range(17):
-        bundle = _wrap(s, nonce)
-        s.block().expect_verdicts(bundle).block(s.predict(bundle))
-    yield "An executor forgets its results and votes on decided bundles", "I11.1", s
+        bundle = scenario.add_bound(nonce=nonce)
+        scenario.deliver_block()
+        scenario.expect_verdicts(yes=[bundle])
+        scenario.deliver_block(scenario.predict(bundle))
 
-
-def _limit_results() -> Rows:
-    s = _start("exceeded", max_pending_items_per_rollup=24)
-    deps = [s.add(fail(OTHER)) for _ in range(12)]
-    for number in range(24):
-        _wrap(s, 0, bytes([number]), deps=tuple(deps[number : number + 1]))
-    s.block()
+    name = "The results of simulations stay bounded while the predictions change 12 times"
+    scenario = suite.case(name, "I11.1", GethScenario("exceeded", max_pending_items_per_rollup=24))
+    deps = [scenario.add_bundle(fail(OTHER)) for _ in range(12)]
+    for index in range(24):
+        scenario.add_bound(nonce=0, data=bytes([index]), deps=(deps[index],) if index < len(deps) else ())
+    scenario.deliver_block()
     known: list[BundleVerdict] = []
     for dep in deps:
-        known.append(s.predict(dep, OTHER, *known))
-        s.gossip(s.make_list(*known)).block()
-    yield "The results of simulations stay bounded while the predictions change 12 times", "I11.1", s
+        known.append(scenario.predict(dep, OTHER, known=known))
+        scenario.gossip(scenario.make_list(*known))
+        scenario.deliver_block()
 
-
-def _build_many() -> Rows:
-    s = _start("roots")
+    name = "An executor still signs roots after its client's block 256"
+    scenario = suite.case(name, "A38.3", GethScenario("roots"))
     for _ in range(8):
-        s.deliver(*(_add_plain(s, 0).extend() for _ in range(32)), observe=[]).block(_get_roots(s))
-    yield (
-        "An executor still signs roots after its client's block 256",
-        "A38.3",
-        s.block(b"item").expect_published("roots"),
-    )
+        scenario.deliver_plain_blocks(32)
+        scenario.deliver_block(scenario.make_roots())
+    scenario.deliver_block(b"item")
+    scenario.expect_published(["roots"])

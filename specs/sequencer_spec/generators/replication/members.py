@@ -2,239 +2,379 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 
 from sequencer_spec import peer_messages as messages
-from sequencer_spec.evidence import Equivocation, compute_evidence_id
+from sequencer_spec.evidence import compute_evidence_id
 from sequencer_spec.generators.case import to_hex
-from sequencer_spec.generators.inbox import certify, checkpoint
+from sequencer_spec.generators.inbox import checkpoint
 from sequencer_spec.generators.replication.network import Network
-from sequencer_spec.generators.replication.scenario import Rows, Scenario, start_member
-from sequencer_spec.generators.samples import fill, get_decryption_key, sign_digest
+from sequencer_spec.generators.replication.scenario import (
+    WRONG_DIGEST,
+    Scenario,
+    Suite,
+    start_member,
+)
+from sequencer_spec.generators.samples import get_decryption_key
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types.inbox import InboxBody, RangeVote, extend_hash
+from sequencer_spec.types.inbox import RangeVote, extend_hash
 from sequencer_spec.types.vote import VoteKind
 
 
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (_connect, _change_epochs, _sign_for_l1, _release_shares, _sync_shares, _sign_ranges):
-        yield from group()
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module."""
+    _add_connections(suite)
+    _add_received_evidence(suite)
+    _add_epoch_changes(suite)
+    _add_l1_votes(suite)
+    _add_released_shares(suite)
+    _add_synced_shares(suite)
+    _add_range_votes(suite)
+    _add_l1_conflicts(suite)
 
 
-def _connect() -> Rows:
-    n = Network()
-    s = start_member(n, "hello commitment_vote").finalize(n.extend_encrypted()).step(connect=1).expect("hello 0 to 1")
-    yield "HELLO is the first message on a new connection", "messages#hello.1", s.expect("hello *", first="hello")
+def _add_connections(suite: Suite) -> None:
+    """Add cases for the first message in each direction."""
+    network = Network()
 
-    s = start_member(n).step(connect=1).hello(1, genesis_hash=fill(9)).expect(banned=[1])
-    yield "A HELLO with another network id bans its sender", "messages#hello.2", s
+    name = "HELLO is the first message on a new connection"
+    scenario = suite.case(name, "messages#hello.1", start_member(network, "hello commitment_vote"))
+    scenario.finalize(network.extend_encrypted())
+    scenario.step(connect=1)
+    scenario.expect("hello 0 to 1", first="hello")
 
-    first, second = ((fill(i), sign_digest(2, SignatureKind.NOTARIZE, 7, fill(i), 0, n.genesis)) for i in (1, 2))
-    evidence = Equivocation(1, 0, 2, 7, first, second)
-    rules = "messages#evidencemessage.1"
-    s = start_member(n).receive(1, messages.EvidenceMessage(evidence))
-    yield "Valid evidence is stored", rules, s.expect(evidence=[to_hex(compute_evidence_id(evidence))])
-    for subject, invalid in (
-        ("a forged first signature", replace(evidence, first=(first[0], second[1]))),
-        ("a forged second signature", replace(evidence, second=(second[0], first[1]))),
-        ("another signer", replace(evidence, signer=0)),
-    ):
-        s = start_member(n).receive(1, messages.EvidenceMessage(invalid)).expect(banned=[1], evidence=None)
-        yield f"Evidence with {subject} is not stored and bans its sender", f"{rules} messages#evidencemessage.2", s
+    name = "A HELLO with another network id bans its sender"
+    scenario = suite.case(name, "messages#hello.2", start_member(network))
+    scenario.step(connect=1)
+    scenario.hello(1, genesis_hash=WRONG_DIGEST)
+    scenario.expect(banned=[1])
 
 
-def _change_epochs() -> Rows:
-    n = Network(epoch_ms=1_000)
-    blocks = n.grow(3)
+def _add_received_evidence(suite: Suite) -> None:
+    """Add cases in which a peer reports two notarize votes of validator 2."""
+    network = Network()
+    evidence = network.equivocate(signer=2)
 
-    s = start_member(n, "hello").finalize(blocks[0]).expect(epoch=0).receive(0, n.certify_height(1))
-    s.expect("hello 1 to 0 1 2", epoch=1).hello(1, epoch=1, newest_epoch=1).expect("hello 1 to 1")
-    s.hello(1, epoch=1, newest_epoch=1).expect().hello(1).expect().hello(1, epoch=1, newest_epoch=1).expect()
-    yield "A validator greets all peers in a new epoch, and each once more when it arrives", "E5.10 E6.2 E6.3", s
+    scenario = suite.case("Valid evidence is stored", "messages#evidencemessage.1", start_member(network))
+    scenario.receive(1, messages.EvidenceMessage(evidence))
+    scenario.expect(evidence=[to_hex(compute_evidence_id(evidence))])
 
-    s = start_member(n, "get_epoch_changes").hello(1, epoch=2, newest_epoch=2).expect("get_epoch_changes 0 to 1")
-    s.expect_after(500, "get_epoch_changes 0 to 1").receive(1, messages.EpochChanges((n.end_epoch(0), n.end_epoch(1))))
-    yield "A HELLO of a later epoch causes requests until that epoch is known", "E6.4", s.wait(900).expect(changes=2)
-
-    s = start_member(n, "hello commitment_vote").receive(1, messages.EpochChanges((n.end_epoch(0), n.end_epoch(1))))
-    s.finalize(blocks[0]).expect("commitment_vote 1 *", epoch=1).finalize(blocks[1]).expect("hello 2 to 0 1 2")
-    s.finalize(blocks[2]).expect("commitment_vote 3 *").is_negative = True
-    yield "A validator neither greets nor signs in an epoch that had ended when it entered", "E6.2 E6.8", s
-
-    s = start_member(n, "get_epoch_changes").hello(1, newest_epoch=1).hello(1, newest_epoch=2)
-    s.receive(1, messages.EpochChanges(()), wait=500).expect("get_epoch_changes 0 to 1")
-    s.receive(1, messages.EpochChanges((n.end_epoch(0),)), wait=500).expect("get_epoch_changes 1 to 1")
-    s.receive(1, messages.SnapshotOffer(1, 1, n.make_manifest(b"x", 1)), wait=500).expect("get_epoch_changes 1 to 1")
-    yield "Requests for epoch changes outlast an outdated response, a partial one and an older offer", "E6.4", s
+    first_digest, first_signature = evidence.first
+    second_digest, second_signature = evidence.second
+    evidence_by_fault = {
+        "a forged first signature": replace(evidence, first=(first_digest, second_signature)),
+        "a forged second signature": replace(evidence, second=(second_digest, first_signature)),
+        "another signer": replace(evidence, signer=0),
+    }
+    for fault, invalid in evidence_by_fault.items():
+        name = f"Evidence with {fault} is not stored and bans its sender"
+        scenario = suite.case(name, "messages#evidencemessage.1 messages#evidencemessage.2", start_member(network))
+        scenario.receive(1, messages.EvidenceMessage(invalid))
+        scenario.expect(banned=[1], evidence=None)
 
 
-def _sign_for_l1() -> Rows:
-    n = Network(has_l1=True, epoch_ms=2_000)
-    blocks = n.grow(2)
-    observe = "l1_vote commitment_certificate"
+def _add_epoch_changes(suite: Suite) -> None:
+    """Add cases in which every block closes an epoch."""
+    network = Network(epoch_ms=1_000)
+    blocks = network.grow(3)
 
-    s = start_member(n, observe).finalize(*blocks).expect().receive(0, n.certify_height(1)).expect()
-    s.receive(0, n.make_l1_vote(0)).expect().receive(0, n.certify_height(2))
-    s.expect("commitment_certificate 2 to 0 1 2", "l1_vote 0 * to 0 1 2", epoch=0)
-    s.step(connect=2).expect("commitment_certificate 2 to 2", "l1_vote 0 * to 2")
-    s.receive(1, n.make_l1_vote(1)).expect("commitment_certificate 2 to 0 1 2", epoch=1)
-    yield "The L1 vote follows the closing certificate, and both are repeated after a HELLO", "E5.1 E5.2 B7.1", s
+    name = "A validator greets all peers in a new epoch, and each once more when it arrives"
+    scenario = suite.case(name, "E5.10 E6.2 E6.3", start_member(network, "hello"))
+    scenario.finalize(blocks[0])
+    scenario.expect(epoch=0)
+    scenario.receive(0, network.certify_height(1))
+    scenario.expect("hello 1 to 0 1 2", epoch=1)
+    scenario.hello(1, epoch=1, newest_epoch=1)
+    scenario.expect("hello 1 to 1")
+    for epoch in (1, 0, 1):
+        scenario.hello(1, epoch=epoch, newest_epoch=epoch)
+        scenario.expect_silence()
 
-    s = start_member(n, "l1_vote").finalize(*blocks).receive(0, n.certify_height(2, exec_root=fill(9)))
-    yield "A certificate for another closing commitment gets no L1 vote", "E5.1", s.expect(alarm=True)
+    name = "A HELLO of a later epoch causes requests until that epoch is known"
+    scenario = suite.case(name, "E6.4", start_member(network, "get_epoch_changes"))
+    scenario.hello(1, epoch=2, newest_epoch=2)
+    scenario.expect("get_epoch_changes 0 to 1")
+    scenario.expect_after(500, "get_epoch_changes 0 to 1")
+    scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1))
+    scenario.wait(900)
+    scenario.expect(changes=2)
 
-    s = start_member(n).finalize(*blocks).receive(0, n.certify_height(2)).receive(0, n.make_l1_vote(0))
-    s.receive(1, n.make_l1_vote(2)).expect(banned=[1], epoch=0).receive(2, n.make_l1_vote(2)).expect(epoch=1)
-    yield "An L1 vote with another key's signature bans its sender and does not count", "E5.3", s
+    name = "A validator neither greets nor signs in an epoch that had ended when it entered"
+    scenario = suite.case(name, "E6.2 E6.8", start_member(network, "hello commitment_vote"), is_negative=True)
+    scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1))
+    scenario.finalize(blocks[0])
+    scenario.expect("commitment_vote 1 *", epoch=1)
+    scenario.finalize(blocks[1])
+    scenario.expect("hello 2 to 0 1 2")
+    scenario.finalize(blocks[2])
+    scenario.expect("commitment_vote 3 *")
 
-    s = start_member(n, "hello commitment_vote l1_vote sync_response epoch_changes", last_epoch=0).finalize(*blocks)
-    s.expect("commitment_vote 1 *", "commitment_vote 2 *").receive(0, n.certify_height(2)).expect("l1_vote 0 *")
-    s.receive(0, n.make_l1_vote(0)).receive(1, n.make_l1_vote(1)).expect(changes=1, epoch=0).wait(1_000).expect(epoch=0)
-    s.receive(2, messages.SyncRequest(1, 32)).expect("sync_response 1 2 shares to 2")
-    s.receive(2, messages.GetEpochChanges(0)).expect("epoch_changes 0 to 2").is_negative = True
-    yield "A validator ends its last epoch and serves its peers, but does not enter the next", "U1.1 U1.2", s
+    name = "Requests for epoch changes outlast an outdated response, a partial one and an older offer"
+    scenario = suite.case(name, "E6.4", start_member(network, "get_epoch_changes"))
+    scenario.hello(1, newest_epoch=1)
+    scenario.hello(1, newest_epoch=2)
+    scenario.receive_changes(1, wait=500)
+    scenario.expect("get_epoch_changes 0 to 1")
+    scenario.receive_changes(1, network.end_epoch(0), wait=500)
+    scenario.expect("get_epoch_changes 1 to 1")
+    offer = messages.SnapshotOffer(oldest=1, newest=1, manifest=network.make_manifest(b"x", height=1))
+    scenario.receive(1, offer, wait=500)
+    scenario.expect("get_epoch_changes 1 to 1")
 
 
-def send_shares(s: Scenario, n: Network, height: int, *peers: int) -> Scenario:
-    """Deliver the decryption shares of peers."""
-    for peer in peers:
-        s.receive(peer, messages.DecryptionShares(0, height, n.shares[height][peer].shares))
-    return s
+def _add_l1_votes(suite: Suite) -> None:
+    """Add cases in which block 2 closes an epoch, whose end also needs a quorum of L1 votes."""
+    network = Network(has_l1=True, epoch_ms=2_000)
+    blocks = network.grow(2)
+
+    name = "The L1 vote follows the closing certificate, and both are repeated after a HELLO"
+    scenario = suite.case(name, "E5.1 E5.2 B7.1", start_member(network, "l1_vote commitment_certificate"))
+    scenario.finalize(*blocks)
+    scenario.expect_silence()
+    scenario.receive(0, network.certify_height(1))
+    scenario.expect_silence()
+    scenario.receive(0, network.make_l1_vote(0))
+    scenario.expect_silence()
+    scenario.receive(0, network.certify_height(2))
+    scenario.expect("commitment_certificate 2 to 0 1 2", "l1_vote 0 * to 0 1 2", epoch=0)
+    scenario.step(connect=2)
+    scenario.expect("commitment_certificate 2 to 2", "l1_vote 0 * to 2")
+    scenario.receive(1, network.make_l1_vote(1))
+    scenario.expect("commitment_certificate 2 to 0 1 2", epoch=1)
+
+    name = "A certificate for another closing commitment gets no L1 vote"
+    scenario = suite.case(name, "E5.1", start_member(network, "l1_vote"))
+    scenario.finalize(*blocks)
+    scenario.receive(0, network.certify_height(2, exec_root=WRONG_DIGEST))
+    scenario.expect(alarm=True)
+
+    name = "An L1 vote with another key's signature bans its sender and does not count"
+    scenario = suite.case(name, "E5.3", start_member(network))
+    scenario.finalize(*blocks)
+    scenario.receive(0, network.certify_height(2))
+    scenario.receive(0, network.make_l1_vote(0))
+    scenario.receive(1, network.make_l1_vote(2))
+    scenario.expect(banned=[1], epoch=0)
+    scenario.receive(2, network.make_l1_vote(2))
+    scenario.expect(epoch=1)
+
+    name = "A validator ends its last epoch and serves its peers, but does not enter the next"
+    observe = "hello commitment_vote l1_vote sync_response epoch_changes"
+    scenario = suite.case(name, "U1.1 U1.2", start_member(network, observe, last_epoch=0), is_negative=True)
+    scenario.finalize(*blocks)
+    scenario.expect("commitment_vote 1 *", "commitment_vote 2 *")
+    scenario.receive(0, network.certify_height(2))
+    scenario.expect("l1_vote 0 *")
+    for peer in (0, 1):
+        scenario.receive(peer, network.make_l1_vote(peer))
+    scenario.expect(changes=1, epoch=0)
+    scenario.wait(1_000)
+    scenario.expect(epoch=0)
+    scenario.receive(2, messages.SyncRequest(from_height=1, count=32))
+    scenario.expect("sync_response 1 2 shares to 2")
+    scenario.receive(2, messages.GetEpochChanges(first=0))
+    scenario.expect("epoch_changes 0 to 2")
 
 
-def _release_shares() -> Rows:
-    n = Network()
-    observe = "decryption_shares"
-    first = n.extend_encrypted()
-    second = n.extend_encrypted()
-    released = [f"decryption_shares {height} 97 to 0 1 2" for height in range(10)]
+def _add_released_shares(suite: Suite) -> None:
+    """Add cases for the exchange of decryption shares. Each block needs a share of 97 bytes from three members."""
+    network = Network()
+    blocks = [network.extend_encrypted() for _ in range(9)]
+    first, second = blocks[:2]
 
-    s = (
-        start_member(n, observe)
-        .receive(0, first.batches[0])
-        .receive(1, n.finalize(first.header, kind=VoteKind.NOTARIZE))
-        .expect()
+    name = "Shares are released once a block is final and its parent is executed"
+    scenario = suite.case(name, "H7.1 H7.5", start_member(network, "decryption_shares"))
+    scenario.receive(0, first.batches[0])
+    scenario.receive(1, network.finalize(first.header, kind=VoteKind.NOTARIZE))
+    scenario.expect_silence()
+    scenario.finalize(first, second)
+    scenario.expect("decryption_shares 1 97 to 0 1 2", height=0)
+    scenario.receive_shares(height=1, peers=[0])
+    scenario.expect(height=0)
+    scenario.receive_shares(height=1, peers=[2])
+    scenario.expect("decryption_shares 2 97 to 0 1 2", height=1)
+
+    name = "A member releases its shares although those of others suffice"
+    scenario = suite.case(name, "H7.5", start_member(network, "decryption_shares"))
+    scenario.receive_shares(height=1, peers=[0, 1, 2])
+    scenario.expect_silence()
+    scenario.finalize(first)
+    scenario.expect("decryption_shares 1 97 to 0 1 2", height=1)
+
+    name = "An observer releases its shares"
+    scenario = suite.case(name, "H7.5", start_member(network, "decryption_shares", observer=True))
+    scenario.finalize(first)
+    scenario.expect("decryption_shares 1 97 to 0 1 2")
+
+    name = "A member whose alarm is raised releases no shares"
+    scenario = suite.case(name, "H7.6", start_member(network, "decryption_shares"))
+    scenario.finalize(first)
+    scenario.receive_shares(height=1, peers=[0, 1])
+    scenario.receive(0, network.certify_height(1, exec_root=WRONG_DIGEST))
+    scenario.finalize(second)
+    scenario.expect(alarm=True, height=1)
+
+    name = "A member with an unregistered key neither releases nor counts its own shares"
+    unregistered_key = to_hex(get_decryption_key(9))
+    scenario = suite.case(
+        name, "H7.7", start_member(network, "decryption_shares", decryption_key=unregistered_key), is_negative=True
     )
-    send_shares(s.finalize(first, second).expect(released[1], height=0), n, 1, 0).expect(height=0)
-    send_shares(s, n, 1, 2).expect(released[2], height=1)
-    yield "Shares are released once a block is final and its parent is executed", "H7.1 H7.5", s
+    scenario.finalize(first)
+    scenario.expect_silence()
+    scenario.receive_shares(height=1, peers=[0, 1])
+    scenario.expect(height=0)
+    scenario.receive_shares(height=1, peers=[2])
+    scenario.expect(height=1)
 
-    s = send_shares(start_member(n, observe), n, 1, 0, 1, 2).expect().finalize(first).expect(released[1], height=1)
-    yield "A member releases its shares although those of others suffice", "H7.5", s
+    sender = 1
+    shares_by_fault = {
+        "another validator's": network.shares[1][sender + 1].shares,
+        "another block's": network.shares[2][sender].shares,
+        "too many": network.shares[1][sender].shares * 2,
+    }
+    for fault, shares in shares_by_fault.items():
+        scenario = suite.case(f"A member that sends {fault} shares is banned", "H7.9", start_member(network))
+        scenario.finalize(first)
+        scenario.receive_shares(height=1, peers=[0])
+        scenario.receive(sender, messages.DecryptionShares(epoch=0, height=1, shares=shares))
+        scenario.expect(banned=[sender], height=0)
 
-    s = start_member(n, observe, observer=True).finalize(first).expect(released[1])
-    yield "An observer releases its shares", "H7.5", s
-
-    s = send_shares(start_member(n, observe).finalize(first), n, 1, 0, 1).receive(
-        0, n.certify_height(1, exec_root=fill(9))
-    )
-    yield "A member whose alarm is raised releases no shares", "H7.6", s.finalize(second).expect(alarm=True, height=1)
-
-    s = start_member(n, observe, decryption_key=to_hex(get_decryption_key(9))).finalize(first).expect()
-    send_shares(send_shares(s, n, 1, 0, 1).expect(height=0), n, 1, 2).expect(height=1).is_negative = True
-    yield "A member with an unregistered key neither releases nor counts its own shares", "H7.7", s
-
-    for subject, invalid in (
-        ("another validator's", n.shares[1][2].shares),
-        ("another block's", n.shares[2][1].shares),
-        ("too many", n.shares[1][1].shares * 2),
-    ):
-        s = send_shares(start_member(n).finalize(first), n, 1, 0).receive(1, messages.DecryptionShares(0, 1, invalid))
-        yield f"A member that sends {subject} shares is banned", "H7.9", s.expect(banned=[1], height=0)
-
-    s = start_member(n, observe)
-    for block in (first, second, *(n.extend_encrypted() for _ in range(7))):
-        send_shares(s.finalize(block), n, block.header.height, 0, 1)
-    s.step(connect=2).expect(*(f"decryption_shares {height} 97 to 2" for height in range(2, 10)))
-    yield "After a HELLO, a member repeats its shares for the latest 8 blocks", "H7.8", s
+    name = "After a HELLO, a member repeats its shares for the latest 8 blocks"
+    scenario = suite.case(name, "H7.8", start_member(network, "decryption_shares"))
+    for block in blocks:
+        scenario.finalize(block)
+        scenario.receive_shares(height=block.header.height, peers=[0, 1])
+    scenario.step(connect=2)
+    scenario.expect(*(f"decryption_shares {height} 97 to 2" for height in range(2, 10)))
 
 
-def _sync_shares() -> Rows:
-    n = Network()
-    first = n.extend_encrypted()
-    second = n.extend_encrypted()
-    valid = tuple(n.shares[1])
-    invalid = (n.shares[1][0], n.shares[2][1])
+def _add_synced_shares(suite: Suite) -> None:
+    """Add cases in which a validator requests or serves shares through block sync."""
+    network = Network()
+    first = network.extend_encrypted()
+    second = network.extend_encrypted()
+    valid_shares = tuple(network.shares[1])
+    invalid_shares = (network.shares[1][0], network.shares[2][1])
 
-    s = start_member(n, "sync_request").finalize(first).expect_after(1_000, "sync_request 1 to 0")
-    s.expect_after(1_000, "sync_request 1 to 1").respond(1, replace(first, shares=valid)).expect(height=1)
-    yield "A block that has lacked shares for 1 s is requested from each peer in turn", "H10.2", s
+    def start_without_shares(observe: str = "") -> Scenario:
+        """Return a validator that has asked peer 0 for the shares of block 1."""
+        scenario = start_member(network, observe)
+        scenario.finalize(first)
+        scenario.wait(1_000)
+        return scenario
 
-    s = start_member(n).finalize(first).wait(1_000).respond(0, first_shares=messages.BlockShares(1, valid))
-    yield "The shares in first_shares complete a block", "H10", s.expect(height=1)
+    name = "A block that has lacked shares for 1 s is requested from each peer in turn"
+    scenario = suite.case(name, "H10.2", start_member(network, "sync_request"))
+    scenario.finalize(first)
+    scenario.expect_after(1_000, "sync_request 1 to 0")
+    scenario.expect_after(1_000, "sync_request 1 to 1")
+    scenario.respond(1, replace(first, shares=valid_shares))
+    scenario.expect(height=1)
 
-    s = start_member(n).finalize(first).wait(1_000).respond(0, replace(first, shares=invalid))
-    yield "A peer that serves a block with invalid shares is banned", "H10.5", s.expect(banned=[0], height=0)
+    scenario = suite.case("The shares in first_shares complete a block", "H10", start_without_shares())
+    scenario.respond(0, first_shares=messages.BlockShares(height=1, shares=valid_shares))
+    scenario.expect(height=1)
 
-    s = start_member(n).finalize(first).wait(1_000).respond(0, first_shares=messages.BlockShares(1, invalid))
-    yield "A peer that serves invalid first_shares is banned", "H10.5", s.expect(banned=[0], height=0)
+    scenario = suite.case("A peer that serves a block with invalid shares is banned", "H10.5", start_without_shares())
+    scenario.respond(0, replace(first, shares=invalid_shares))
+    scenario.expect(banned=[0], height=0)
 
-    s = start_member(n, "sync_response").finalize(first, second).receive(2, messages.SyncRequest(1, 32))
-    s.expect("sync_response 1 2 shares to 2", height=0).require("H10.4", sent={"sync_response 1 2 shares*": [2]})
-    yield "A block that lacks shares is served with the headers up to its finalization", "H10.4", s
+    scenario = suite.case("A peer that serves invalid first_shares is banned", "H10.5", start_without_shares())
+    scenario.respond(0, first_shares=messages.BlockShares(height=1, shares=invalid_shares))
+    scenario.expect(banned=[0], height=0)
 
-    s = send_shares(start_member(n, "sync_response").finalize(first, second), n, 1, 0, 1)
-    s.receive(2, messages.SyncRequest(1, 32)).expect("sync_response 1 2 shares 1 to 2", height=1)
-    s.require("H10.3", sent={"sync_response *shares 1*": [2]})
-    yield "A stored block whose finalization is that of a waiting one is served with its shares", "H10.3 H10.4", s
+    name = "A block that lacks shares is served with the headers up to its finalization"
+    scenario = suite.case(name, "H10.4", start_member(network, "sync_response"))
+    scenario.finalize(first, second)
+    scenario.receive(2, messages.SyncRequest(from_height=1, count=32))
+    scenario.expect("sync_response 1 2 shares to 2", height=0)
+    scenario.require("H10.4", sent={"sync_response 1 2 shares*": [2]})
 
-    s = start_member(n, "get_snapshot").finalize(first).wait(1_000).respond(0, oldest=5).expect().wait(500)
-    s.respond(1, oldest=5).expect("get_snapshot to 0 1 2")
-    yield "A validator whose peers have pruned the block that lacks shares turns to state sync", "H10.6", s
+    name = "A stored block whose finalization is that of a waiting one is served with its shares"
+    scenario = suite.case(name, "H10.3 H10.4", start_member(network, "sync_response"))
+    scenario.finalize(first, second)
+    scenario.receive_shares(height=1, peers=[0, 1])
+    scenario.receive(2, messages.SyncRequest(from_height=1, count=32))
+    scenario.expect("sync_response 1 2 shares 1 to 2", height=1)
+    scenario.require("H10.3", sent={"sync_response *shares 1*": [2]})
+
+    name = "A validator whose peers have pruned the block that lacks shares turns to state sync"
+    scenario = suite.case(name, "H10.6", start_without_shares("get_snapshot"))
+    scenario.respond(0, oldest=5)
+    scenario.expect_silence()
+    scenario.wait(500)
+    scenario.respond(1, oldest=5)
+    scenario.expect("get_snapshot to 0 1 2")
 
 
-def read_l1(s: Scenario, entries: Sequence[bytes], start: int = 0) -> Scenario:
-    """Let the node read the entries from `start` on, each in an L1 block of its own."""
-    hashes = [to_hex(extend_hash(ZERO_DIGEST, entries[:index])) for index in range(len(entries))]
-    blocks = [
-        {"first_index": i, "previous_hash": hashes[i], "entries": [to_hex(entry)]} for i, entry in enumerate(entries)
-    ]
-    return s.step(l1=blocks[start:])
+def _add_range_votes(suite: Suite) -> None:
+    """Add cases for votes on the inbox's ranges, which appear as "range_vote EPOCH END_INDEX SIGNATURE"."""
+    network = Network(has_l1=True, epoch_ms=2_000)
+    entries = [checkpoint(epoch, height=1) for epoch in range(33)]
+    first = network.extend(network.make_inbox_item(entries[:1]))
+    closing = network.extend()
+    forged = RangeVote(epoch=0, end_index=1, inbox_hash=extend_hash(ZERO_DIGEST, entries[:1]), signature=bytes(64))
 
+    name = "Votes on unexecuted ranges are repeated to new peers and signed again in a new epoch"
+    scenario = suite.case(name, "B4.4", start_member(network, "range_vote"))
+    scenario.read_l1(entries[:2])
+    scenario.expect("range_vote 0 1 * to 0 1 2", "range_vote 0 2 * to 0 1 2")
+    scenario.finalize(first)
+    scenario.step(connect=2)
+    scenario.expect("range_vote 0 2 * to 2")
+    scenario.hello(2)
+    scenario.finalize(closing)
+    scenario.receive(0, network.certify_height(2))
+    for peer in (0, 1):
+        scenario.receive(peer, network.make_l1_vote(peer))
+    scenario.expect("range_vote 1 2 * to 0 1 2")
+    scenario.hello(1, epoch=1, newest_epoch=1)
+    scenario.expect("range_vote 1 2 * to 1")
 
-def _sign_ranges() -> Rows:
-    n = Network(has_l1=True, epoch_ms=2_000)
-    observe = "range_vote"
-    entries, others = ([checkpoint(epoch, height) for epoch in range(33)] for height in (1, 2))
-    body = InboxBody(0, 0, ZERO_DIGEST, (entries[0],), ())
-    first = n.extend(certify(n.genesis.hash, body, ("v0", "v1", "v2")))
-    closing = n.extend()
+    name = "A forged vote bans its sender if it has the hash of the next range"
+    scenario = suite.case(name, "B4.5", start_member(network))
+    scenario.receive(0, forged)
+    scenario.expect_silence()
+    scenario.read_l1(entries[:1])
+    scenario.expect(banned=[0])
+    scenario.receive(1, forged)
+    scenario.expect(banned=[1])
+    scenario.receive(2, replace(forged, inbox_hash=WRONG_DIGEST))
+    scenario.expect_silence()
 
-    s = read_l1(start_member(n, observe), entries[:2]).expect("range_vote 0 1 * to 0 1 2", "range_vote 0 2 * to 0 1 2")
-    s.finalize(first).step(connect=2).expect("range_vote 0 2 * to 2").hello(2).finalize(closing)
-    s.receive(0, n.certify_height(2)).receive(0, n.make_l1_vote(0)).receive(1, n.make_l1_vote(1))
-    s.expect("range_vote 1 2 * to 0 1 2").hello(1, epoch=1, newest_epoch=1).expect("range_vote 1 2 * to 1")
-    yield "Votes on unexecuted ranges are repeated to new peers and signed again in a new epoch", "B4.4", s
+    name = "A validator holds and signs at most 32 unexecuted ranges"
+    scenario = suite.case(name, "B4.6", start_member(network, "range_vote"), is_negative=True)
+    scenario.read_l1(entries)
+    scenario.expect(*["range_vote 0 *"] * 32)
 
-    forged = RangeVote(0, 1, body.inbox_hash, bytes(64))
-    s = (
-        read_l1(start_member(n).receive(0, forged).expect(), entries[:1])
-        .expect(banned=[0])
-        .receive(1, forged)
-        .expect(banned=[1])
-    )
-    s.receive(2, replace(forged, inbox_hash=fill(9))).expect()
-    yield "A forged vote bans its sender if it has the hash of the next range", "B4.5", s
-
-    s = read_l1(start_member(n, observe), entries).expect(*["range_vote 0 *"] * 32)
-    s.is_negative = True
-    yield "A validator holds and signs at most 32 unexecuted ranges", "B4.6", s
-
-    for count, banned in ((32, [0]), (33, None)):
-        s = start_member(n)
+    for count in (32, 33):
+        is_held = count <= 32
+        name = f"The lowest of a peer's {count} votes is {'held' if is_held else 'forgotten'}"
+        scenario = suite.case(name, "B4.6", start_member(network))
         for end_index in range(1, count + 1):
-            s.receive(0, replace(forged, end_index=end_index))
-        name = f"The lowest of a peer's {count} votes is {'held' if banned else 'forgotten'}"
-        yield name, "B4.6", read_l1(s, entries[:1]).expect(banned=banned)
+            scenario.receive(0, replace(forged, end_index=end_index))
+        scenario.read_l1(entries[:1])
+        scenario.expect(banned=[0] if is_held else None)
 
-    s = read_l1(read_l1(start_member(n, observe), entries[:1]), others[:2], 1).expect()
-    s.forbid("B4.1", sent={"range_vote 0 2 *": "*"})
-    read_l1(s, entries[:2], 1).expect().is_negative = True
-    yield "A validator that sees a finalized L1 block change signs no further range", "B7.2", s
 
-    s = read_l1(read_l1(start_member(n, observe), others[:1]).finalize(first), entries[:2], 1).expect(height=1)
-    s.is_negative = True
-    yield "A validator whose endpoint disagrees with the log signs no further range", "B7.2", s
+def _add_l1_conflicts(suite: Suite) -> None:
+    """Add cases in which a validator sees two versions of the inbox."""
+    network = Network(has_l1=True, epoch_ms=2_000)
+    entries = [checkpoint(epoch, height=1) for epoch in range(2)]
+    other_entries = [checkpoint(epoch, height=2) for epoch in range(2)]
+
+    name = "A validator that sees a finalized L1 block change signs no further range"
+    scenario = suite.case(name, "B7.2", start_member(network, "range_vote"), is_negative=True)
+    scenario.read_l1(entries[:1])
+    scenario.read_l1(other_entries, start=1)
+    scenario.expect_silence()
+    scenario.forbid("B4.1", sent={"range_vote 0 2 *": "*"})
+    scenario.read_l1(entries, start=1)
+    scenario.expect_silence()
+
+    name = "A validator whose endpoint disagrees with the log signs no further range"
+    scenario = suite.case(name, "B7.2", start_member(network, "range_vote"), is_negative=True)
+    scenario.read_l1(other_entries[:1])
+    scenario.finalize(network.extend(network.make_inbox_item(entries[:1])))
+    scenario.read_l1(entries, start=1)
+    scenario.expect(height=1)

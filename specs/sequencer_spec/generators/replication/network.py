@@ -9,7 +9,7 @@ from typing import Any
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import get_address
 from sequencer_spec.evidence import Equivocation, SignedDigest
-from sequencer_spec.generators import samples
+from sequencer_spec.generators import inbox, samples
 from sequencer_spec.generators.encrypted_bundles import encrypt_message, get_recipients, make_outer, release_shares
 from sequencer_spec.generators.samples import ALICE, BOB, fill, get_encryption_key, get_seed
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
@@ -30,6 +30,7 @@ from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, C
 from sequencer_spec.types.encryption import ValidatorShares, pad
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.genesis import RegistrationRules, Rollup
+from sequencer_spec.types.inbox import InboxBody, extend_hash
 from sequencer_spec.types.l1 import L1Config, L1Vote, compute_l1_checkpoint_digest, sign_l1_digest
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.vote import Certificate, VoteKind
@@ -127,6 +128,14 @@ class Network:
         owner = self.ledger.get_committee(parent.epoch).validators[header.lane].name
         return Batch(header, sign(get_seed(owner), header.compute_signing_bytes(self.genesis.hash)), payload)
 
+    def make_lane(self, *, lane: int, length: int, items: Sequence[bytes]) -> list[Batch]:
+        """Return the first batches of a lane, each of which has these items."""
+        batches: list[Batch] = []
+        for _ in range(length):
+            parent = self.make_block(self.genesis.header, *batches).header
+            batches.append(self.make_batch(parent, items, lane=lane))
+        return batches
+
     def make_block(self, parent: BlockHeader, *batches: Batch, **changes: Any) -> FinalizedBlock:
         """Return a finalized child, which is `block_interval_ms` younger."""
         time_ms = parent.time_ms + self.block_interval_ms
@@ -192,6 +201,14 @@ class Network:
     def make_item(self, *legs: Any, **changes: Any) -> bytes:
         """Return a signed bundle, by default a transfer by Alice."""
         return samples.sign_bundle(samples.make_bundle(*legs, network_id=self.genesis.network_id, **changes)).item_bytes
+
+    def make_inbox_item(self, entries: Sequence[bytes], *, start: int = 0, signers: Sequence[int] = PEERS) -> bytes:
+        """Return the certified item that has the inbox's entries from the index `start` on."""
+        previous_hash = extend_hash(ZERO_DIGEST, entries[:start])
+        body = InboxBody(
+            epoch=0, first_index=start, previous_hash=previous_hash, entries=tuple(entries[start:]), signers=()
+        )
+        return inbox.certify(self.genesis.hash, body, [f"v{signer}" for signer in signers])
 
     def extend_encrypted(self, *earlier: bytes) -> FinalizedBlock:
         """Add a block with one encrypted transfer after other items, which uses the height as its nonce key."""

@@ -11,12 +11,17 @@ from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.evidence import Equivocation
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.execution.scenario import DIFFER, leg, op, put
-from sequencer_spec.generators.inbox import certify, checkpoint, deposit
+from sequencer_spec.generators.inbox import checkpoint, deposit
 from sequencer_spec.generators.obligations import containing
-from sequencer_spec.generators.replication.members import read_l1
 from sequencer_spec.generators.replication.network import ME
 from sequencer_spec.generators.replication.rollups import ALPHA, OPTIMISTIC, OTHER, OWN, STEP_MS, RollupScenario
-from sequencer_spec.generators.replication.scenario import ALL, Rows, Scenario
+from sequencer_spec.generators.replication.scenario import (
+    ALL,
+    WRONG_DIGEST,
+    Scenario,
+    Suite,
+    make_l1_block,
+)
 from sequencer_spec.generators.replication.steps import describe_item
 from sequencer_spec.generators.samples import CAROL, fill, get_key, make_transaction, sign_as_sender
 from sequencer_spec.hashing import ZERO_DIGEST
@@ -30,301 +35,433 @@ from sequencer_spec.types.attestation import (
     combine_votes,
 )
 from sequencer_spec.types.genesis import RollupKind
-from sequencer_spec.types.inbox import InboxBody, RangeVote, extend_hash
+from sequencer_spec.types.inbox import RangeVote, extend_hash
+from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.staking import Accusation, ConsensusOffence
 
-
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (_count_votes, _combine_lists, _follow_chain, _relay_inbox, _accuse):
-        yield from group()
+RANGE_SIGNERS = (0, 1, ME)
 
 
-def _start(is_final: bool = True, **options: Any) -> tuple[RollupScenario, BundleVerdict]:
-    """Return a validator at height 1, and the verdict on a bundle whose assumption is or is not final."""
-    s = RollupScenario("lane", **options)
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module."""
+    _add_thresholds(suite)
+    _add_revisions(suite)
+    _add_combined_lists(suite)
+    _add_leader_turns(suite)
+    _add_new_keys(suite)
+    _add_outdated_votes(suite)
+    _add_inbox_ranges(suite)
+    _add_inbox_lag(suite)
+    _add_accusations(suite)
+
+
+def _order_bundle(scenario: RollupScenario, *, is_final: bool = True) -> BundleVerdict:
+    """Deliver a block with a bundle, and return its YES. Unless that is final, it assumes an undecided ancestor."""
     if not is_final:
-        s.add(put(OWN))
-    bundle = s.add(put(OWN))
-    return s, s.block().predict(bundle)
+        scenario.add_bundle(put(OWN))
+    bundle = scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    return scenario.predict(bundle)
 
 
-def _count_votes() -> Rows:
-    s, yes = _start()
-    one, two = s.sign(yes)
-    s.gossip(one, one, *s.sign(replace(yes, verdict=Verdict.NO, reason=DIFFER), 0)).block().expect_relayed()
-    s.gossip(two).expect_relayed(s.certify(yes))
-    yield "A threshold of equal votes gives one certificate", "A14.14", s
-    for name, invalid in (
-        ("a forged signature", replace(one, executor=0)),
-        ("an unknown seat", replace(one, executor=3)),
-        ("a rollup without executors", replace(one, attestation=HeartbeatAttestation(ALPHA, 1))),
-    ):
-        s = _start()[0].gossip(one, invalid, two).expect_relayed().gossip(two).expect_relayed(s.certify(yes))
-        s.is_negative = True
-        yield f"A vote with {name} ends its message", "A14.20", s
+def _make_roots(height: int) -> RootAttestation:
+    return RootAttestation(OWN, height, resolved_height=1, state_root=fill(height), receipt_root=fill(1))
 
-    s = RollupScenario("lane")
-    s.add(put(OWN))
-    yield (
-        "Votes that arrive before their bundle count",
-        "A14.14",
-        s.gossip(one, one, two).expect_relayed().block().expect_relayed(s.certify(yes)),
+
+def _add_thresholds(suite: Suite) -> None:
+    """Add cases for the votes that count towards the threshold, which is two of three seats."""
+    scenario = suite.case("A threshold of equal votes gives one certificate", "A14.14", RollupScenario("lane"))
+    yes = _order_bundle(scenario)
+    no = replace(yes, verdict=Verdict.NO, reason=DIFFER)
+    first_vote, second_vote = scenario.sign(yes)
+    scenario.gossip(first_vote, first_vote, *scenario.sign(no, seats=[0]))
+    scenario.deliver_block()
+    scenario.expect_relayed([])
+    scenario.gossip(second_vote)
+    scenario.expect_relayed([scenario.certify(yes)])
+
+    # The next cases order the same bundle, so they can use the same votes.
+    votes_by_fault = {
+        "a forged signature": replace(first_vote, executor=0),
+        "an unknown seat": replace(first_vote, executor=3),
+        "a rollup without executors": replace(first_vote, attestation=HeartbeatAttestation(ALPHA, height=1)),
+    }
+    for fault, invalid_vote in votes_by_fault.items():
+        name = f"A vote with {fault} ends its message"
+        scenario = suite.case(name, "A14.20", RollupScenario("lane"), is_negative=True)
+        _order_bundle(scenario)
+        scenario.gossip(first_vote, invalid_vote, second_vote)
+        scenario.expect_relayed([])
+        scenario.gossip(second_vote)
+        scenario.expect_relayed([scenario.certify(yes)])
+
+    scenario = suite.case("Votes that arrive before their bundle count", "A14.14", RollupScenario("lane"))
+    scenario.gossip(first_vote, first_vote, second_vote)
+    scenario.expect_relayed([])
+    _order_bundle(scenario)
+    scenario.expect_relayed([scenario.certify(yes)])
+
+    name = "The vote of an unbonded seat does not count"
+    scenario = suite.case(name, "A14.18 W5.3", RollupScenario("lane", own=OPTIMISTIC))
+    yes = _order_bundle(scenario)
+    scenario.add_bundle(leg(0, op("unbond", 10**8), signer=CAROL), within=0)
+    scenario.deliver_block()
+    scenario.gossip(*scenario.sign(yes, seats=[0, 1]))
+    scenario.expect_relayed([])
+    scenario.gossip(*scenario.sign(yes, seats=[2]))
+    scenario.expect_relayed([scenario.certify(yes)])
+
+
+def _add_revisions(suite: Suite) -> None:
+    """Add cases with several verdicts on one bundle. Each new list that a case signs gets the next revision."""
+    scenario = suite.case("A higher revision replaces the list of its seat", "A14.11", RollupScenario("lane"))
+    yes = _order_bundle(scenario, is_final=False)
+    first_vote, second_vote = scenario.sign(yes)
+    newer_votes = scenario.sign(replace(yes, assumption=WRONG_DIGEST), seats=[1])
+    scenario.gossip(first_vote, *newer_votes, second_vote)
+    scenario.deliver_block()
+    scenario.expect_relayed([])
+    revised = replace(scenario.make_list(yes), revision=2)
+    scenario.gossip(revised)
+    scenario.expect_relayed([scenario.certify(revised)])
+
+    def add_lower_revision(name: str, rules: str, *, is_final: bool) -> None:
+        scenario = suite.case(name, rules, RollupScenario("lane"))
+        yes = _order_bundle(scenario, is_final=is_final)
+        older_votes = scenario.sign(yes)
+        newer_votes = scenario.sign(replace(yes, assumption=WRONG_DIGEST), seats=[1])
+        scenario.gossip(*newer_votes, *older_votes)
+        scenario.expect_relayed([scenario.certify(yes)] if is_final else [])
+
+    add_lower_revision("A replayed list does not replace a higher revision", "A14.13", is_final=False)
+    add_lower_revision(
+        "A lower revision replaces a list if it has more missing final verdicts", "A14.12", is_final=True
     )
 
-    s, yes = _start(own=OPTIMISTIC)
-    s.add(leg(0, op("unbond", 10**8), signer=CAROL), within=0)
-    s.block().gossip(*s.sign(yes, 0, 1)).expect_relayed().gossip(*s.sign(yes, 2)).expect_relayed(s.certify(yes))
-    yield "The vote of an unbonded seat does not count", "A14.18 W5.3", s
+    scenario = suite.case("One executor's many revisions displace no other's list", "A14.11", RollupScenario("lane"))
+    yes = _order_bundle(scenario, is_final=False)
+    flood = []
+    for byte in range(12):
+        flood += scenario.sign(replace(yes, assumption=fill(byte)), seats=[0])
+    first_vote, second_vote = scenario.sign(yes)
+    scenario.gossip(first_vote, *flood, *flood[:2], second_vote)
+    scenario.expect_relayed([scenario.certify(yes)])
 
-    s, yes = _start(is_final=False)
-    one, two = s.sign(yes)
-    s.gossip(one, *s.sign(replace(yes, assumption=fill(9)), 1), two).block().expect_relayed()
-    revised = replace(s.make_list(yes), revision=2)
-    s.gossip(revised).expect_relayed(s.certify(revised))
-    yield "A higher revision replaces the list of its seat", "A14.11", s
+    scenario = suite.case("A verdict that the log has evicted is added again", "A14.14 A14.18", RollupScenario("lane"))
+    yes = _order_bundle(scenario, is_final=False)
+    scenario.deliver_block(yes)
+    scenario.gossip(yes)
+    scenario.expect_relayed([])
+    other_verdicts = [replace(yes, assumption=fill(byte)) for byte in range(8)]
+    scenario.deliver_block(*other_verdicts)
+    scenario.expect_relayed([scenario.certify(yes)])
 
-    s, yes = _start(is_final=False)
-    one, two = s.sign(yes)
-    s.gossip(*s.sign(replace(yes, assumption=fill(9)), 1), one, two).expect_relayed()
-    yield "A replayed list does not replace a higher revision", "A14.13", s
-
-    s, yes = _start()
-    one, two = s.sign(yes)
-    s.gossip(*s.sign(replace(yes, assumption=fill(9)), 1), one, two).expect_relayed(s.certify(yes))
-    yield "A lower revision replaces a list if it has more missing final verdicts", "A14.12", s
-
-    s, yes = _start(is_final=False)
-    flood = [vote for byte in range(12) for vote in s.sign(replace(yes, assumption=fill(byte)), 0)]
-    s.gossip(*s.sign(yes, 1), *flood, *flood[:2], *s.sign(yes, 2)).expect_relayed(s.certify(yes))
-    yield "One executor's many revisions displace no other's list", "A14.11", s
-
-    s, yes = _start(is_final=False)
-    others = [replace(yes, assumption=fill(byte)) for byte in range(8)]
-    s.block(yes).gossip(yes).expect_relayed().block(*others).expect_relayed(s.certify(yes))
-    yield "A verdict that the log has evicted is added again", "A14.14 A14.18", s
-
-    s, yes = _start()
-    yield "A certificate that the log has is not added", "A14.18", s.gossip(yes).block(yes).block().expect_relayed()
+    scenario = suite.case("A certificate that the log has is not added", "A14.18", RollupScenario("lane"))
+    yes = _order_bundle(scenario)
+    scenario.gossip(yes)
+    scenario.deliver_block(yes)
+    scenario.deliver_block()
+    scenario.expect_relayed([])
 
 
-def _start_with_two(key: str) -> tuple[RollupScenario, BundleVerdict, BundleVerdict]:
-    """Return a validator and the verdicts on two bundles of one part. The second is final unless `key` is kv/a."""
-    s = RollupScenario("lane")
-    s.add(put(OWN, "kv/a"))
-    first = s.add(put(OWN, "kv/a"))
-    second = s.add(put(OWN, key))
-    s.block()
-    return s, s.predict(first), s.predict(second)
+def _order_two_bundles(scenario: RollupScenario, *, is_second_final: bool = False) -> list[BundleVerdict]:
+    """Deliver a block, and return the verdicts on two bundles of one part. The first verdict is not final."""
+    scenario.add_bundle(put(OWN, "kv/a"))
+    first = scenario.add_bundle(put(OWN, "kv/a"))
+    second = scenario.add_bundle(put(OWN, "kv/b" if is_second_final else "kv/a"))
+    scenario.deliver_block()
+    return [scenario.predict(first), scenario.predict(second)]
 
 
-def _combine_lists() -> Rows:
-    s, first, second = _start_with_two("kv/a")
-    outdated = s.sign(s.make_list(first, replace(second, assumption=fill(9))), 1)
-    one, two = s.sign(s.make_list(first, second))
-    common = combine_votes([*outdated, two]).item_bytes
-    s.gossip(*outdated, two).expect_relayed(common)
-    s.block(common).gossip(one).expect_relayed(combine_votes([one, two]).select([second.bundle_id]).item_bytes)
-    yield "A certificate has the missing verdicts that different lists have in common", "A14.11 A14.14", s
+def _add_combined_lists(suite: Suite) -> None:
+    """Add cases for lists of two verdicts."""
+    name = "A certificate has the missing verdicts that different lists have in common"
+    scenario = suite.case(name, "A14.11 A14.14", RollupScenario("lane"))
+    first, second = _order_two_bundles(scenario)
+    outdated_list = scenario.make_list(first, replace(second, assumption=WRONG_DIGEST))
+    (outdated_vote,) = scenario.sign(outdated_list, seats=[1])
+    revised_vote, other_vote = scenario.sign(scenario.make_list(first, second), seats=[1, 2])
+    first_certificate = combine_votes([outdated_vote, other_vote])
+    second_certificate = combine_votes([revised_vote, other_vote]).select([second.bundle_id])
+    scenario.gossip(outdated_vote, other_vote)
+    scenario.expect_relayed([first_certificate.item_bytes])
+    scenario.deliver_block(first_certificate.item_bytes)
+    scenario.gossip(revised_vote)
+    scenario.expect_relayed([second_certificate.item_bytes])
 
-    for key, name in (("kv/a", "earlier"), ("kv/b", "final")):
-        s, first, second = _start_with_two(key)
-        votes = [*s.sign(first, 0), *s.sign(s.make_list(first, second), 1), *s.sign(second, 2)]
-        s.gossip(*votes).expect_relayed(combine_votes(votes[1:] if name == "final" else votes[:2]).item_bytes)
-        yield f"Of two verdicts with different signers, the {name} one is taken", "A14.14", s
+    for is_second_final in (False, True):
+        name = f"Of two verdicts with different signers, the {'final' if is_second_final else 'earlier'} one is taken"
+        scenario = suite.case(name, "A14.14", RollupScenario("lane"))
+        first, second = _order_two_bundles(scenario, is_second_final=is_second_final)
+        (vote_on_first,) = scenario.sign(first, seats=[0])
+        (vote_on_both,) = scenario.sign(scenario.make_list(first, second), seats=[1])
+        (vote_on_second,) = scenario.sign(second, seats=[2])
+        scenario.gossip(vote_on_first, vote_on_both, vote_on_second)
+        taken = [vote_on_both, vote_on_second] if is_second_final else [vote_on_first, vote_on_both]
+        scenario.expect_relayed([combine_votes(taken).item_bytes])
 
-    for name in ("a bundle of another part", "an unreferenced output"):
-        s, first, second = _start_with_two("kv/a")
-        wrong = replace(second, bundle_id=fill(9)) if "part" in name else replace(second, outputs=((0, "a", 1),))
-        s.gossip(s.make_list(first, wrong)).expect_relayed()
-        yield f"A list with {name} is ignored", "A14.10", s
-
-
-def _follow_chain() -> Rows:
-    s, yes = _start()
-    s.gossip(yes).expect_lane().idle(3).expect_lane().expect_relayed(s.certify(yes))
-    yield "A validator adds a certificate when it leads, although earlier leaders have omitted it", "A14.14", s
-
-    s = RollupScenario("lane")
-    bundle = s.add(put(OWN), put(OTHER))
-    s.block()
-    own, other = s.predict(bundle), s.predict(bundle, OTHER)
-    s.gossip(own, other).expect_relayed(s.certify(own), s.certify(other))
-    yield "A leader adds the verdicts of all rollups to one block", "A14.14", s
-
-    s, yes = _start()
-    s.gossip(yes).expect_relayed(s.certify(yes)).block().expect_relayed()
-    yield "A leader does not repeat a certificate that waits in its own lane", "A14.17", s
-
-    s, yes = _start(is_final=False)
-    other = replace(yes, assumption=fill(9))
-    s.gossip(other).expect_relayed(s.certify(other)).gossip(yes).expect_relayed(s.certify(yes))
-    yield "A leader adds a revised verdict although its lane has the earlier one", "A14.14", s
-
-    s, yes = _start(epoch_ms=3_000)
-    s.gossip(yes).expect_relayed(s.certify(yes)).idle(3).expect_relayed(s.certify(yes))
-    yield "A certificate that an epoch has left unordered is added again", "A14.14", s
-
-    roots = {height: RootAttestation(OWN, height, 1, fill(height), fill(1)) for height in range(1, 6)}
-    s = RollupScenario("lane").skip(3)
-    s.gossip(roots[1], roots[3], roots[2]).expect_relayed(s.certify(roots[3]))
-    yield "Only the latest roots are added", "A13.9", s
-    s = RollupScenario("lane").skip(3)
-    s.gossip(roots[4]).expect_relayed().block().expect_relayed(s.certify(roots[4]))
-    yield "Roots wait until their height is executed", "A14.18", s
-
-    for rollup, name in ((OWN, "its rollup"), (OTHER, "no other rollup")):
-        s, yes = _start(epoch_ms=3_000)
-        s.set_key(rollup, "new key")
-        s.block().gossip(*s.sign(replace(yes, verdict=Verdict.NO, reason=DIFFER), 1), yes).idle(2).expect_relayed(
-            *[s.certify(yes)] * (rollup != OWN)
-        ).gossip(*s.sign(yes, 0, 1)).expect_relayed()
-        s.gossip(yes).expect_relayed(*[s.certify(yes)] * (rollup == OWN))
-        yield f"A new key voids the votes of {name}", "A52.3 A14.18", s.block(yes)
-
-        s = RollupScenario("lane", epoch_ms=2_000)
-        s.set_key(rollup, "new key")
-        s.block().gossip(roots[1], roots[5]).idle(2).gossip(roots[1]).expect_relayed(
-            *[s.certify(roots[1])] * (rollup == OWN)
-        )
-        yield f"A new key voids the latest roots of {name}", "A52.3 A13.9", s
-
-    s, yes = _start()
-    s.gossip(yes).extend(yes)
-    bundle = s.install_snapshot().expect(height=2).add(put(OWN))
-    yes = s.block().predict(bundle)
-    yield (
-        "After a snapshot, a validator adds the certificates of new bundles",
-        "A14.14",
-        s.gossip(yes).expect_relayed(s.certify(yes)),
-    )
-
-    unused = s.make_list(yes)
-    s = RollupScenario("lane", epoch_ms=35_000)
-    s.set_key(OWN, "new key")
-    s.gossip(unused, *s.sign(roots[1], 1), HeartbeatAttestation(OTHER, 1)).skip(35).set_key(OTHER, "another key")
-    s.skip(35)
-    bundle = s.add(put(OWN))
-    yes = s.block().predict(bundle)
-    yield (
-        "Votes that have been of no use for 64 heights do not hinder later ones",
-        "A14.14",
-        s.gossip(yes).expect_relayed(s.certify(yes)),
-    )
+    changes_by_fault: dict[str, Any] = {
+        "a bundle of another part": {"bundle_id": WRONG_DIGEST},
+        "an unreferenced output": {"outputs": ((0, "a", 1),)},
+    }
+    for fault, changes in changes_by_fault.items():
+        scenario = suite.case(f"A list with {fault} is ignored", "A14.10", RollupScenario("lane"))
+        first, second = _order_two_bundles(scenario)
+        scenario.gossip(scenario.make_list(first, replace(second, **changes)))
+        scenario.expect_relayed([])
 
 
-def _vote_on_range(s: Scenario, entries: Sequence[bytes], *peers: int) -> Scenario:
-    subject = len(entries), extend_hash(ZERO_DIGEST, entries)
-    for peer in peers:
-        s.receive(
-            peer,
-            RangeVote(0, *subject, s.network.sign_digest(peer, SignatureKind.INBOX_RANGE, *subject).signature),
-            wait=STEP_MS,
-        )
-    return s
+def _add_leader_turns(suite: Suite) -> None:
+    """Add cases for which of its certificates a validator adds when it leads."""
+    name = "A validator adds a certificate when it leads, although earlier leaders have omitted it"
+    scenario = suite.case(name, "A14.14", RollupScenario("lane"))
+    yes = _order_bundle(scenario)
+    scenario.gossip(yes)
+    scenario.expect_lane([])
+    scenario.deliver_blocks(3)
+    scenario.expect_lane([])
+    scenario.expect_relayed([scenario.certify(yes)])
+
+    scenario = suite.case("A leader adds the verdicts of all rollups to one block", "A14.14", RollupScenario("lane"))
+    bundle = scenario.add_bundle(put(OWN), put(OTHER))
+    scenario.deliver_block()
+    verdicts = [scenario.predict(bundle, OWN), scenario.predict(bundle, OTHER)]
+    scenario.gossip(*verdicts)
+    scenario.expect_relayed([scenario.certify(verdict) for verdict in verdicts])
+
+    name = "A leader does not repeat a certificate that waits in its own lane"
+    scenario = suite.case(name, "A14.17", RollupScenario("lane"))
+    yes = _order_bundle(scenario)
+    scenario.gossip(yes)
+    scenario.expect_relayed([scenario.certify(yes)])
+    scenario.deliver_block()
+    scenario.expect_relayed([])
+
+    name = "A leader adds a revised verdict although its lane has the earlier one"
+    scenario = suite.case(name, "A14.14", RollupScenario("lane"))
+    yes = _order_bundle(scenario, is_final=False)
+    for verdict in (replace(yes, assumption=WRONG_DIGEST), yes):
+        scenario.gossip(verdict)
+        scenario.expect_relayed([scenario.certify(verdict)])
+
+    name = "A certificate that an epoch has left unordered is added again"
+    scenario = suite.case(name, "A14.14", RollupScenario("lane", epoch_ms=3_000))
+    yes = _order_bundle(scenario)
+    scenario.gossip(yes)
+    scenario.expect_relayed([scenario.certify(yes)])
+    scenario.deliver_blocks(3)
+    scenario.expect_relayed([scenario.certify(yes)])
+
+    scenario = suite.case("Only the latest roots are added", "A13.9", RollupScenario("lane"))
+    scenario.deliver_at_once(3)
+    scenario.gossip(_make_roots(height=1), _make_roots(height=3), _make_roots(height=2))
+    scenario.expect_relayed([scenario.certify(_make_roots(height=3))])
+
+    scenario = suite.case("Roots wait until their height is executed", "A14.18", RollupScenario("lane"))
+    scenario.deliver_at_once(3)
+    scenario.gossip(_make_roots(height=4))
+    scenario.expect_relayed([])
+    scenario.deliver_block()
+    scenario.expect_relayed([scenario.certify(_make_roots(height=4))])
 
 
-def _make_inbox_item(s: Scenario, entries: Sequence[bytes], start: int = 0) -> bytes:
-    return certify(
-        s.genesis.hash,
-        InboxBody(0, start, extend_hash(ZERO_DIGEST, entries[:start]), tuple(entries[start:]), ()),
-        ("v0", "v1", "v3"),
-    )
+def _add_new_keys(suite: Suite) -> None:
+    """Add cases in which a rollup's seat 0 gets a new key while the validator holds votes of the rollup `OWN`."""
+    for subject, changed_rollup in {"its rollup": OWN, "no other rollup": OTHER}.items():
+        is_voided = changed_rollup == OWN
+
+        name = f"A new key voids the votes of {subject}"
+        scenario = suite.case(name, "A52.3 A14.18", RollupScenario("lane", epoch_ms=3_000))
+        yes = _order_bundle(scenario)
+        no = replace(yes, verdict=Verdict.NO, reason=DIFFER)
+        scenario.set_key(changed_rollup, "new key")
+        scenario.deliver_block()
+        scenario.gossip(*scenario.sign(no, seats=[1]), yes)
+        scenario.deliver_blocks(2)
+        scenario.expect_relayed([] if is_voided else [scenario.certify(yes)])
+        scenario.gossip(*scenario.sign(yes, seats=[0, 1]))
+        scenario.expect_relayed([])
+        scenario.gossip(yes)
+        scenario.expect_relayed([scenario.certify(yes)] if is_voided else [])
+        scenario.deliver_block(yes)
+
+        name = f"A new key voids the latest roots of {subject}"
+        scenario = suite.case(name, "A52.3 A13.9", RollupScenario("lane", epoch_ms=2_000))
+        scenario.set_key(changed_rollup, "new key")
+        scenario.deliver_block()
+        older_roots = _make_roots(height=1)
+        scenario.gossip(older_roots, _make_roots(height=5))
+        scenario.deliver_blocks(2)
+        scenario.gossip(older_roots)
+        scenario.expect_relayed([scenario.certify(older_roots)] if is_voided else [])
 
 
-def _start_inbox() -> tuple[RollupScenario, list[bytes]]:
-    """Return a validator that has executed the first of some entries, which is a deposit."""
-    evm = {"vm": "evm", "kind": RollupKind.EMBEDDED, "state": (), "executors": (), "chain_id": 901}
-    first = deposit(OWN, make_transaction().sender, 10**9)
-    s = RollupScenario("lane", evm, has_l1=True)
-    return s.block(_make_inbox_item(s, [first])), [first, *(checkpoint(epoch, 1) for epoch in range(65))]
+def _add_outdated_votes(suite: Suite) -> None:
+    """Add cases in which the validator holds votes that it will never use."""
+    name = "After a snapshot, a validator adds the certificates of new bundles"
+    scenario = suite.case(name, "A14.14", RollupScenario("lane"))
+    skipped_yes = _order_bundle(scenario)
+    scenario.gossip(skipped_yes)
+    scenario.extend(skipped_yes)
+    scenario.install_snapshot()
+    scenario.expect(height=2)
+    yes = _order_bundle(scenario)
+    scenario.gossip(yes)
+    scenario.expect_relayed([scenario.certify(yes)])
+    foreign_list = scenario.make_list(yes)  # The next case never orders its bundle.
+
+    name = "Votes that have been of no use for 64 heights do not hinder later ones"
+    scenario = suite.case(name, "A14.14", RollupScenario("lane", epoch_ms=35_000))
+    scenario.set_key(OWN, "new key")
+    (lone_vote,) = scenario.sign(_make_roots(height=1), seats=[1])
+    scenario.gossip(foreign_list, lone_vote, HeartbeatAttestation(OTHER, height=1))
+    scenario.deliver_at_once(35)
+    scenario.set_key(OTHER, "another key")
+    scenario.deliver_at_once(35)
+    yes = _order_bundle(scenario)
+    scenario.gossip(yes)
+    scenario.expect_relayed([scenario.certify(yes)])
 
 
-def _relay_inbox() -> Rows:
-    s, entries = _start_inbox()
-    _vote_on_range(read_l1(read_l1(s, entries[:4], 3), entries[:4]), entries[:3], 0)
-    _vote_on_range(s.expect_relayed(), entries[:3], 1)
-    item = _make_inbox_item(s, entries[:3], 1)
-    _vote_on_range(s.expect_relayed(item), entries[:4], 0, 1)
-    s.expect_relayed().block(item).expect_relayed(_make_inbox_item(s, entries[:4], 3))
-    yield "An item joins the unexecuted ranges up to the last one with a quorum", "B4.1 B4.3", s
+class InboxScenario(RollupScenario):
+    """A validator that has executed the first of the inbox's 66 `entries`, which is a deposit to an EVM rollup."""
 
-    for name in ("nothing happens", "the log has it", "an L1 block changes"):
-        s, entries = _start_inbox()
-        _vote_on_range(read_l1(s, entries[:3]), entries[:2], 0, 1)
-        item = _make_inbox_item(s, entries[:2], 1)
-        if "L1" in name:
-            s.step(l1_changed=True)
-            read_l1(s, entries[:3]).step(connect=2, merge=True)
-            s.deliver(s.extend(), observe=["range_vote"]).expect().greet(2)
-        s.block(*[item] * ("log" in name)).expect_relayed(*[item] * ("nothing" in name))
-        yield (
-            f"A leader {'adds' if 'nothing' in name else 'does not add'} a range if {name}",
-            "B4 B7.2",
-            s,
-        )
+    def __init__(self) -> None:
+        evm = {"vm": "evm", "kind": RollupKind.EMBEDDED, "state": (), "executors": (), "chain_id": 901}
+        super().__init__("lane", own=evm, has_l1=True)
+        checkpoints = [checkpoint(epoch, height=1) for epoch in range(65)]
+        self.entries = [deposit(OWN, make_transaction().sender, gwei=10**9), *checkpoints]
+        self.deliver_block(self.make_range(start=0, end=1))
 
-    payment = encode((7, EvmTerms(0), [sign_as_sender(make_transaction()).raw]))
-    for name, count, voters, lags in (
-        ("31 ranges", 31, 2, False),
-        ("32 ranges without a quorum", 32, 1, False),
-        ("32 ranges", 32, 2, True),
-        ("65 entries", 1, 2, True),
-    ):
-        s, entries = _start_inbox()
-        read_l1(s, entries[: count + 1])
-        if count == 1:
-            s.step(
-                l1=[
-                    {
-                        "first_index": 2,
-                        "previous_hash": to_hex(extend_hash(ZERO_DIGEST, entries[:2])),
-                        "entries": [*map(to_hex, entries[2:])],
-                    }
-                ]
-            )
-        _vote_on_range(s, entries[:2], *range(voters)).step(submit=[to_hex(payment)], wait=500).expect_lane(
-            *[payment] * (not lags)
-        )
-        if lags:
-            s.forbid("B4.12", lane=containing(describe_item(payment)))
-            s.step(l1_changed=True, merge=True) if count == 1 else s.deliver(
-                s.extend(_make_inbox_item(s, entries[:33], 1)), merge=True
-            )
-            s.deliver(s.extend(), merge=True).wait(500).expect_lane(payment)
-        yield (
-            f"With {name}, an Ethereum transaction {'waits until the lag ends' if lags else 'does not wait'}",
-            "B4.12",
-            s,
-        )
+    def make_range(self, *, start: int, end: int) -> bytes:
+        """Return the item with the entries from `start` to just before `end`."""
+        return self.network.make_inbox_item(self.entries[:end], start=start, signers=RANGE_SIGNERS)
 
-    s, entries = _start_inbox()
-    read_l1(s, entries[:3])
-    s.extend(_make_inbox_item(s, entries[:2], 1))
-    s.install_snapshot().step(connect=2, observe=["range_vote"]).expect("range_vote 0 3 * to 2")
-    yield "After a snapshot, only the votes on ranges that it lacks are repeated", "B4.4", s
+    def receive_range_votes(self, *, end: int, peers: Sequence[int]) -> None:
+        """Deliver each peer's vote on the entries before `end`."""
+        inbox_hash = extend_hash(ZERO_DIGEST, self.entries[:end])
+        for peer in peers:
+            signed = self.network.sign_digest(peer, SignatureKind.INBOX_RANGE, end, inbox_hash)
+            self.receive(peer, RangeVote(signed.epoch, end, inbox_hash, signed.signature), wait=STEP_MS)
 
 
-def _accuse() -> Rows:
-    def accuse(s: Scenario, evidence: Equivocation) -> bytes:
-        offence = ConsensusOffence(get_key(f"v{evidence.signer}"), 1, 0, 7, evidence.first, evidence.second)
-        return Accusation(s.genesis.committee.validators[ME].account, offence).item_bytes
+def _add_inbox_ranges(suite: Suite) -> None:
+    """Add cases for the ranges of the inbox that a leader adds."""
+    name = "An item joins the unexecuted ranges up to the last one with a quorum"
+    scenario = suite.case(name, "B4.1 B4.3", InboxScenario())
+    scenario.read_l1(scenario.entries[:4], start=3)
+    scenario.read_l1(scenario.entries[:4])
+    scenario.receive_range_votes(end=3, peers=[0])
+    scenario.expect_relayed([])
+    scenario.receive_range_votes(end=3, peers=[1])
+    item = scenario.make_range(start=1, end=3)
+    scenario.expect_relayed([item])
+    scenario.receive_range_votes(end=4, peers=[0, 1])
+    scenario.expect_relayed([])
+    scenario.deliver_block(item)
+    scenario.expect_relayed([scenario.make_range(start=3, end=4)])
 
+    def start_with_quorum() -> InboxScenario:
+        scenario = InboxScenario()
+        scenario.read_l1(scenario.entries[:3])
+        scenario.receive_range_votes(end=2, peers=[0, 1])
+        return scenario
+
+    scenario = suite.case("A leader adds a range if nothing happens", "B4 B7.2", start_with_quorum())
+    scenario.deliver_block()
+    scenario.expect_relayed([scenario.make_range(start=1, end=2)])
+
+    scenario = suite.case("A leader does not add a range if the log has it", "B4 B7.2", start_with_quorum())
+    scenario.deliver_block(scenario.make_range(start=1, end=2))
+    scenario.expect_relayed([])
+
+    scenario = suite.case("A leader does not add a range if an L1 block changes", "B4 B7.2", start_with_quorum())
+    scenario.step(l1_changed=True)
+    scenario.read_l1(scenario.entries[:3])
+    scenario.step(connect=2, merge=True)
+    scenario.deliver_block(observe=["range_vote"])
+    scenario.expect_silence()
+    scenario.greet(2)
+    scenario.deliver_block()
+    scenario.expect_relayed([])
+
+
+def _add_inbox_lag(suite: Suite) -> None:
+    """Add cases in which the validator has read entries that it has not executed."""
+    payment = encode((EvmBundle.KIND, EvmTerms(), [sign_as_sender(make_transaction()).raw]))
+
+    def submit_payment(scenario: InboxScenario, *, voters: Sequence[int], must_wait: bool) -> None:
+        """Deliver votes on the next range, submit the payment, and check whether it enters the lane."""
+        scenario.receive_range_votes(end=2, peers=voters)
+        scenario.step(submit=[to_hex(payment)], wait=500)
+        scenario.expect_lane([] if must_wait else [payment])
+        if must_wait:
+            scenario.forbid("B4.12", lane=containing(describe_item(payment)))
+
+    scenario = suite.case("With 31 ranges, an Ethereum transaction does not wait", "B4.12", InboxScenario())
+    scenario.read_l1(scenario.entries[:32])
+    submit_payment(scenario, voters=[0, 1], must_wait=False)
+
+    name = "With 32 ranges without a quorum, an Ethereum transaction does not wait"
+    scenario = suite.case(name, "B4.12", InboxScenario())
+    scenario.read_l1(scenario.entries[:33])
+    submit_payment(scenario, voters=[0], must_wait=False)
+
+    scenario = suite.case("With 32 ranges, an Ethereum transaction waits until the lag ends", "B4.12", InboxScenario())
+    scenario.read_l1(scenario.entries[:33])
+    submit_payment(scenario, voters=[0, 1], must_wait=True)
+    scenario.deliver_block(scenario.make_range(start=1, end=33), merge=True)
+    scenario.deliver_block(merge=True)
+    scenario.wait(500)
+    scenario.expect_lane([payment])
+
+    scenario = suite.case("With 65 entries, an Ethereum transaction waits until the lag ends", "B4.12", InboxScenario())
+    scenario.read_l1(scenario.entries[:2])
+    scenario.step(l1=[make_l1_block(scenario.entries, start=2)])
+    submit_payment(scenario, voters=[0, 1], must_wait=True)
+    scenario.step(l1_changed=True, merge=True)
+    scenario.deliver_block(merge=True)
+    scenario.wait(500)
+    scenario.expect_lane([payment])
+
+    name = "After a snapshot, only the votes on ranges that it lacks are repeated"
+    scenario = suite.case(name, "B4.4", InboxScenario())
+    scenario.read_l1(scenario.entries[:3])
+    scenario.extend(scenario.make_range(start=1, end=2))
+    scenario.install_snapshot()
+    scenario.step(connect=2, observe=["range_vote"])
+    scenario.expect("range_vote 0 3 * to 2")
+
+
+def _make_accusation(scenario: Scenario, evidence: Equivocation) -> bytes:
+    """Return the item with which the validator under test reports an equivocation."""
+    key = get_key(f"v{evidence.signer}")
+    offence = ConsensusOffence(key, evidence.rule, evidence.epoch, evidence.number, evidence.first, evidence.second)
+    return Accusation(scenario.genesis.committee.validators[ME].account, offence).item_bytes
+
+
+def _add_accusations(suite: Suite) -> None:
+    """Add cases in which a leader holds evidence."""
     for signer in ALL:
-        s = RollupScenario("lane", epoch_ms=5_000)
-        evidence = s.network.equivocate(signer)
-        items = [accuse(s, evidence)] * (signer != ME)
-        s.receive(0, EvidenceMessage(s.network.equivocate(ME, 8))).receive(0, EvidenceMessage(evidence), wait=STEP_MS)
-        s.block().expect_relayed(*items).expect_relayed().idle(5).expect_relayed(*items)
-        if items:
-            s.require("K3.6", lane=containing(describe_item(items[0])))
-        name = f"A leader accuses validator {signer} once in each epoch" if items else "A leader does not accuse itself"
-        yield name, "K3.6", s
+        is_peer = signer != ME
+        name = (
+            f"A leader accuses validator {signer} once in each epoch" if is_peer else "A leader does not accuse itself"
+        )
+        scenario = suite.case(name, "K3.6", RollupScenario("lane", epoch_ms=5_000))
+        evidence = scenario.network.equivocate(signer)
+        accusations = [_make_accusation(scenario, evidence)] if is_peer else []
+        scenario.receive(0, EvidenceMessage(scenario.network.equivocate(ME, number=8)))
+        scenario.receive(0, EvidenceMessage(evidence), wait=STEP_MS)
+        scenario.deliver_block()
+        scenario.expect_relayed(accusations)
+        scenario.expect_relayed([])
+        scenario.deliver_blocks(5)
+        scenario.expect_relayed(accusations)
+        if is_peer:
+            scenario.require("K3.6", lane=containing(describe_item(accusations[0])))
 
-    s = RollupScenario("lane")
-    evidence = s.network.equivocate(2)
-    yield (
-        "A slashed validator is not accused",
-        "K3.6",
-        s.block(accuse(s, evidence)).receive(0, EvidenceMessage(evidence)).expect_relayed(),
-    )
+    scenario = suite.case("A slashed validator is not accused", "K3.6", RollupScenario("lane"))
+    evidence = scenario.network.equivocate(signer=2)
+    scenario.deliver_block(_make_accusation(scenario, evidence))
+    scenario.receive(0, EvidenceMessage(evidence))
+    scenario.expect_relayed([])

@@ -7,402 +7,597 @@ from typing import Any
 
 from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.generators.case import to_hex
-from sequencer_spec.generators.inbox import certify, checkpoint, deposit, force
-from sequencer_spec.generators.replication.members import read_l1, send_shares
+from sequencer_spec.generators.inbox import checkpoint, deposit, force
 from sequencer_spec.generators.replication.network import ME, PEERS, STAKE_UNIT, Network
 from sequencer_spec.generators.replication.scenario import (
     ALL,
     NO_OFFER,
-    Rows,
+    WRONG_DIGEST,
     Scenario,
+    Suite,
     start_follower,
     start_member,
     strip_batches,
 )
-from sequencer_spec.generators.samples import BOB, fill, make_leg, sign_digest, to_wire
-from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.peer_messages import Batches, EpochChanges, EvidenceMessage, Have, SyncResponse
+from sequencer_spec.generators.samples import BOB, make_leg, sign_digest
+from sequencer_spec.peer_messages import Batches, EvidenceMessage, Have, SyncResponse
 from sequencer_spec.signatures import SignatureKind, encode_signers
-from sequencer_spec.types.block import make_base_header
+from sequencer_spec.types.block import FinalizedBlock, make_base_header
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.commitment import CommitmentCertificate
 from sequencer_spec.types.committee import make_committee
 from sequencer_spec.types.epoch_change import EpochChange
-from sequencer_spec.types.inbox import InboxBody
+
+SNAPSHOT_INTERVALS = {"its blocks": 1_000, "a snapshot": 1}
+"""The value of `snapshot_interval_heights` with which a node restarts from each source."""
 
 
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (
-        _replay,
-        _confirm_lane,
-        _stop_signing,
-        _add_keys,
-        _change_committee,
-        _outlast_members,
-        _keep_alarm,
-        _observe_forks,
-        _stop_at_last_epoch,
-        _fetch_from_others,
-        _lag_by_many_epochs,
-    ):
-        yield from group()
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module."""
+    _add_restart_sources(suite)
+    _add_executed_items(suite)
+    _add_confirmations(suite)
+    _add_continued_lanes(suite)
+    _add_signing_stops(suite)
+    _add_skipped_batches(suite)
+    _add_late_keys(suite)
+    _add_resumed_duties(suite)
+    _add_committee_changes(suite)
+    _add_departed_members(suite)
+    _add_stopped_nodes(suite)
+    _add_old_epochs(suite)
 
 
-def _submit(s: Scenario, item: bytes) -> Scenario:
-    return s.step(submit=[to_hex(item)], wait=200)
+def _submit(scenario: Scenario, item: bytes, **options: Any) -> None:
+    """Submit an item, and leave time for a batch."""
+    scenario.step(submit=[to_hex(item)], wait=200, **options)
 
 
-def _replay() -> Rows:
-    for subject, interval in (("its blocks", 1_000), ("a snapshot", 1)):
-        n = Network(epoch_ms=2_000, snapshot_interval_heights=interval)
-        blocks = [n.extend(n.make_item(sequence=number)) for number in range(4)]
-        s = start_member(n, "commitment_vote").finalize(blocks[0]).receive(0, n.certify_height(1)).finalize(blocks[1])
-        s.step(restart=True).expect("commitment_vote 2 *").receive(0, n.vote(0, 2)).receive(1, n.vote(1, 2))
-        s.step(restart=True, observe=["hello", "details"]).expect("hello 1 2 0 0 *").finalize(blocks[2]).expect_voting(
-            True
-        )
-        s.step(restart=True, observe=["hello", "details"]).expect("hello 1 3 * 1 to *").finalize(blocks[3]).expect(
-            "commitment_vote 4 *"
-        )
-        yield f"A validator restarts from {subject} before and after an epoch change", "R1 E5.11", s
-        s = start_member(n).finalize(blocks[0]).step(restart=True).receive(0, n.certify_height(1, exec_root=fill(9)))
-        yield f"A result that comes from {subject} is compared with a later certificate", "E2.4", s.expect(alarm=True)
-
-    for subject, interval in (("its blocks", 1_000), ("the closing snapshot", 3), ("a later snapshot", 4)):
-        n = Network(epoch_ms=3_000, snapshot_interval_heights=interval)
-        blocks = [*n.grow(4), n.extend(b"item")]
-        s = start_follower(n, "").respond(0, *blocks[:3], epoch_change=n.end_epoch(0)).wait(10)
-        s.respond(0, *strip_batches(blocks[3:])).step(restart=True).expect(height=4)
-        final = [[header.view, to_hex(header.digest)] for header in (make_base_header(n.headers[3], 4), *n.headers[4:])]
-        s.step(connect=3, final=final).expect(is_final=True).receive(ALL, NO_OFFER)
-        yield (
-            f"A node that has stored no finalization of its epoch restarts from {subject}",
-            "R1",
-            s.respond(0, blocks[4]).expect(height=5),
-        )
-
-    n = Network(has_l1=True)
-    forged = n.make_item()[:-1] + b"\0"
-    body = InboxBody(0, 0, ZERO_DIGEST, (deposit(1, BOB, 5), force(forged)), ())
-    blocks = [
-        n.extend(forged),
-        n.extend(certify(n.genesis.hash, body, ("v0", "v1", "v2")), forged),
-        n.extend_encrypted(forged),
-    ]
-    s = send_shares(start_member(n).finalize(*blocks), n, 3, 0, 1).step(restart=True)
-    yield (
-        "Forged items stay inadmissible in a replay, also beside inbox entries and plaintexts",
-        "R1 B4.11",
-        s.expect(height=3),
-    )
-
-    n = Network()
-    batches = [
-        n.make_batch(n.genesis.header, [b"%d %d" % (lane, number) for number in range(70)], lane=lane)
-        for lane in (0, 1)
-    ]
-    block = n.make_block(n.genesis.header, *batches)
-    order = order_positions(n.genesis.committee.seed, block.header, n.genesis.header)
-    block = replace(block, batches=tuple(batches[lane] for lane, _ in order))
-    yield (
-        "A block with many items in two lanes is executed without a further event",
-        "O1",
-        start_follower(n, "").respond(0, block).expect(height=1),
-    )
+def _finalize_and_certify(scenario: Scenario, *blocks: FinalizedBlock, peer: int = 0) -> None:
+    """Finalize blocks, and let a peer send the last one's commitment certificate."""
+    scenario.finalize(*blocks)
+    scenario.receive(peer, scenario.network.certify_height(blocks[-1].header.height))
 
 
-def _confirm_lane() -> Rows:
-    n = Network(epoch_ms=2_000)
-    item = n.make_item()
-    blocks = n.grow(3)
-    ahead = Have(((ME, 1, fill(9)),), (0,) * 4, ())
-    s = _submit(start_member(n, "lane").step(restart=True), item).hello(0).hello(1, have=ahead).wait(200).expect_lane()
-    yield "No batch is created until a quorum has reported no unknown one", "D3.3", s.greet(2).expect_lane(item)
+def _add_restart_sources(suite: Suite) -> None:
+    """Add cases in which a node restores its state by replaying blocks or from its own snapshot."""
+    for source, interval in SNAPSHOT_INTERVALS.items():
+        network = Network(epoch_ms=2_000, snapshot_interval_heights=interval)
+        blocks = [network.extend(network.make_item(sequence=sequence)) for sequence in range(4)]
 
-    for name in ("", " and a restart"):
-        s = (
-            _submit(start_member(n, "lane"), item)
-            .expect_lane(item)
-            .receive(1, n.make_batch(n.genesis.header, [n.make_item(nonce_key=1)], lane=1))
-        )
-        s.finalize(*blocks[:2]).receive(0, n.certify_height(2)).step(
-            wait=200, **{"restart": True} if name else {}
-        ).expect_lane()
-        yield (
-            f"An unordered item enters the new lane after an epoch change{name}",
-            "E5.15 D3.3",
-            s.greet(0, 1).expect_lane(item).wait(0 if name else 6_000).expect_lane(),
-        )
+        name = f"A validator restarts from {source} before and after an epoch change"
+        scenario = suite.case(name, "R1 E5.11", start_member(network, "commitment_vote"))
+        _finalize_and_certify(scenario, blocks[0])
+        scenario.finalize(blocks[1])
+        scenario.step(restart=True)
+        scenario.expect("commitment_vote 2 *")
+        for peer in (0, 1):
+            scenario.receive(peer, network.vote(peer, height=2))
+        scenario.step(restart=True, observe=["hello", "details"])
+        scenario.expect("hello 1 2 0 0 *")
+        scenario.finalize(blocks[2])
+        scenario.expect_voting(True)
+        scenario.step(restart=True, observe=["hello", "details"])
+        scenario.expect("hello 1 3 * 1 to *")
+        scenario.finalize(blocks[3])
+        scenario.expect("commitment_vote 4 *")
 
-    for age_ms in (10_000, 10_001):
-        s = start_member(n, start_ms=age_ms, offline=[1, 2]).expect_voting(age_ms == 10_000)
-        s.finalize(*blocks[:2]).receive(0, n.certify_height(2)).greet(0).expect_voting(age_ms == 10_000)
-        when = "at once" if age_ms == 10_000 else "after a quorum of HELLOs"
+        name = f"A result that comes from {source} is compared with a later certificate"
+        scenario = suite.case(name, "E2.4", start_member(network))
+        scenario.finalize(blocks[0])
+        scenario.step(restart=True)
+        scenario.receive(0, network.certify_height(1, exec_root=WRONG_DIGEST))
+        scenario.expect(alarm=True)
+
+    for source, interval in {"its blocks": 1_000, "the closing snapshot": 3, "a later snapshot": 4}.items():
+        name = f"A node that has stored no finalization of its epoch restarts from {source}"
+        network = Network(epoch_ms=3_000, snapshot_interval_heights=interval)
+        blocks = [*network.grow(4), network.extend(b"item")]
+        scenario = suite.case(name, "R1", start_follower(network, observe=""))
+        scenario.respond(0, *blocks[:3], epoch_change=network.end_epoch(0))
+        scenario.wait(10)
+        scenario.respond(0, *strip_batches(blocks[3:]))
+        scenario.step(restart=True)
+        scenario.expect(height=4)
+        base = make_base_header(network.headers[3], network.genesis.committee.size)
+        final = [[header.view, to_hex(header.digest)] for header in (base, *network.headers[4:])]
+        scenario.step(connect=3, final=final)
+        scenario.expect(is_final=True)
+        scenario.receive(ALL, NO_OFFER)
+        scenario.respond(0, blocks[4])
+        scenario.expect(height=5)
+
+
+def _add_executed_items(suite: Suite) -> None:
+    """Add cases in which a node executes invalid items from its store or from block sync."""
+    name = "Forged items stay inadmissible in a replay, also beside inbox entries and plaintexts"
+    network = Network(has_l1=True)
+    scenario = suite.case(name, "R1 B4.11", start_member(network))
+    forged = network.make_item()[:-1] + b"\0"
+    inbox_item = network.make_inbox_item([deposit(rollup=1, recipient=BOB, gwei=5), force(forged)])
+    network.extend(forged)
+    network.extend(inbox_item, forged)
+    network.extend_encrypted(forged)
+    scenario.finalize(*network.blocks)
+    scenario.receive_shares(height=3, peers=[0, 1])
+    scenario.step(restart=True)
+    scenario.expect(height=3)
+
+    name = "A block with many items in two lanes is executed without a further event"
+    network = Network()
+    scenario = suite.case(name, "O1", start_follower(network, observe=""))
+    parent = network.genesis.header
+    batches = []
+    for lane in (0, 1):
+        items = [f"{lane} {index}".encode() for index in range(70)]
+        batches.append(network.make_batch(parent, items, lane=lane))
+    block = network.make_block(parent, *batches)
+    order = order_positions(network.genesis.committee.seed, block.header, parent)
+    scenario.respond(0, replace(block, batches=tuple(batches[lane] for lane, _ in order)))
+    scenario.expect(height=1)
+
+
+def _add_confirmations(suite: Suite) -> None:
+    """Add cases in which a validator must rule out that it has forgotten a signature. Block 2 closes the epoch."""
+    network = Network(epoch_ms=2_000)
+    item = network.make_item()
+    blocks = network.grow(3)
+
+    name = "No batch is created until a quorum has reported no unknown one"
+    scenario = suite.case(name, "D3.3", start_member(network, "lane"))
+    scenario.step(restart=True)
+    _submit(scenario, item)
+    scenario.hello(0)
+    scenario.hello(1, have=Have(entries=((ME, 1, WRONG_DIGEST),), delivered=(0, 0, 0, 0), late=()))
+    scenario.wait(200)
+    scenario.expect_lane([])
+    scenario.greet(2)
+    scenario.expect_lane([item])
+
+    for events, restarts in {"an epoch change": False, "an epoch change and a restart": True}.items():
+        name = f"An unordered item enters the new lane after {events}"
+        scenario = suite.case(name, "E5.15 D3.3", start_member(network, "lane"))
+        _submit(scenario, item)
+        scenario.expect_lane([item])
+        scenario.receive(1, network.make_batch(network.genesis.header, [network.make_item(nonce_key=1)], lane=1))
+        _finalize_and_certify(scenario, *blocks[:2])
+        if restarts:
+            scenario.step(wait=200, restart=True)
+        else:
+            scenario.wait(200)
+        scenario.expect_lane([])
+        scenario.greet(0, 1)
+        scenario.expect_lane([item])
+        scenario.wait(0 if restarts else 6_000)
+        scenario.expect_lane([])
+
+    for when, age_ms in {"at once": 10_000, "after a quorum of HELLOs": 10_001}.items():
         name = f"With a block that is {age_ms} ms old, a validator votes {when}"
-        yield name, "D3.4", s.step(connect=1).greet(1).expect_voting(True)
+        scenario = suite.case(name, "D3.4", start_member(network, start_ms=age_ms, offline=[1, 2]))
+        scenario.expect_voting(when == "at once")
+        _finalize_and_certify(scenario, *blocks[:2])
+        scenario.greet(0)
+        scenario.expect_voting(when == "at once")
+        scenario.step(connect=1)
+        scenario.greet(1)
+        scenario.expect_voting(True)
 
-    s = _submit(start_member(n, "commitment_vote"), item).step(restart="without_blocks").greet(*PEERS)
-    yield (
-        "A validator that has lost a batch of its own signs nothing",
-        "D1",
-        s.finalize(blocks[0]).expect().expect_voting(False),
-    )
-    s = start_member(n, "commitment_vote").finalize(*blocks[:2]).receive(0, n.certify_height(2)).wait(3_000)
-    s.step(restart="without_blocks").finalize(*blocks[:2]).expect().receive(0, n.certify_height(2)).finalize(blocks[2])
-    yield "A validator signs nothing in an epoch below that of its vote log", "E6.8", s.expect("commitment_vote 3 *")
+    name = "A validator that has lost a batch of its own signs nothing"
+    scenario = suite.case(name, "D1", start_member(network, "commitment_vote"))
+    _submit(scenario, item)
+    scenario.step(restart="without_blocks")
+    scenario.greet(*PEERS)
+    scenario.finalize(blocks[0])
+    scenario.expect_silence()
+    scenario.expect_voting(False)
 
-    n = Network()
-    first = n.make_item()
-    second = n.make_item(sequence=1)
-    s = _submit(start_member(n), first).receive(1, n.make_batch(n.genesis.header, [b"item"], lane=1)).step(restart=True)
-    s.hello(0, finalized_height=8).respond(0, n.extend(first, lane=ME)).expect_voting(True).step(restart=True).greet(
-        0, 1
-    )
-    s.step(submit=[to_hex(second)], wait=200, observe=["lane"]).expect_lane(second)
-    yield "A validator continues its lane after restarts before and after its batch is ordered", "R1.3", s
-
-    n = Network(epoch_ms=2_000)
-    first = n.make_item()
-    second = n.make_item(sequence=1)
-    s = _submit(start_member(n), first).finalize(n.extend(first, lane=ME))
-    _submit(s, second).step(restart=True).finalize(n.extend()).receive(0, n.certify_height(2)).greet(0, 1)
-    s.expect_voting(True).finalize(n.extend(second, lane=ME)).expect(height=3)
-    yield "A lane starts at position 1 in the epoch after a restart", "E5.15 R1", s
-    s = _submit(_submit(start_member(n, "lane"), first).step(add_keys=True), second).expect_lane(second)
-    yield "A key that a validator already has does not interrupt its lane", "K2", s
-
-    n = Network()
-    s = start_member(n)
-    while n.genesis.committee.get_leader(view := n.headers[-1].view + 1) != ME:
-        s.finalize(n.extend())
-    s.wait(5_000).step(restart=True).finalize(n.make_block(n.headers[-1], view=view)).expect_voting(True)
-    yield "A final block of a view that the validator led before its restart does not stop it", "D3.1", s
+    name = "A validator signs nothing in an epoch below that of its vote log"
+    scenario = suite.case(name, "E6.8", start_member(network, "commitment_vote"))
+    _finalize_and_certify(scenario, *blocks[:2])
+    scenario.wait(3_000)
+    scenario.step(restart="without_blocks")
+    scenario.finalize(*blocks[:2])
+    scenario.expect_silence()
+    scenario.receive(0, network.certify_height(2))
+    scenario.finalize(blocks[2])
+    scenario.expect("commitment_vote 3 *")
 
 
-def _stop_signing() -> Rows:
-    observe = "commitment_vote l1_vote range_vote lane"
-    for name in ("an observer", "the alarm", "a final batch that it does not know"):
-        n = Network(has_l1=True, epoch_ms=3_000)
-        blocks = [n.extend(), n.extend(b"item", lane=ME if "batch" in name else 0), n.extend()]
-        s = start_member(n, observe, observer="observer" in name).finalize(blocks[0])
-        if "alarm" in name:
-            s.receive(0, n.certify_height(1, exec_root=fill(9)))
-        s.hello(0, finalized_height=9).respond(0, blocks[1]).expect(height=2)
-        _submit(read_l1(s, [checkpoint(0, 1)]).expect(), n.make_item()).expect_lane().step(
-            connect=2
-        ).expect().expect_voting(False)
-        s.finalize(blocks[2]).expect().receive(0, n.certify_height(3)).expect()
-        if "alarm" not in name:
+def _add_continued_lanes(suite: Suite) -> None:
+    """Add cases in which a validator remembers its own batches and proposals, and keeps signing."""
+    name = "A validator continues its lane after restarts before and after its batch is ordered"
+    network = Network()
+    first = network.make_item()
+    second = network.make_item(sequence=1)
+    scenario = suite.case(name, "R1.3", start_member(network))
+    _submit(scenario, first)
+    scenario.receive(1, network.make_batch(network.genesis.header, [b"item"], lane=1))
+    scenario.step(restart=True)
+    scenario.hello(0, finalized_height=8)
+    scenario.respond(0, network.extend(first, lane=ME))
+    scenario.expect_voting(True)
+    scenario.step(restart=True)
+    scenario.greet(0, 1)
+    _submit(scenario, second, observe=["lane"])
+    scenario.expect_lane([second])
+
+    name = "A lane starts at position 1 in the epoch after a restart"
+    network = Network(epoch_ms=2_000)
+    first = network.make_item()
+    second = network.make_item(sequence=1)
+    scenario = suite.case(name, "E5.15 R1", start_member(network))
+    _submit(scenario, first)
+    scenario.finalize(network.extend(first, lane=ME))
+    _submit(scenario, second)
+    scenario.step(restart=True)
+    _finalize_and_certify(scenario, network.extend())
+    scenario.greet(0, 1)
+    scenario.expect_voting(True)
+    scenario.finalize(network.extend(second, lane=ME))
+    scenario.expect(height=3)
+
+    name = "A key that a validator already has does not interrupt its lane"
+    scenario = suite.case(name, "K2", start_member(network, "lane"))
+    _submit(scenario, first)
+    scenario.step(add_keys=True)
+    _submit(scenario, second)
+    scenario.expect_lane([second])
+
+    name = "A final block of a view that the validator led before its restart does not stop it"
+    network = Network()
+    scenario = suite.case(name, "D3.1", start_member(network))
+    while not network.is_own_view(epoch=0, view=network.headers[-1].view + 1):
+        scenario.finalize(network.extend())
+    scenario.wait(5_000)
+    scenario.step(restart=True)
+    parent = network.headers[-1]
+    scenario.finalize(network.make_block(parent, view=parent.view + 1))
+    scenario.expect_voting(True)
+
+
+def _add_signing_stops(suite: Suite) -> None:
+    """Add cases in which a validator that must not sign meets an occasion for each kind of signature."""
+
+    def add_case(cause: str, *, is_observer: bool = False, has_alarm: bool = False, ordered_lane: int = 0) -> None:
+        name = f"A validator signs nothing {cause}"
+        network = Network(has_l1=True, epoch_ms=3_000)
+        observe = "commitment_vote l1_vote range_vote lane"
+        scenario = suite.case(name, "D1 D3.1 E2.4", start_member(network, observe, observer=is_observer))
+        scenario.finalize(network.extend())
+        if has_alarm:
+            scenario.receive(0, network.certify_height(1, exec_root=WRONG_DIGEST))
+        scenario.hello(0, finalized_height=9)
+        scenario.respond(0, network.extend(b"item", lane=ordered_lane))
+        scenario.expect(height=2)
+
+        # It signs no range, batch or vote.
+        scenario.read_l1([checkpoint(epoch=0, height=1)])
+        scenario.expect_silence()
+        _submit(scenario, network.make_item())
+        scenario.expect_lane([])
+        scenario.step(connect=2)
+        scenario.expect_silence()
+        scenario.expect_voting(False)
+
+        # It signs neither the closing commitment nor its checkpoint.
+        scenario.finalize(network.extend())
+        scenario.expect_silence()
+        scenario.receive(0, network.certify_height(3))
+        scenario.expect_silence()
+
+        # Neither the next epoch nor a restart changes that.
+        if not has_alarm:
             for peer in PEERS:
-                s.receive(peer, n.make_l1_vote(peer))
-            s.greet(*PEERS).finalize(n.extend()).expect(epoch=1).expect_voting(False)
-        s.step(restart=True).expect().greet(*PEERS).expect_voting(False)
-        yield f"A validator signs nothing {'as' if 'observer' in name else 'after'} {name}", "D1 D3.1 E2.4", s
+                scenario.receive(peer, network.make_l1_vote(peer))
+            scenario.greet(*PEERS)
+            scenario.finalize(network.extend())
+            scenario.expect(epoch=1)
+            scenario.expect_voting(False)
+        scenario.step(restart=True)
+        scenario.expect_silence()
+        scenario.greet(*PEERS)
+        scenario.expect_voting(False)
 
-    for epoch_ms, subject in ((9_000, "its own"), (3_000, "a later")):
-        for lane in (0, ME):
-            n = Network(epoch_ms=epoch_ms, retain_heights=4)
-            n.grow(3)
-            n.extend(b"item", lane=lane)
-            offer, chunk = n.take_snapshot()
-            s = start_member(n, "commitment_vote").reveal_history()
-            if epoch_ms == 3_000:
-                s.receive(0, EpochChanges((n.end_epoch(0),)))
-            s.hello((0, 1), finalized_height=4).receive(PEERS, offer).receive(0, chunk).expect(height=4)
-            s.finalize(n.extend()).expect(*["commitment_vote 5 *"] * (lane != ME)).expect_voting(lane != ME)
-            outcome = "with an unknown batch of the validator stops it" if lane else "lets the validator sign"
-            name = f"A snapshot of {subject} epoch {outcome}"
-            yield name, "D3.1 R2.10", s
+    add_case("as an observer", is_observer=True)
+    add_case("after the alarm", has_alarm=True)
+    add_case("after a final batch that it does not know", ordered_lane=ME)
 
 
-def _add_keys() -> Rows:
-    def start(n: Network, **options: Any) -> Scenario:
-        return (
-            start_member(n, "commitment_vote decryption_shares", late_keys=True, **options)
-            .wait(1_000)
-            .receive(PEERS, NO_OFFER)
-        )
+def _add_skipped_batches(suite: Suite) -> None:
+    """Add cases in which a snapshot skips a batch of a peer's lane or of the validator's own."""
+    lanes_by_outcome = {"lets the validator sign": 0, "with an unknown batch of the validator stops it": ME}
+    for subject, epoch_ms in {"its own epoch": 9_000, "a later epoch": 3_000}.items():
+        for outcome, lane in lanes_by_outcome.items():
+            name = f"A snapshot of {subject} {outcome}"
+            network = Network(epoch_ms=epoch_ms, retain_heights=4)
+            network.grow(3)
+            network.extend(b"item", lane=lane)
+            offer, chunk = network.take_snapshot()
+            scenario = suite.case(name, "D3.1 R2.10", start_member(network, "commitment_vote"))
+            scenario.reveal_history()
+            if subject == "a later epoch":
+                scenario.receive_changes(0, network.end_epoch(0))
+            scenario.hello((0, 1), finalized_height=4)
+            scenario.receive(PEERS, offer)
+            scenario.receive(0, chunk)
+            scenario.expect(height=4)
+            scenario.finalize(network.extend())
+            if lane == ME:
+                scenario.expect_silence()
+            else:
+                scenario.expect("commitment_vote 5 *")
+            scenario.expect_voting(lane != ME)
 
-    n = Network(epoch_ms=2_000)
-    blocks = [n.extend(b"item") for _ in range(3)]
-    for name, height in (("within an epoch", 1), ("at the start of an epoch", 2)):
-        s = (
-            start(n)
-            .respond(0, *blocks[:height], commitment=n.certify_height(height))
-            .step(add_keys=True, observe=["hello"])
-            .expect_voting(True)
-        )
-        yield (
-            f"A key that arrives {name} takes its seat",
-            "K2",
-            s.finalize(blocks[height]).expect(f"commitment_vote {height + 1} *"),
-        )
-    s = start(n).respond(0, blocks[0]).step(restart=True, wait=1_000).receive(PEERS, NO_OFFER)
-    s.respond(0, blocks[1]).step(add_keys=True, observe=[]).receive(0, n.certify_height(2)).finalize(blocks[2])
-    yield (
-        "A key that arrives after a restart and the closing block signs in the next epoch",
-        "K2",
-        s.expect("commitment_vote 3 *"),
-    )
-    s = start(n, start_ms=10_000).step(add_keys=True).expect_voting(False).greet(0, 1).expect_voting(True)
-    yield "A late key waits for a quorum of HELLOs if the newest block is old", "D3.4", s
-    s = start(n).receive(0, EpochChanges((n.end_epoch(0),))).step(add_keys=True).respond(0, *blocks[:2]).expect(epoch=1)
-    yield (
-        "A key that arrives in an ended epoch signs from the next one on",
-        "E6.8",
-        s.finalize(blocks[2]).expect("commitment_vote 3 *"),
-    )
-    s = (
-        start(n)
-        .respond(0, blocks[0])
-        .wait(10)
-        .respond(0, commitment=n.certify_height(1, exec_root=fill(9)))
-        .step(add_keys=True)
-    )
-    yield "A new key does not clear the alarm", "E2.4", s.expect(alarm=True).expect_voting(False)
+
+def _start_without_keys(network: Network, **options: Any) -> Scenario:
+    """Return a validator that runs as a full node, and has asked peer 0 for block 1."""
+    scenario = start_member(network, "commitment_vote decryption_shares", late_keys=True, **options)
+    scenario.wait(1_000)
+    scenario.receive(PEERS, NO_OFFER)
+    return scenario
+
+
+def _add_late_keys(suite: Suite) -> None:
+    """Add cases for when a node starts to sign after it gets its keys. Block 2 closes the epoch."""
+    network = Network(epoch_ms=2_000)
+    blocks = [network.extend(b"item") for _ in range(3)]
+
+    for when, height in {"within an epoch": 1, "at the start of an epoch": 2}.items():
+        scenario = suite.case(f"A key that arrives {when} takes its seat", "K2", _start_without_keys(network))
+        scenario.respond(0, *blocks[:height], commitment=network.certify_height(height))
+        scenario.step(add_keys=True, observe=["hello"])
+        scenario.expect_voting(True)
+        scenario.finalize(blocks[height])
+        scenario.expect(f"commitment_vote {height + 1} *")
+
+    name = "A key that arrives after a restart and the closing block signs in the next epoch"
+    scenario = suite.case(name, "K2", _start_without_keys(network))
+    scenario.respond(0, blocks[0])
+    scenario.step(restart=True, wait=1_000)
+    scenario.receive(PEERS, NO_OFFER)
+    scenario.respond(0, blocks[1])
+    scenario.step(add_keys=True, observe=[])
+    scenario.receive(0, network.certify_height(2))
+    scenario.finalize(blocks[2])
+    scenario.expect("commitment_vote 3 *")
+
+    name = "A late key waits for a quorum of HELLOs if the newest block is old"
+    scenario = suite.case(name, "D3.4", _start_without_keys(network, start_ms=10_000))
+    scenario.step(add_keys=True)
+    scenario.expect_voting(False)
+    scenario.greet(0, 1)
+    scenario.expect_voting(True)
+
+    name = "A key that arrives in an ended epoch signs from the next one on"
+    scenario = suite.case(name, "E6.8", _start_without_keys(network))
+    scenario.receive_changes(0, network.end_epoch(0))
+    scenario.step(add_keys=True)
+    scenario.respond(0, *blocks[:2])
+    scenario.expect(epoch=1)
+    scenario.finalize(blocks[2])
+    scenario.expect("commitment_vote 3 *")
+
+    scenario = suite.case("A new key does not clear the alarm", "E2.4", _start_without_keys(network))
+    scenario.respond(0, blocks[0])
+    scenario.wait(10)
+    scenario.respond(0, commitment=network.certify_height(1, exec_root=WRONG_DIGEST))
+    scenario.step(add_keys=True)
+    scenario.expect(alarm=True)
+    scenario.expect_voting(False)
+
+
+def _add_resumed_duties(suite: Suite) -> None:
+    """Add cases in which a node already holds waiting blocks or batches when it gets its keys."""
     for height in (1, 2):
-        n = Network()
-        blocks = [*n.grow(height - 1), n.extend_encrypted()]
-        s = (
-            start(n)
-            .respond(0, *blocks)
-            .step(add_keys=True, merge=True)
-            .step(finalize=[to_wire(blocks[-1])], observe=["decryption_shares"])
-        )
-        yield (
-            f"A late key releases its shares for the waiting block {height}",
-            "H7.5",
-            send_shares(s.expect(f"decryption_shares {height} *"), n, height, 0, 1).expect(
-                "commitment_vote *", height=height
-            ),
-        )
+        name = f"A late key releases its shares for the waiting block {height}"
+        network = Network()
+        blocks = [*network.grow(height - 1), network.extend_encrypted()]
+        scenario = suite.case(name, "H7.5", _start_without_keys(network))
+        scenario.respond(0, *blocks)
+        scenario.step(add_keys=True, merge=True)
+        scenario.finalize(blocks[-1], observe=["decryption_shares"])
+        scenario.expect(f"decryption_shares {height} *")
+        scenario.receive_shares(height=height, peers=[0, 1])
+        scenario.expect("commitment_vote *", height=height)
 
-    n = Network()
-    blocks = [n.extend(b"item") for _ in range(4)]
+    network = Network()
+    blocks = [network.extend(b"item") for _ in range(4)]
     for height in (1, 3):
-        s = start_member(n).finalize(blocks[0]).receive(0, blocks[1].batches[0]).receive(0, blocks[2].batches[0])
-        s.step(restart="without_keys", wait=1_000).receive(PEERS, NO_OFFER).respond(0, *blocks[:height])
-        s.step(add_keys=True, observe=["hello", "details"] * (height == 1)).greet(0, 1).expect_voting(True)
         name = f"A validator that restarts without its key resumes when it gets it at height {height}"
-        yield name, "K2 R1", s.finalize(*blocks[height:]).expect(height=4)
+        scenario = suite.case(name, "K2 R1", start_member(network))
+        scenario.finalize(blocks[0])
+        for block in blocks[1:3]:
+            scenario.receive(0, block.batches[0])
+        scenario.step(restart="without_keys", wait=1_000)
+        scenario.receive(PEERS, NO_OFFER)
+        scenario.respond(0, *blocks[:height])
+        scenario.step(add_keys=True, observe=["hello", "details"] if height == 1 else [])
+        scenario.greet(0, 1)
+        scenario.expect_voting(True)
+        scenario.finalize(*blocks[height:])
+        scenario.expect(height=4)
 
 
-def _change_committee() -> Rows:
-    n = Network(size=5, epoch_ms=1_000, retain_heights=2)
-    n.extend(n.make_item(make_leg(0, Operation("unbond", (2 * STAKE_UNIT,)))))
-    (older, _), (newer, _) = (n.take_snapshot() for _ in range(2) if n.extend())
-    s = start_member(n, "connections")
-    for height in (1, 2):
-        s.finalize(n.blocks[height - 1]).receive(1, n.certify_height(height))
-    s.finalize(n.blocks[2]).step(connect=4, observe=["commitment_vote"]).expect("commitment_vote 3 * to 4")
-    s.receive(0, n.vote(1, 3)).receive(4, n.vote(1, 3, exec_root=fill(9))).expect(
-        banned=[4], connections=[0, 1, 2, 3, 4]
-    )
-    s.receive(1, n.vote(1, 3)).receive(2, n.vote(2, 3)).expect(epoch=3, connections=[1, 2, 3, 4])
-    yield "After a validator has left, the others have new indices and keep their ids", "E6.1", s
-    s = start_member(n, "get_snapshot get_snapshot_chunk").receive(1, EpochChanges((n.end_epoch(0), n.end_epoch(1))))
-    s.hello((0, 1), finalized_height=3).expect().hello(2, finalized_height=3).expect("get_snapshot to 0 1 2 4")
-    s.receive(0, newer).receive(1, older).receive((2, 4), NO_OFFER).expect("get_snapshot_chunk 2 0 to 1")
-    yield "Heights and offers are weighed by the newest known committee", "R2", s
-
-    n = Network(epoch_ms=2_000)
-    blocks = n.grow(2)
-    s = start_follower(n, "").respond(0, *blocks)
-    for signer in range(3):
-        s.receive(signer, n.vote(signer, 2))
-    yield "A full node drops the messages of members", "E6.1", s.expect(epoch=0)
-
-    s = start_follower(n, "").respond(0, *blocks).receive(0, n.certify_height(2))
-    yield "A full node adopts a commitment certificate that follows its block", "E6", s.expect(epoch=1)
-
-    n = Network(size=5, epoch_ms=1_000)
-    for sequence, name in enumerate(("unbond", "bond")):
-        n.extend(n.make_item(make_leg(0, Operation(name, (2 * STAKE_UNIT,))), sequence=sequence))
-        n.grow(2 - sequence)
-    s = start_member(n, "connections")
-    for height in (1, 2, 3):
-        s.finalize(n.blocks[height - 1]).receive(1, n.certify_height(height))
-    s.expect(connections=[1, 2, 3, 4]).receive(1, EpochChanges((n.end_epoch(3), n.end_epoch(4))))
-    s.expect(connections=[0, 1, 2, 3, 4], epoch=3)
-    yield "The membership includes the newest verified committee", "p2p#membership.1", s
+def _make_shrinking_network(**parameters: Any) -> Network:
+    """Return five validators after block 1, which removes validator 0 from epoch 2. Each block closes an epoch."""
+    network = Network(size=5, epoch_ms=1_000, **parameters)
+    network.extend(network.make_item(make_leg(0, Operation("unbond", (2 * STAKE_UNIT,)))))
+    return network
 
 
-def _outlast_members() -> Rows:
-    n = Network(size=5, epoch_ms=1_000)
-    n.extend(n.make_item(make_leg(0, Operation("unbond", (2 * STAKE_UNIT,)))))
-    n.extend(n.make_item(sequence=1), b"item", lane=4)
-    n.extend()
-    s = start_member(n)
-    for height in (1, 2):
-        s.finalize(n.blocks[height - 1]).receive(1, n.certify_height(height))
-    s.step(restart=True).finalize(n.blocks[2]).step(restart=True)
-    yield "A validator replays the items of a lane that the next committee lacks", "R1", s.expect(height=3)
+def _add_committee_changes(suite: Suite) -> None:
+    """Add cases for whose messages and connections count when a committee changes."""
+    network = _make_shrinking_network(retain_heights=2)
+    network.extend()
+    older_offer, _ = network.take_snapshot()
+    network.extend()
+    newer_offer, _ = network.take_snapshot()
 
-    n = Network(epoch_ms=1_000)
-    first = n.extend()
-    second = n.extend(b"item")
-    s = start_member(n).receive(0, EpochChanges((n.end_epoch(0), n.end_epoch(1))))
-    s.finalize(first).finalize(*strip_batches([second]))
+    name = "After a validator has left, the others have new indices and keep their ids"
+    scenario = suite.case(name, "E6.1", start_member(network, "connections"))
+    for block in network.blocks[:2]:
+        _finalize_and_certify(scenario, block, peer=1)
+    scenario.finalize(network.blocks[2])
+    scenario.step(connect=4, observe=["commitment_vote"])
+    scenario.expect("commitment_vote 3 * to 4")
+    scenario.receive(0, network.vote(signer=1, height=3))
+    scenario.receive(4, network.vote(signer=1, height=3, exec_root=WRONG_DIGEST))
+    scenario.expect(banned=[4], connections=[0, 1, 2, 3, 4])
+    for peer in (1, 2):
+        scenario.receive(peer, network.vote(peer, height=3))
+    scenario.expect(epoch=3, connections=[1, 2, 3, 4])
+
+    name = "Heights and offers are weighed by the newest known committee"
+    scenario = suite.case(name, "R2", start_member(network, "get_snapshot get_snapshot_chunk"))
+    scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1))
+    scenario.hello((0, 1), finalized_height=3)
+    scenario.expect_silence()
+    scenario.hello(2, finalized_height=3)
+    scenario.expect("get_snapshot to 0 1 2 4")
+    scenario.receive(0, newer_offer)
+    scenario.receive(1, older_offer)
+    scenario.receive((2, 4), NO_OFFER)
+    scenario.expect("get_snapshot_chunk 2 0 to 1")
+
+    network = Network(epoch_ms=2_000)
+    blocks = network.grow(2)
+
+    scenario = suite.case("A full node drops the messages of members", "E6.1", start_follower(network, observe=""))
+    scenario.respond(0, *blocks)
     for peer in PEERS:
-        s.step(disconnect=peer)
-    s.wait(3_000).step(connect=0, merge=True).receive(0, Batches(0, second.batches))
-    yield "The fetch of an ended epoch's batch outlasts the loss of all peers", "E6", s.expect(height=2)
+        scenario.receive(peer, network.vote(peer, height=2))
+    scenario.expect(epoch=0)
+
+    name = "A full node adopts a commitment certificate that follows its block"
+    scenario = suite.case(name, "E6", start_follower(network, observe=""))
+    scenario.respond(0, *blocks)
+    scenario.receive(0, network.certify_height(2))
+    scenario.expect(epoch=1)
 
 
-def _keep_alarm() -> Rows:
-    for subject, interval in (("its blocks", 1_000), ("a snapshot", 1)):
-        block = (n := Network(snapshot_interval_heights=interval)).extend()
-        s = start_member(n).receive(0, n.certify_height(1, exec_root=fill(9))).finalize(block)
-        s.step(restart="without_alarm").expect(alarm=True)
-        yield f"A result that comes from {subject} is compared with a stored certificate", "E2.4", s
+def _add_departed_members(suite: Suite) -> None:
+    """Add cases in which a validator needs a member, a lane or a peer that it has lost."""
+    name = "The membership includes the newest verified committee"
+    network = _make_shrinking_network()
+    network.grow(2)
+    network.extend(network.make_item(make_leg(0, Operation("bond", (2 * STAKE_UNIT,))), sequence=1))
+    network.extend()
+    scenario = suite.case(name, "p2p#membership.1", start_member(network, "connections"))
+    for block in network.blocks[:3]:
+        _finalize_and_certify(scenario, block, peer=1)
+    scenario.expect(connections=[1, 2, 3, 4])
+    scenario.receive_changes(1, network.end_epoch(3), network.end_epoch(4))
+    scenario.expect(connections=[0, 1, 2, 3, 4], epoch=3)
 
+    name = "A validator replays the items of a lane that the next committee lacks"
+    network = _make_shrinking_network()
+    network.extend(network.make_item(sequence=1), b"item", lane=4)
+    scenario = suite.case(name, "R1", start_member(network))
+    for block in network.blocks:
+        _finalize_and_certify(scenario, block, peer=1)
+    scenario.step(restart=True)
+    scenario.finalize(network.extend())
+    scenario.step(restart=True)
+    scenario.expect(height=3)
 
-def _observe_forks() -> Rows:
-    n = Network()
-    s = _submit(start_member(n), n.make_item()).step(restart="as_observer")
-    s.receive(0, n.make_batch(n.genesis.header, [b"fork"])).hello(1, finalized_height=9).respond(1, n.extend(b"item"))
-    assert s.node.evidence
-    yield "An observer without a vote log finds a fork in a synced block", "D1 X5", s.expect(height=1)
-
-
-def _stop_at_last_epoch() -> Rows:
-    s = start_member(n := Network(epoch_ms=2_000), "stopped", last_epoch=0).finalize(n.extend()).expect(stopped=False)
-    yield (
-        "Submissions end with the closing block of the last epoch",
-        "U1.3",
-        s.finalize(n.extend()).expect(stopped=True),
-    )
-
-
-def _fetch_from_others() -> Rows:
-    n = Network(epoch_ms=1_000)
-    block = n.extend(b"item")
-    s = start_member(n).receive(0, EpochChanges((n.end_epoch(0),))).finalize(*strip_batches([block]))
+    name = "The fetch of an ended epoch's batch outlasts the loss of all peers"
+    network = Network(epoch_ms=1_000)
+    first = network.extend()
+    second = network.extend(b"item")
+    scenario = suite.case(name, "E6", start_member(network))
+    scenario.receive_changes(0, network.end_epoch(0), network.end_epoch(1))
+    scenario.finalize(first)
+    scenario.finalize(*strip_batches([second]))
     for peer in PEERS:
-        s.step(disconnect=peer)
-    s.step(connect=7).step(connect=8).step(wait=5_000, observe=["asked"]).expect(asked=[7, 8])
-    s.receive(8, Batches(0, block.batches)).expect(height=1)
-    yield "The batches of an epoch whose members have left are fetched from other peers", "I12.2", s
+        scenario.step(disconnect=peer)
+    scenario.wait(3_000)
+    scenario.step(connect=0, merge=True)
+    scenario.receive(0, Batches(lane=0, batches=second.batches))
+    scenario.expect(height=2)
 
 
-def _lag_by_many_epochs() -> Rows:
-    n = Network(size=1, epoch_ms=1_000)
-    blocks = n.grow(2)
-    changes = [n.end_epoch(0), n.end_epoch(1)]
-    for epoch in range(2, 514):
-        last = changes[-1].commitment
-        validators = changes[-1].next_validators
-        following = make_committee(n.genesis.hash, epoch + 1, validators).digest
-        closing = replace(last, epoch=epoch, height=epoch + 1, parent=last.digest, time_ms=last.time_ms + 1_000)
-        closing = replace(closing, validators_hash=last.next_validators_hash, next_validators_hash=following)
-        signature = sign_digest(0, SignatureKind.COMMITMENT, closing.height, closing.digest, epoch, n.genesis)
-        certificate = CommitmentCertificate(epoch, closing.height, closing.digest, encode_signers([0]), (signature,))
-        changes.append(EpochChange(closing, certificate, validators))
-    s = Scenario(n, "").receive(0, NO_OFFER).receive(0, EpochChanges((changes[0],)))
-    s.receive(0, EvidenceMessage(n.equivocate(0, epoch=1)))
+def _add_stopped_nodes(suite: Suite) -> None:
+    """Add cases for a validator that the alarm, an unusable vote log or its last epoch stops."""
+    for source, interval in SNAPSHOT_INTERVALS.items():
+        name = f"A result that comes from {source} is compared with a stored certificate"
+        network = Network(snapshot_interval_heights=interval)
+        block = network.extend()
+        scenario = suite.case(name, "E2.4", start_member(network))
+        scenario.receive(0, network.certify_height(1, exec_root=WRONG_DIGEST))
+        scenario.finalize(block)
+        scenario.step(restart="without_alarm")
+        scenario.expect(alarm=True)
+
+    name = "An observer without a vote log finds a fork in a synced block"
+    network = Network()
+    scenario = suite.case(name, "D1 X5", start_member(network))
+    _submit(scenario, network.make_item())
+    scenario.step(restart="as_observer")
+    scenario.receive(0, network.make_batch(network.genesis.header, [b"fork"]))
+    scenario.hello(1, finalized_height=9)
+    scenario.respond(1, network.extend(b"item"))
+    scenario.expect(height=1)
+    assert scenario.node.evidence
+
+    name = "Submissions end with the closing block of the last epoch"
+    network = Network(epoch_ms=2_000)
+    scenario = suite.case(name, "U1.3", start_member(network, "stopped", last_epoch=0))
+    scenario.finalize(network.extend())
+    scenario.expect(stopped=False)
+    scenario.finalize(network.extend())
+    scenario.expect(stopped=True)
+
+
+def _make_next_change(network: Network, previous: EpochChange) -> EpochChange:
+    """Return the end of the next epoch, which has one block and one validator, without executing that block."""
+    parent = previous.commitment
+    epoch = parent.epoch + 1
+    next_committee = make_committee(network.genesis.hash, epoch + 1, previous.next_validators)
+    closing = replace(
+        parent,
+        epoch=epoch,
+        height=parent.height + 1,
+        parent=parent.digest,
+        time_ms=parent.time_ms + 1_000,
+        validators_hash=parent.next_validators_hash,
+        next_validators_hash=next_committee.digest,
+    )
+    signature = sign_digest(0, SignatureKind.COMMITMENT, closing.height, closing.digest, epoch, network.genesis)
+    certificate = CommitmentCertificate(epoch, closing.height, closing.digest, encode_signers([0]), (signature,))
+    return EpochChange(closing, certificate, previous.next_validators)
+
+
+def _add_old_epochs(suite: Suite) -> None:
+    """Add cases in which a node completes an epoch that ended long ago."""
+    name = "The batches of an epoch whose members have left are fetched from other peers"
+    network = Network(epoch_ms=1_000)
+    block = network.extend(b"item")
+    scenario = suite.case(name, "I12.2", start_member(network))
+    scenario.receive_changes(0, network.end_epoch(0))
+    scenario.finalize(*strip_batches([block]))
+    for peer in PEERS:
+        scenario.step(disconnect=peer)
+    for peer in (7, 8):
+        scenario.step(connect=peer)
+    scenario.step(wait=5_000, observe=["asked"])
+    scenario.expect(asked=[7, 8])
+    scenario.receive(8, Batches(lane=0, batches=block.batches))
+    scenario.expect(height=1)
+
+    name = "A node leaves an epoch that ended more than 512 epochs before the newest that it knows"
+    network = Network(size=1, epoch_ms=1_000)
+    blocks = network.grow(2)
+    changes = [network.end_epoch(0), network.end_epoch(1)]
+    for _ in range(512):
+        changes.append(_make_next_change(network, changes[-1]))
+    scenario = suite.case(name, "E6.5 I12.2", Scenario(network))
+    scenario.receive(0, NO_OFFER)
+    scenario.receive_changes(0, changes[0])
+    scenario.receive(0, EvidenceMessage(network.equivocate(signer=0, epoch=1)))
     for first in range(1, len(changes), 32):
-        s.receive(0, EpochChanges(tuple(changes[first : first + 32])))
-    s.respond(0, blocks[0]).wait(10).receive(0, SyncResponse((blocks[1],), None, 1, 2), wait=500, merge=True)
-    s.receive(0, EpochChanges((changes[1],)), if_requested=1).expect(epoch=2)
-    yield "A node leaves an epoch that ended more than 512 epochs before the newest that it knows", "E6.5 I12.2", s
+        scenario.receive_changes(0, *changes[first : first + 32])
+    scenario.respond(0, blocks[0])
+    scenario.wait(10)
+    scenario.receive(0, SyncResponse((blocks[1],), commitment=None, oldest=1, newest=2), wait=500, merge=True)
+    scenario.receive_changes(0, changes[1], if_requested=1)
+    scenario.expect(epoch=2)

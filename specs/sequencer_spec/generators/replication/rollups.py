@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Self
+from typing import Any
 
 from sequencer_spec.attestation.attester import Seat
 from sequencer_spec.attestation.lists import ListId, group_undecided
@@ -19,6 +19,7 @@ from sequencer_spec.generators.replication.scenario import MEMBER, Scenario, pro
 from sequencer_spec.generators.replication.steps import describe_verdict
 from sequencer_spec.generators.samples import (
     ALICE,
+    BOB,
     CAROL,
     get_key,
     get_seed,
@@ -27,26 +28,32 @@ from sequencer_spec.generators.samples import (
     sign_bundle,
     to_wire,
 )
-from sequencer_spec.peer_messages import EpochChanges, HeadProof, SyncResponse
+from sequencer_spec.peer_messages import HeadProof, SyncResponse
 from sequencer_spec.replication.state_sync import is_pruned
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import (
     Attestation,
     BundleVerdict,
     ExecutorVote,
+    Verdict,
     VerdictList,
     combine_votes,
 )
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.bundle import Bundle, Leg
 from sequencer_spec.types.directory import ExecutorKey, compute_possession_bytes
+from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.genesis import Rollup, RollupKind, Security
 from sequencer_spec.types.primitives import Digest
 
 ALPHA = 1
+"""An embedded rollup."""
 OWN = 2
+"""An external rollup with three seats, which the executor under test runs by default."""
 OTHER = 3
+"""An external rollup with one seat."""
 NEW = 4
+"""The rollup that a case registers."""
 OPTIMISTIC = {"gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
 STEP_MS = 50
 """The time after each step, in which a node sends its next request or batch."""
@@ -104,16 +111,19 @@ class RollupScenario(Scenario):
         """Fill the next block with undecodable items up to an index."""
         self._items += [b"x"] * (index - self.next_index)
 
-    def step(self, **step: Any) -> Self:
+    def step(self, **step: Any) -> None:
         if "restart" in step:
             self._known = set()
         elif self.node.attester is not None and not self._is_merging:
             self._known = set(map(describe_verdict, self.node.attester.verdicts.values()))
         self._is_merging = step.get("merge", False)
-        return super().step(**step)
+        super().step(**step)
 
-    def add(self, *legs: Leg, within: int = 40, **changes: Any) -> Digest:
-        """Put a bundle in the next block. Its first signer pays, and its legs declare their implied access sets."""
+    def add_bundle(self, *legs: Leg, within: int = 40, **changes: Any) -> Digest:
+        """Put a bundle in the next block, and return its id.
+
+        Its first signer pays, and its legs declare their implied access sets. `within` is its `decide_within`.
+        """
         payer = legs[0].signer
         bundle = make_bundle(
             *legs,
@@ -130,18 +140,20 @@ class RollupScenario(Scenario):
         return bundle.id
 
     def _declare(self, bundle: Bundle, part: Leg) -> Leg:
-        keys = (
-            read_access(replace(bundle, legs=(part,)), replace(self.state.rollups, external=frozenset()))[part.rollup]
-            or {}
-        )
+        """Return a leg that declares the keys which it would access if its rollup were embedded."""
+        all_embedded = replace(self.state.rollups, external=frozenset())
+        keys = read_access(replace(bundle, legs=(part,)), all_embedded)[part.rollup] or {}
         return replace(part, access=tuple((key, WRITE if keys[key] else READ) for key in sorted(keys)))
+
+    def add_transfer(self, destination: int = OWN) -> None:
+        """Put a transfer from `ALPHA` in the next block, whose delivery changes a rollup without a verdict."""
+        self.add_bundle(leg(ALPHA, op("send", destination, "usd", BOB, 1)), within=0)
 
     def set_key(self, rollup: int, key: str) -> None:
         """Put an item in the next block that gives seat 0 a new key."""
         proof = sign(get_seed(key), compute_possession_bytes(self.genesis.network_id, CAROL, get_key(key)))
-        self.add(
-            leg(0, op("set_executor", encode(ExecutorKey(rollup, 0, get_key(key), proof))), signer=CAROL), within=0
-        )
+        request = encode(ExecutorKey(rollup, 0, get_key(key), proof))
+        self.add_bundle(leg(0, op("set_executor", request), signer=CAROL), within=0)
 
     def extend(self, *items: bytes | Attestation | BundleVerdict) -> FinalizedBlock:
         """Return the next block, which has the added bundles and then these items or certificates."""
@@ -154,77 +166,91 @@ class RollupScenario(Scenario):
             self._list_ids |= {(list_id.rollup, entry.item_id): list_id for entry in entries}
         return block
 
+    def grow(self, count: int) -> list[FinalizedBlock]:
+        """Return the next blocks without delivering them. The first has the added bundles."""
+        return [self.extend() for _ in range(count)]
+
     def deliver(
         self, *blocks: FinalizedBlock, certified: int = 0, head: HeadProof | None = None, **options: Any
-    ) -> Self:
+    ) -> None:
         """Pass blocks to the node, with the end of their epoch and perhaps the certificate of a height."""
-        n = self.network
         last = blocks[-1].header
-        change = n.end_epoch(last.epoch) if last.is_closing else None
-        if not self._is_member:
-            response = SyncResponse(
-                (*prove_by_last(blocks),),
-                n.certify_height(certified) if certified else None,
-                1,
-                last.height,
-                change,
-                head=head,
-            )
-            return self.receive(self.node.block_sync.last, response, wait=STEP_MS, **options)
-        self.step(finalize=[*map(to_wire, prove_by_last(blocks))], wait=STEP_MS, **options)
-        if change is None:
-            return self
-        self.receive(0, EpochChanges((change,)))
-        if n.is_own_view(last.epoch + 1, 1):
-            self.receive(0, n.nullify(last.epoch + 1, 1), merge=True)  # Only `expect_relayed` lets the node lead.
-        return self.greet(0, 1, merge=True)
+        change = self.network.end_epoch(last.epoch) if last.is_closing else None
+        if self._is_member:
+            self.finalize(*blocks, wait=STEP_MS, **options)
+            if change is not None:
+                self._enter_next_epoch(change)
+            return
+        response = SyncResponse(
+            blocks=tuple(prove_by_last(blocks)),
+            commitment=self.network.certify_height(certified) if certified else None,
+            oldest=1,
+            newest=last.height,
+            epoch_change=change,
+            head=head,
+        )
+        self.receive(self.sync_peer, response, wait=STEP_MS, **options)
+
+    def _enter_next_epoch(self, change: EpochChange) -> None:
+        """Take a validator into the epoch after `change`, and allow it to create batches there."""
+        epoch = change.commitment.epoch + 1
+        self.receive_changes(0, change)
+        if self.network.is_own_view(epoch, view=1):  # Only `expect_relayed` lets the node lead.
+            self.receive(0, self.network.nullify(epoch, view=1), merge=True)
+        self.greet(0, 1, merge=True)
 
     def prove_head(self) -> HeadProof:
         """Return the proof of the network's newest block."""
         header = self.network.blocks[-1].header
         return HeadProof(header, self.network.finalize(header), tuple(map(self.network.end_epoch, range(header.epoch))))
 
-    def restart(self) -> Self:
+    def restart(self) -> None:
         """Restart an executor, and let it learn that it does not lag."""
-        return self.step(restart=True, merge=True).report_no_blocks()
+        self.step(restart=True, merge=True)
+        self.report_no_blocks()
 
-    def report_no_blocks(self) -> Self:
+    def report_no_blocks(self) -> None:
         """Tell the node that its peer has no newer block."""
-        return self.receive(self.node.block_sync.last, SyncResponse((), None, 1, self.node.head.height), wait=STEP_MS)
+        response = SyncResponse(blocks=(), commitment=None, oldest=1, newest=self.node.head.height)
+        self.receive(self.sync_peer, response, wait=STEP_MS)
 
-    def block(self, *items: bytes | Attestation | BundleVerdict) -> Self:
-        return self.deliver(self.extend(*items))
+    def deliver_block(self, *items: bytes | Attestation | BundleVerdict, **options: Any) -> None:
+        """Deliver the next block, which has the added bundles and then these items or certificates."""
+        self.deliver(self.extend(*items), **options)
 
-    def idle(self, count: int) -> Self:
-        """Deliver blocks one at a time."""
+    def deliver_blocks(self, count: int) -> None:
+        """Deliver the next blocks one at a time."""
         for _ in range(count):
-            self.block()
-        return self
+            self.deliver_block()
 
-    def skip(self, count: int) -> Self:
-        """Deliver blocks at once. A node may act after each or only after the last, so nothing is observed."""
-        return self.deliver(*(self.extend() for _ in range(count)), observe=[])
+    def deliver_at_once(self, count: int) -> None:
+        """Deliver the next blocks in one step. A node may act after each or after the last, so nothing is observed."""
+        self.deliver(*self.grow(count), observe=[])
 
-    def install_snapshot(self) -> Self:
+    def install_snapshot(self) -> None:
         """Make the node download the snapshot of the network's newest block, because its next one is pruned."""
         height = self.network.blocks[-1].header.height
-        self.reveal_history().wait(1_000)
+        self.reveal_history()
+        self.wait(1_000)
         if self._is_member:
             self.hello((0, 1), finalized_height=99)
+        pruned = SyncResponse(blocks=(), commitment=None, oldest=height + 1, newest=99)
         while not is_pruned(self.node):
-            self.receive(self.node.block_sync.last, SyncResponse((), None, height + 1, 99), wait=STEP_MS)
-        return self.send_snapshot()
+            self.receive(self.sync_peer, pruned, wait=STEP_MS)
+        self.send_snapshot()
 
-    def send_snapshot(self) -> Self:
+    def send_snapshot(self) -> None:
         """Let all peers offer the snapshot of the network's newest block, and let one of them send it."""
         offer, chunk = self.network.take_snapshot()
-        return self.receive(sorted(self.node.peers), offer).receive(0, chunk, wait=STEP_MS)
+        self.receive(sorted(self.node.peers), offer)
+        self.receive(0, chunk, wait=STEP_MS)
 
-    def send_state(self, rollup: int = OWN) -> Self:
-        return self.step(rollup_state=to_wire(sorted(self.state.states[rollup].items())), wait=STEP_MS)
+    def send_state(self) -> None:
+        """Complete the executor's download of the rollup `OWN` with its newest state (A49)."""
+        self.step(rollup_state=to_wire(sorted(self.state.states[OWN].items())), wait=STEP_MS)
 
-    def predict(self, bundle: Digest, rollup: int = OWN, *known: BundleVerdict) -> BundleVerdict:
-        """Return the verdict of an executor that believes these verdicts."""
+    def predict(self, bundle: Digest, rollup: int = OWN, *, known: Sequence[BundleVerdict] = ()) -> BundleVerdict:
+        """Return the verdict of a rollup's executor that believes the `known` verdicts."""
         verdicts = predict_verdicts(self.state, rollup, known, self.node.client)
         return next(verdict for verdict in verdicts if verdict.bundle_id == bundle)
 
@@ -234,7 +260,7 @@ class RollupScenario(Scenario):
         revisions = self._revisions.setdefault(list_id, {})
         return VerdictList(*list_id, revisions.setdefault(verdicts, len(revisions)), verdicts)
 
-    def sign(self, attestation: Attestation | BundleVerdict, *seats: int) -> list[ExecutorVote]:
+    def sign(self, attestation: Attestation | BundleVerdict, *, seats: Sequence[int] = ()) -> list[ExecutorVote]:
         """Return the votes of some seats, by default those of the last ones that form a threshold."""
         if isinstance(attestation, BundleVerdict):
             attestation = self.make_list(attestation)
@@ -246,25 +272,30 @@ class RollupScenario(Scenario):
         ]
 
     def certify(self, attestation: Attestation | BundleVerdict) -> bytes:
+        """Return the item with the certificate of the last seats that form a threshold."""
         return combine_votes(self.sign(attestation)).item_bytes
 
-    def gossip(self, *entries: ExecutorVote | Attestation | BundleVerdict, **options: Any) -> Self:
+    def gossip(self, *entries: ExecutorVote | Attestation | BundleVerdict, **options: Any) -> None:
         """Deliver one message. An attestation or a verdict stands for the votes of its certificate."""
-        votes = [
-            vote for entry in entries for vote in ([entry] if isinstance(entry, ExecutorVote) else self.sign(entry))
-        ]
-        return self.step(votes=[*map(to_wire, votes)], wait=STEP_MS, **options)
+        votes: list[ExecutorVote] = []
+        for entry in entries:
+            votes += [entry] if isinstance(entry, ExecutorVote) else self.sign(entry)
+        self.step(votes=[*map(to_wire, votes)], wait=STEP_MS, **options)
 
-    def expect_relayed(self, *items: bytes) -> Self:
+    def expect_relayed(self, items: Sequence[bytes]) -> None:
         """Let the node lead a view, and check the items that it adds to its lane."""
         nullifications = self.network.nullify_until_turn(self.node.get_parent(self.node.head))
         self.step(lead=[*map(to_wire, nullifications)], wait=self.genesis.parameters.idle_ms)
-        return self.expect_lane(*items)
+        self.expect_lane(items)
 
-    def expect_verdicts(self, *yes: Digest, no: Sequence[Digest] = ()) -> Self:
+    def expect_verdicts(self, *, yes: Sequence[Digest] = (), no: Sequence[Digest] = ()) -> None:
         """Check the new verdicts in the published lists, or all their verdicts if none is new."""
         published = {text for text in self._result.get("published", ()) if text.startswith("verdict")}
-        actual = sorted(text.rpartition(" ")[0] for text in published - self._known or published)
+        checked = (published - self._known) or published
+        actual = sorted(text.rpartition(" ")[0] for text in checked)
         expected = sorted(f"verdict {to_hex(bundle[:4])} {'YES' if bundle in yes else 'NO'}" for bundle in (*yes, *no))
         assert actual == expected, (expected, actual)
-        return self
+
+    def make_false_yes(self, bundle: Digest) -> BundleVerdict:
+        """Return a YES of the rollup `OWN` on a bundle that fails there."""
+        return replace(self.predict(bundle), verdict=Verdict.YES, reason="")

@@ -3,23 +3,29 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from typing import Any, Self, TypeAlias
+from typing import Any, NamedTuple, TypeVar
 
 from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello, write_message
 from sequencer_spec.generators.obligations import ObligationRecorder
 from sequencer_spec.generators.replication.network import ME, Network, get_l1_key
 from sequencer_spec.generators.replication.steps import Run, describe_item
-from sequencer_spec.generators.samples import get_decryption_key, get_seed, to_wire
-from sequencer_spec.peer_messages import Have, SnapshotOffer, SyncResponse
+from sequencer_spec.generators.samples import fill, get_decryption_key, get_seed, to_wire
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.peer_messages import DecryptionShares, EpochChanges, Have, SnapshotOffer, SyncResponse
 from sequencer_spec.replication.node import Node
 from sequencer_spec.types.block import FinalizedBlock
+from sequencer_spec.types.epoch_change import EpochChange
+from sequencer_spec.types.inbox import extend_hash
 
 ALL = (0, 1, 2, 3)
-NO_OFFER = SnapshotOffer(0, 0, None)
+"""The peers of a full node."""
+NO_OFFER = SnapshotOffer(oldest=0, newest=0, manifest=None)
+WRONG_DIGEST = fill(9)
+"""A digest that no object of a case has."""
 MEMBER = {
     "validator": ME,
     "secret_key": to_hex(get_seed(f"v{ME}")),
@@ -30,9 +36,13 @@ MEMBER = {
 
 
 class Scenario(ObligationRecorder):
-    """One case. The options are further fields of its input."""
+    """The steps of one case, which the model performs as they are added.
 
-    def __init__(self, network: Network, observe: str, **options: Any) -> None:
+    `observe` names the messages and fields that results have, separated by spaces. The options are further fields of
+    the input. `steps.DESCRIPTION` defines both, and also the fields of a step. Peers are named by their ids.
+    """
+
+    def __init__(self, network: Network, observe: str = "", **options: Any) -> None:
         super().__init__()
         self.network = network
         self.genesis = network.genesis
@@ -42,87 +52,148 @@ class Scenario(ObligationRecorder):
         self._result = self._run.start
         self.is_negative = False
 
-    def step(self, **step: Any) -> Self:
-        """Add a step with these fields and perform it."""
+    @property
+    def node(self) -> Node:
+        """The model of the node under test."""
+        return self._run.node
+
+    @property
+    def sync_peer(self) -> int:
+        """The peer that block sync has chosen last, whose response the node accepts."""
+        return self.node.block_sync.last
+
+    def reveal_history(self) -> None:
+        """Give the model the network's blocks, so that it can continue after a snapshot."""
+        self.input["history"] = [to_wire(replace(block, finalization=None)) for block in self.network.blocks]
+        self.node.settings = replace(self.node.settings, history=list(self.network.blocks))
+
+    # Steps
+
+    def step(self, **step: Any) -> None:
+        """Add a step with these fields and perform it. A ban or an alarm makes the case negative."""
         self.input["steps"].append(step)
         self._result = self._run.step(step) or {}
         if self._result:
             self._last_result += 1
         self.is_negative |= "banned" in self._result or "alarm" in self._result
-        return self
 
-    def receive(self, peers: int | Sequence[int], message: Any, **options: Any) -> Self:
-        """Deliver a message from one peer or from several."""
+    def receive(self, peers: int | Sequence[int], message: Any, **options: Any) -> None:
+        """Deliver a message from one peer or from several. The options are further fields of the step."""
         text = abbreviate(write_message(message))
         senders = [peers] if isinstance(peers, int) else list(peers)
         if len(senders) == 1 and self._run.take_request(senders[0], message):
             options["on_request"] = True
-        return self.step(comment=type(message).__name__, message=text, **{"from": senders}, **options)
+        self.step(comment=type(message).__name__, message=text, **{"from": senders}, **options)
 
-    def hello(self, peer: int | Sequence[int], **changes: Any) -> Self:
+    def hello(self, peers: int | Sequence[int], **changes: Any) -> None:
         """Deliver the HELLO of a peer at the genesis, to which `changes` apply."""
-        return self.receive(peer, replace(make_first_hello(self.genesis), **changes))
+        self.receive(peers, replace(make_first_hello(self.genesis), **changes))
 
-    def greet(self, *peers: int, **options: Any) -> Self:
+    def greet(self, *peers: int, **options: Any) -> None:
         """Deliver HELLOs of the node's own epoch, and leave time for a batch."""
         committee = self.node.committee
-        have = Have((), (0,) * committee.size, (), committee.epoch)
+        have = Have(entries=(), delivered=(0,) * committee.size, late=(), epoch=committee.epoch)
         hello = replace(make_first_hello(self.genesis), epoch=committee.epoch, newest_epoch=committee.epoch, have=have)
-        return self.receive(peers, hello, wait=200, **options)
+        self.receive(peers, hello, wait=200, **options)
 
-    @property
-    def node(self) -> Node:
-        return self._run.node
-
-    def reveal_history(self) -> Self:
-        """Give the model the network's blocks, so that it can continue after a snapshot."""
-        self.input["history"] = [to_wire(replace(block, finalization=None)) for block in self.network.blocks]
-        self.node.settings = replace(self.node.settings, history=list(self.network.blocks))
-        return self
-
-    def expect_voting(self, is_voting: bool) -> Self:
-        """Check whether the node votes by the time that its view has timed out."""
-        self.is_negative |= not is_voting
-        return self.step(wait=3_000, observe=["voting"]).expect(voting=is_voting)
-
-    def expect_lane(self, *items: bytes) -> Self:
-        """Check the items that the last step added to the node's lane."""
-        return self.expect(lane=sorted(map(describe_item, items)))
-
-    def expect_published(self, *prefixes: str) -> Self:
-        """Check that the descriptions of what the last step published begin with these glob patterns."""
-        actual = self._result.get("published", [])
-        assert len(actual) == len(prefixes), (prefixes, actual)
-        for description, prefix in zip(actual, sorted(prefixes), strict=True):
-            assert fnmatchcase(description, f"{prefix}*"), actual
-        return self
-
-    def respond(self, peer: int, *blocks: FinalizedBlock, **fields: Any) -> Self:
-        """Deliver a SyncResponse."""
+    def respond(self, peer: int, *blocks: FinalizedBlock, **fields: Any) -> None:
+        """Deliver a SyncResponse. With the field `oldest`, the peer says that it has pruned the blocks below that."""
         newest = blocks[-1].header.height if blocks else fields.get("oldest", 0)
-        return self.receive(peer, replace(SyncResponse(blocks, None, min(1, newest), newest), **fields))
+        response = SyncResponse(blocks, commitment=None, oldest=min(1, newest), newest=newest)
+        self.receive(peer, replace(response, **fields))
 
-    def finalize(self, *blocks: FinalizedBlock) -> Self:
+    def receive_changes(self, peer: int, *changes: EpochChange, **options: Any) -> None:
+        """Deliver epoch changes in one message."""
+        self.receive(peer, EpochChanges(changes), **options)
+
+    def receive_shares(self, *, height: int, peers: Sequence[int]) -> None:
+        """Deliver each peer's decryption shares for a block of epoch 0."""
+        for peer in peers:
+            shares = self.network.shares[height][peer].shares
+            self.receive(peer, DecryptionShares(epoch=0, height=height, shares=shares))
+
+    def finalize(self, *blocks: FinalizedBlock, **options: Any) -> None:
         """Finalize blocks through the finalization of the last one."""
-        return self.step(finalize=[*map(to_wire, prove_by_last(blocks))])
+        self.step(finalize=[to_wire(block) for block in prove_by_last(blocks)], **options)
 
-    def wait(self, duration_ms: int) -> Self:
+    def read_l1(self, entries: Sequence[bytes], *, start: int = 0) -> None:
+        """Let the node read the inbox's entries from the index `start` on, each in an L1 block of its own."""
+        self.step(l1=[make_l1_block(entries[: index + 1], start=index) for index in range(start, len(entries))])
+
+    def wait(self, duration_ms: int) -> None:
         """Let time pass."""
-        return self.step(wait=duration_ms)
+        self.step(wait=duration_ms)
 
-    def expect(self, *sent: str, **fields: Any) -> Self:
-        """Check the last result. Each of `sent` is a glob pattern such as "sync_request 1 to 0 2"."""
+    # Expectations
+
+    def expect(self, *sent: str, **fields: Any) -> None:
+        """Check that the last result has exactly these messages, these fields, and no ban unless a field names it.
+
+        Each of `sent` is a glob pattern such as "sync_request 1 to 0 2". A field that must be absent is None.
+        """
         result = self._result
         actual = [f"{name} to {' '.join(map(str, peers))}" for name, peers in sorted(result["sent"].items())]
         assert len(actual) == len(sent), (sent, result)
         assert all(map(fnmatchcase, actual, sent)), (sent, result)
         expected = {"banned": None} | fields
         assert all(result.get(name) == value for name, value in expected.items()), (expected, result)
-        return self
 
-    def expect_after(self, duration_ms: int, *sent: str) -> Self:
-        """Check that messages are sent after exactly this time."""
-        return self.wait(duration_ms - 1).expect().wait(1).expect(*sent)
+    def expect_silence(self) -> None:
+        """Check that the last step sent no observed message and banned nobody."""
+        self.expect()
+
+    def expect_after(self, duration_ms: int, *sent: str) -> None:
+        """Let time pass, and check that these messages are sent in its last millisecond and none earlier."""
+        self.wait(duration_ms - 1)
+        self.expect_silence()
+        self.wait(1)
+        self.expect(*sent)
+
+    def expect_voting(self, is_voting: bool) -> None:
+        """Let the node's view time out, and check whether it has voted. If it has not, the case is negative."""
+        self.is_negative |= not is_voting
+        self.step(wait=3_000, observe=["voting"])
+        self.expect(voting=is_voting)
+
+    def expect_lane(self, items: Sequence[bytes]) -> None:
+        """Check the items that the last step added to the node's lane."""
+        self.expect(lane=sorted(map(describe_item, items)))
+
+    def expect_published(self, prefixes: list[str]) -> None:
+        """Check that the descriptions of what the last step published begin with these glob patterns."""
+        actual = self._result.get("published", [])
+        assert len(actual) == len(prefixes), (prefixes, actual)
+        for description, prefix in zip(actual, sorted(prefixes), strict=True):
+            assert fnmatchcase(description, f"{prefix}*"), actual
+
+
+ScenarioT = TypeVar("ScenarioT", bound=Scenario)
+
+
+class _Entry(NamedTuple):
+    name: str
+    rules: str
+    scenario: Scenario
+
+
+class Suite:
+    """Collects scenarios as cases."""
+
+    def __init__(self) -> None:
+        self._entries: list[_Entry] = []
+
+    def case(self, name: str, rules: str, scenario: ScenarioT, *, is_negative: bool = False) -> ScenarioT:
+        """Make a scenario the next case, and return it so that the caller can add its steps."""
+        scenario.is_negative |= is_negative
+        self._entries.append(_Entry(name, rules, scenario))
+        return scenario
+
+    def list_cases(self) -> list[Case]:
+        """Return the finished cases."""
+        return [
+            Case(name, rules, scenario.input, scenario.is_negative, scenario.obligations)
+            for name, rules, scenario in self._entries
+        ]
 
 
 def abbreviate(digits: str) -> str:
@@ -131,13 +202,24 @@ def abbreviate(digits: str) -> str:
 
 
 def start_member(network: Network, observe: str = "", **options: Any) -> Scenario:
-    """Return a validator."""
+    """Return the scenario of a validator."""
     return Scenario(network, observe, **MEMBER | options)
 
 
-def start_follower(network: Network, observe: str = "sync_request") -> Scenario:
-    """Return a full node that has found no snapshot and has asked peer 0 for block 1."""
-    return Scenario(network, observe).receive(ALL, NO_OFFER)
+def start_follower(network: Network, observe: str = "sync_request", **options: Any) -> Scenario:
+    """Return the scenario of a full node that has found no snapshot and has asked peer 0 for block 1."""
+    scenario = Scenario(network, observe, **options)
+    scenario.receive(ALL, NO_OFFER)
+    return scenario
+
+
+def make_l1_block(entries: Sequence[bytes], *, start: int) -> Json:
+    """Return an element of the step `l1`, which has the inbox's entries from the index `start` on."""
+    return {
+        "first_index": start,
+        "previous_hash": to_hex(extend_hash(ZERO_DIGEST, entries[:start])),
+        "entries": [to_hex(entry) for entry in entries[start:]],
+    }
 
 
 def strip_batches(blocks: Sequence[FinalizedBlock]) -> list[FinalizedBlock]:
@@ -145,19 +227,11 @@ def strip_batches(blocks: Sequence[FinalizedBlock]) -> list[FinalizedBlock]:
     return [replace(block, batches=()) for block in prove_by_last(blocks)]
 
 
-Rows: TypeAlias = Iterator[tuple[str, str, Scenario]]
-"""The name, the rules and the scenario of each case."""
+def strip_finalizations(blocks: Sequence[FinalizedBlock]) -> list[FinalizedBlock]:
+    """Return the blocks without their finalizations."""
+    return [replace(block, finalization=None) for block in blocks]
 
 
 def prove_by_last(blocks: Sequence[FinalizedBlock]) -> list[FinalizedBlock]:
     """Remove all finalizations but the last."""
-    return [*(replace(block, finalization=None) for block in blocks[:-1]), blocks[-1]]
-
-
-def collect_cases(groups: Iterable[Rows]) -> list[Case]:
-    """Return the cases of all groups."""
-    cases = []
-    for group in groups:
-        for name, rules, scenario in group:
-            cases.append(Case(name, rules, scenario.input, scenario.is_negative, scenario.obligations))
-    return cases
+    return [*strip_finalizations(blocks[:-1]), blocks[-1]]

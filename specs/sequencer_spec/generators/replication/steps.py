@@ -155,20 +155,21 @@ def _read_settings(given: Json) -> Settings:
     trust = given.get("trust")
     seat = given.get("executor")
     return Settings(
-        from_hex(given.get("secret_key", "")),
-        from_hex(given.get("l1_key", "")),
-        from_hex(given.get("decryption_key", "")),
-        given.get("observer", False),
-        trust and (trust["epoch"], from_hex(trust["digest"])),
-        given.get("last_epoch"),
-        given.get("max_inline_bytes", MAX_INLINE_STATE_BYTES),
-        seat and Seat(seat["rollup"], seat["seat"], from_hex(seat["secret_key"])),
-        [_decode(block, FinalizedBlock) for block in given.get("history", ())],
+        secret_key=from_hex(given.get("secret_key", "")),
+        l1_key=from_hex(given.get("l1_key", "")),
+        decryption_key=from_hex(given.get("decryption_key", "")),
+        is_observer=given.get("observer", False),
+        trust=(trust["epoch"], from_hex(trust["digest"])) if trust else None,
+        last_epoch=given.get("last_epoch"),
+        max_inline_bytes=given.get("max_inline_bytes", MAX_INLINE_STATE_BYTES),
+        seat=Seat(seat["rollup"], seat["seat"], from_hex(seat["secret_key"])) if seat else None,
+        history=[_decode(block, FinalizedBlock) for block in given.get("history", ())],
     )
 
 
 @cache
 def _decode(text: str, layout: Any) -> Any:
+    """Decode a value of this layout, or a peer's message if the layout is None."""
     return read_message(to_hex(_expand(text))) if layout is None else decode(from_hex(text), layout)
 
 
@@ -225,6 +226,7 @@ class Run:
         return is_open
 
     def _apply_local_events(self, step: Json) -> None:
+        """Perform the part of a step that comes from the L1, a client, gossip or the operator."""
         node = self.node
         for block in step.get("l1", ()):
             entries = [*map(from_hex, block["entries"])]
@@ -244,24 +246,11 @@ class Run:
             case {"votes": votes}:
                 node.pool.add_votes(node.ledger.state, [_decode(vote, ExecutorVote) for vote in votes])
             case {"flood": flood}:
-                seat = Seat(flood["rollup"], flood["seat"], from_hex(flood["secret_key"]))
-                outputs = tuple((0, f"o{number:04}", 0) for number in range(flood["outputs"]))
-                for number in range(flood["count"]):
-                    yes = BundleVerdict(
-                        seat.rollup, from_hex(flood["bundle"]), Verdict.YES, "", outputs, number.to_bytes(32)
-                    )
-                    signed = VerdictList(yes.rollup, flood["height"], flood["part"], number, (yes,))
-                    node.pool.add_votes(node.ledger.state, [seat.sign(node.genesis.hash, signed)])
+                self._flood(flood)
             case {"add_keys": _}:
                 events.add_keys(node, self._settings)
             case {"restart": kind}:
-                peers = sorted(node.peers)
-                node.settings = replace(node.settings, secret_key=b"") if kind == "without_keys" else node.settings
-                node.has_alarm &= kind != "without_alarm"
-                node.is_observer |= kind == "as_observer"
-                events.restart(node, kind == "without_blocks")
-                for peer in peers:
-                    events.connect(node, peer)
+                self._restart(kind)
             case {"rollup_state": None}:
                 state_sync.end_round(node)
             case {"rollup_state": _}:
@@ -272,7 +261,38 @@ class Run:
             case _:
                 pass
 
+    def _flood(self, flood: Json) -> None:
+        """Deliver the revisions of one list that the step `flood` describes."""
+        seat = Seat(flood["rollup"], flood["seat"], from_hex(flood["secret_key"]))
+        outputs = tuple((0, f"o{index:04}", 0) for index in range(flood["outputs"]))
+        for revision in range(flood["count"]):
+            yes = BundleVerdict(
+                rollup=seat.rollup,
+                bundle_id=from_hex(flood["bundle"]),
+                verdict=Verdict.YES,
+                reason="",
+                outputs=outputs,
+                assumption=revision.to_bytes(32),
+            )
+            verdict_list = VerdictList(seat.rollup, flood["height"], flood["part"], revision, (yes,))
+            self.node.pool.add_votes(self.node.ledger.state, [seat.sign(self.node.genesis.hash, verdict_list)])
+
+    def _restart(self, kind: bool | str) -> None:
+        """Restart the node with the loss that `kind` names, if any, and connect the same peers."""
+        node = self.node
+        peers = sorted(node.peers)
+        if kind == "without_keys":
+            node.settings = replace(node.settings, secret_key=b"")
+        elif kind == "without_alarm":
+            node.has_alarm = False
+        elif kind == "as_observer":
+            node.is_observer = True
+        events.restart(node, kind == "without_blocks")
+        for peer in peers:
+            events.connect(node, peer)
+
     def _report(self, observed: list[str]) -> Json:
+        """Return the node's state and its effects since the previous result, and forget those effects."""
         node = self.node
         sent = dict[str, set[int]]()
         needed = self.node.state_sync.needed_state
@@ -282,8 +302,10 @@ class Run:
                 self._asked[messages.SyncResponse] = {node.block_sync.last if node.is_following else peer}
             elif isinstance(message, messages.GetEpochChanges):
                 self._asked.setdefault(messages.EpochChanges, set()).add(peer)
-            if (fields := _describe(message))[0] in observed:
-                fields += _list_details(message) * ("details" in observed)
+            fields = _describe(message)
+            if fields[0] in observed:
+                if "details" in observed:
+                    fields += _list_details(message)
                 sent.setdefault(" ".join(map(str, fields)), set()).add(peer)
         published = {text for entry in node.published for text in _describe_entry(entry)}
         optional = {
@@ -326,6 +348,7 @@ class Run:
 
 
 def _expand(text: str) -> bytes:
+    """Return the bytes of hex digits in which <N> stands for N zero bytes."""
     return from_hex(re.sub(r"<(\d+)>", lambda run: "00" * int(run[1]), text))
 
 
@@ -339,6 +362,7 @@ def describe_item(item: bytes) -> str:
 
 
 def _describe_entry(entry: ExecutorVote | Bundle) -> list[str]:
+    """Return the elements of `published` for a gossiped vote or upload."""
     if isinstance(entry, Bundle):
         content = decode(entry.legs[0].entries[0], UploadContent)
         text = "announcement"
@@ -359,6 +383,7 @@ def describe_verdict(verdict: BundleVerdict) -> str:
 
 
 def _list_details(message: Any) -> tuple[int, ...]:
+    """Return the fields that `details` adds to a key of `sent`."""
     if isinstance(message, messages.Hello):
         return message.finalized_height, message.finalized_view, len(message.certificates)
     if isinstance(message, messages.SyncResponse):
@@ -368,6 +393,7 @@ def _list_details(message: Any) -> tuple[int, ...]:
 
 
 def _describe(message: Any) -> tuple[Any, ...]:
+    """Return the type and the fields that form a message's key in `sent`."""
     match message:
         case messages.Hello():
             return "hello", message.epoch

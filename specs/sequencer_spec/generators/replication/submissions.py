@@ -15,16 +15,13 @@ from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.encrypted_bundles import encrypt_message, get_recipients, make_outer
 from sequencer_spec.generators.execution.scenario import leg, op, put
-from sequencer_spec.generators.inbox import certify, deposit
+from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.obligations import GRACE_MS
-from sequencer_spec.generators.replication.members import send_shares
 from sequencer_spec.generators.replication.network import ME, Network
 from sequencer_spec.generators.replication.rollups import OPTIMISTIC, OWN, make_external
 from sequencer_spec.generators.replication.scenario import (
-    ALL,
-    NO_OFFER,
-    Rows,
     Scenario,
+    Suite,
     abbreviate,
     start_follower,
     start_member,
@@ -41,329 +38,454 @@ from sequencer_spec.generators.samples import (
     sign_as_sender,
     sign_bundle,
 )
-from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import Have
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.control import AccountEdit, EditAccounts
 from sequencer_spec.types.encryption import pad
 from sequencer_spec.types.genesis import Rollup, RollupKind
-from sequencer_spec.types.inbox import InboxBody
+from sequencer_spec.types.item import EvmBundle
 
-RULE = "I13.2"
 DATA = Rollup(OWN, "own", "data", RollupKind.EMBEDDED, (), ())
 EVM = Rollup(OWN, "own", "evm", RollupKind.EMBEDDED, (), (), chain_id=901)
 
 
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (
-        _resend_bundles,
-        _resend_transactions,
-        _fill,
-        _gossip,
-        _withhold_gossip,
-        _forget,
-        _edit_nonces,
-        _encrypt_for_many,
-        _open_gaps,
-        _overload,
-    ):
-        yield from group()
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module."""
+    _add_predecessors(suite)
+    _add_resent_bundles(suite)
+    _add_resent_transactions(suite)
+    _add_large_bundles(suite)
+    _add_received_gossip(suite)
+    _add_withheld_gossip(suite)
+    _add_batched_bundles(suite)
+    _add_unusual_networks(suite)
+    _add_new_gaps(suite)
+    _add_overload(suite)
 
 
-def _start(n: Network) -> Scenario:
-    return start_member(n, "exceeded responses")
+def _start(network: Network) -> Scenario:
+    """Return a validator whose bounds and responses are observed."""
+    return start_member(network, "exceeded responses")
 
 
-def _submit(s: Scenario, *items: bytes, **options: Any) -> Scenario:
-    return s.step(submit=[abbreviate(to_hex(item)) for item in items], **{"wait": 1_000} | options)
+def _submit(scenario: Scenario, *items: bytes, wait: int = 1_000, **options: Any) -> None:
+    """Submit items in one request, and let `wait` milliseconds pass."""
+    scenario.step(submit=[abbreviate(to_hex(item)) for item in items], wait=wait, **options)
 
 
-def _order(s: Scenario, *items: bytes, lane: int = 0) -> Scenario:
-    """Finalize and certify a block."""
-    block = s.network.extend(*items, lane=lane)
-    for batch in block.batches if lane != ME else ():
-        s.receive(lane, batch, merge=True)
-    s.finalize(block if lane == ME else replace(block, batches=()))
-    return s.receive(0, s.network.certify_height(block.header.height)).expect(height=block.header.height)
+def _order(scenario: Scenario, *items: bytes, lane: int = 0) -> None:
+    """Give a validator a finalized and certified block with these items."""
+    block = scenario.network.extend(*items, lane=lane)
+    if lane == ME:
+        scenario.finalize(block)
+    else:
+        for batch in block.batches:
+            scenario.receive(lane, batch, merge=True)
+        scenario.finalize(replace(block, batches=()))
+    scenario.receive(0, scenario.network.certify_height(block.header.height))
+    scenario.expect(height=block.header.height)
 
 
-def _resend(s: Scenario, items: Sequence[bytes], *, is_owed: bool = True) -> Scenario:
+def _order_empty_blocks(scenario: Scenario, count: int) -> None:
+    """Advance the chain by `count` blocks, and its time by as many seconds."""
+    for _ in range(count):
+        _order(scenario)
+
+
+def _resend(scenario: Scenario, items: Sequence[bytes], *, is_owed: bool = True) -> None:
     """Submit each item, expect it in the lane, and order it.
 
     Every node owes that outcome, unless `is_owed` is false or the case has finalized a batch of this node's making.
     """
-    has_own_batch = any(batch.header.lane == ME for block in s.network.blocks for batch in block.batches)
+    has_own_batch = any(batch.header.lane == ME for block in scenario.network.blocks for batch in block.batches)
     for item in items:
         if is_owed and not has_own_batch:
-            _submit(s.begin_period(), item, observe=["batched"], wait=GRACE_MS).require(RULE, batched=1)
+            scenario.begin_period()
+            _submit(scenario, item, wait=GRACE_MS, observe=["batched"])
+            scenario.require("I13.2", batched=1)
         else:
-            _submit(s, item, observe=["batched"])
-        _order(s.expect(batched=1), item)
-        assert s.network.ledger.state.decisions, "the item must be admissible"
-    return s
+            _submit(scenario, item, observe=["batched"])
+        scenario.expect(batched=1)
+        _order(scenario, item)
+        assert scenario.network.ledger.state.decisions, "the item must be admissible"
 
 
-def _sync(s: Scenario, *items: bytes) -> Scenario:
-    """Give a full node a certified block."""
-    height = (block := s.network.extend(*items)).header.height
-    return s.respond(s.node.block_sync.last, block, commitment=s.network.certify_height(height)).expect(height=height)
+def _sync(scenario: Scenario, *items: bytes) -> None:
+    """Give a full node a certified block with these items."""
+    block = scenario.network.extend(*items)
+    height = block.header.height
+    scenario.respond(scenario.sync_peer, block, commitment=scenario.network.certify_height(height))
+    scenario.expect(height=height)
 
 
-def _publish(n: Network, payer: bytes, nonce_key: int, sequence: int, size: int = 60_000) -> bytes:
+def _make_items(network: Network, count: int, **changes: Any) -> list[bytes]:
+    """Return Alice's bundles with the first `count` sequence numbers."""
+    return [network.make_item(sequence=sequence, **changes) for sequence in range(count)]
+
+
+def _make_expiring_item(network: Network, *, lifetime_s: int = 1, **changes: Any) -> bytes:
+    """Return a bundle that is valid until `lifetime_s` seconds after the genesis."""
+    return network.make_item(valid_until=network.genesis.time_ms // 1_000 + lifetime_s, **changes)
+
+
+def _make_data_items(
+    network: Network, payer: bytes, *, nonce_key: int = 0, sequences: Sequence[int], size: int = 60_000
+) -> list[bytes]:
+    """Return, for each sequence number, a bundle that publishes `size` bytes on the rollup `DATA`."""
     data = leg(OWN, signer=payer, entries=[bytes(size // 2)] * 2)
-    return n.make_item(data, payer=payer, nonce_key=nonce_key, sequence=sequence)
+    return [network.make_item(data, payer=payer, nonce_key=nonce_key, sequence=sequence) for sequence in sequences]
 
 
-def _pay(sender: str, nonce: int, **changes: Any) -> bytes:
-    return encode((7, EvmTerms(0), [sign_as_sender(make_transaction(sender, nonce=nonce, **changes)).raw]))
+def _make_payment(sender: str, *, nonce: int, **changes: Any) -> bytes:
+    """Return the item of a plain Ethereum transaction."""
+    transaction = sign_as_sender(make_transaction(sender, nonce=nonce, **changes))
+    return encode((EvmBundle.KIND, EvmTerms(), [transaction.raw]))
 
 
-def _resend_bundles() -> Rows:
-    n = Network()
-    items = [n.make_item(sequence=number) for number in range(4)]
-    s = _submit(_start(n), items[3], items[1], n.make_item(sequence=99), b"item", n.make_item(payer=CAROL))
-    _resend(_order(_resend(s, items[:2]), items[2]), items[3:])
-    yield "Bundles that arrive out of order are batched once their predecessors have run", RULE, _submit(s, *items)
+def _make_joint_payment(network: Network, *, nonce: int) -> bytes:
+    """Return an Ethereum bundle with a transaction of Alice and one of Bob, which both have this nonce."""
+    terms = EvmTerms(valid_until=2**32 - 1)
+    unsigned = [make_transaction(sender, nonce=nonce) for sender in ("alice", "bob")]
+    transactions = bind(terms, *unsigned, network_id=network.genesis.network_id)
+    return encode((EvmBundle.KIND, terms, [transaction.raw for transaction in transactions]))
 
-    n = Network()
-    old, new, other = ([n.make_item(sequence=i, valid_until=2**32 - k) for i in range(3)] for k in (1, 2, 3))
-    s = _submit(_submit(_start(n), *old[1:], new[1]), old[0], new[0], other[0])
-    yield (
-        "A bundle is batched after others have replaced its predecessors",
-        RULE,
-        _resend(_order(s, *other[:2]), old[2:]),
-    )
 
-    n = Network()
-    short = [n.make_item(sequence=number, valid_until=n.genesis.time_ms // 1_000 + 1) for number in (0, 3)]
-    items = [n.make_item(sequence=number, valid_from=5 if number == 0 else 1) for number in range(3)]
-    s = _submit(_submit(_submit(_start(n), short[0]), items[1]), short[1])
-    _order(_order(_order(_order(s)), short[0], lane=ME), items[1], lane=ME)
-    yield "Bundles are batched after their predecessor has expired in the lane", RULE, _resend(s, items)
+def _make_deposits(network: Network, rollup: int) -> bytes:
+    """Return the inbox item that gives Alice and Bob 1,000 ether each on an EVM rollup."""
+    entries = [deposit(rollup, make_transaction(sender).sender, gwei=10**12) for sender in ("alice", "bob")]
+    return network.make_inbox_item(entries)
 
-    n = Network(funds={ALICE: 3_000}, fee_per_byte=0, fee_per_state_byte=0)
-    items = [n.make_item(nonce_key=1), n.make_item(), n.make_item(sequence=1)]
-    yield "A payer can spend its whole fee balance", RULE, _resend(_start(n), items)
 
-    n = Network()
-    block = n.extend_encrypted()
+def _add_predecessors(suite: Suite) -> None:
+    """Add cases in which the predecessors of a bundle are late, replaced or expired."""
+    name = "Bundles that arrive out of order are batched once their predecessors have run"
+    network = Network()
+    scenario = suite.case(name, "I13.2", _start(network))
+    items = _make_items(network, 4)
+    _submit(scenario, items[3], items[1], network.make_item(sequence=99), b"item", network.make_item(payer=CAROL))
+    _resend(scenario, items[:2])
+    _order(scenario, items[2])
+    _resend(scenario, items[3:])
+    _submit(scenario, *items)
+
+    name = "A bundle is batched after others have replaced its predecessors"
+    network = Network()
+    scenario = suite.case(name, "I13.2", _start(network))
+    original = _make_items(network, 3, valid_until=2**32 - 1)
+    competing = _make_items(network, 2, valid_until=2**32 - 2)
+    ordered = _make_items(network, 2, valid_until=2**32 - 3)
+    _submit(scenario, *original[1:], competing[1])
+    _submit(scenario, original[0], competing[0], ordered[0])
+    _order(scenario, *ordered)
+    _resend(scenario, original[2:])
+
+    name = "Bundles are batched after their predecessor has expired in the lane"
+    network = Network()
+    scenario = suite.case(name, "I13.2", _start(network))
+    expiring = _make_expiring_item(network)
+    replacement = network.make_item(valid_from=5)
+    successors = [network.make_item(sequence=sequence, valid_from=1) for sequence in (1, 2)]
+    _submit(scenario, expiring)
+    _submit(scenario, successors[0])
+    _submit(scenario, _make_expiring_item(network, sequence=3))
+    _order_empty_blocks(scenario, 2)
+    _order(scenario, expiring, lane=ME)
+    _order(scenario, successors[0], lane=ME)
+    _resend(scenario, [replacement, *successors])
+
+
+def _add_resent_bundles(suite: Suite) -> None:
+    """Add cases in which an earlier bundle of the same payer must not hold up an admissible one."""
+    network = Network(funds={ALICE: 3_000}, fee_per_byte=0, fee_per_state_byte=0)
+    scenario = suite.case("A payer can spend its whole fee balance", "I13.2", _start(network))
+    _resend(scenario, [network.make_item(nonce_key=1), *_make_items(network, 2)])
+
+    network = Network()
+    scenario = suite.case("An encrypted bundle and its plain successor are batched", "I13.2", _start(network))
+    block = network.extend_encrypted()
     (encrypted,) = decode_payload(block.batches[0].payload)
-    plain = n.make_item(nonce_key=1, sequence=1)
-    s = _submit(_submit(_start(n), encrypted, observe=["batched"]).expect(batched=1), plain)
-    send_shares(s.finalize(block), n, 1, 0, 1)
-    yield "An encrypted bundle and its plain successor are batched", RULE, _resend(s, [plain])
+    plain = network.make_item(nonce_key=1, sequence=1)
+    _submit(scenario, encrypted, observe=["batched"])
+    scenario.expect(batched=1)
+    _submit(scenario, plain)
+    scenario.finalize(block)
+    scenario.receive_shares(height=1, peers=[0, 1])
+    _resend(scenario, [plain])
 
-    n = Network(epoch_ms=1_000, lane_window=1)
-    first = n.make_item(nonce_key=1)
-    item = n.make_item()
-    s = _order(_submit(_submit(start_member(n), first), item, n.make_item(sequence=2)), first).wait(100)
-    yield (
-        "A bundle that is resent in the next epoch enters the new lane",
-        f"{RULE} E5.15",
-        _submit(s.greet(0, 1), item, observe=["batched"]),
-    )
+    name = "A bundle that is resent in the next epoch enters the new lane"
+    network = Network(epoch_ms=1_000, lane_window=1)
+    scenario = suite.case(name, "I13.2 E5.15", start_member(network))
+    first = network.make_item(nonce_key=1)
+    second = network.make_item()
+    _submit(scenario, first)
+    _submit(scenario, second, network.make_item(sequence=2))
+    _order(scenario, first)
+    scenario.wait(100)
+    scenario.greet(0, 1)
+    _submit(scenario, second, observe=["batched"])
 
-    n = Network(lane_window=1)
-    first = n.make_item(valid_until=n.genesis.time_ms // 1_000 + 1)
-    second = n.make_item(sequence=1)
-    s = _submit(_submit(start_member(n), first), second).wait(1_000)
-    _order(s, first, lane=ME).receive(0, Have((), (0, 0, 0, 1), ()))
-    yield "A bundle that has found the lane full is batched later", RULE, _resend(s, [second])
+    network = Network(lane_window=1)
+    scenario = suite.case("A bundle that has found the lane full is batched later", "I13.2", start_member(network))
+    first = _make_expiring_item(network)
+    second = network.make_item(sequence=1)
+    _submit(scenario, first)
+    _submit(scenario, second)
+    scenario.wait(1_000)
+    _order(scenario, first, lane=ME)
+    scenario.receive(0, Have(entries=(), delivered=(0, 0, 0, 1), late=()))
+    _resend(scenario, [second])
 
-    n = Network(rollups=[make_external(OWN, "own", 1, **OPTIMISTIC)])
-    s = _order(start_member(n).step(submit=[to_hex(n.make_item())]), n.make_item())
-    yield "An escape is batched after a bundle that ran at once", RULE, _resend(s, [n.make_item(put(OWN), sequence=1)])
+    network = Network(rollups=[make_external(OWN, "own", 1, **OPTIMISTIC)])
+    scenario = suite.case("An escape is batched after a bundle that ran at once", "I13.2", start_member(network))
+    first = network.make_item()
+    scenario.step(submit=[to_hex(first)])
+    _order(scenario, first)
+    _resend(scenario, [network.make_item(put(OWN), sequence=1)])
 
 
-def _resend_transactions() -> Rows:
-    def start() -> Scenario:
-        n = Network(has_l1=True, rollups=[EVM], evm_gas_burst=300_000)
-        entries = tuple(deposit(OWN, make_transaction(name).sender, 10**12) for name in ("alice", "bob"))
-        return _order(_start(n), certify(n.genesis.hash, InboxBody(0, 0, ZERO_DIGEST, entries, ()), ("v0", "v1", "v2")))
+def _add_resent_transactions(suite: Suite) -> None:
+    """Add cases for the nonces of Ethereum transactions."""
 
-    s = start()
-    terms = EvmTerms(2**32 - 1)
-    legs = bind(terms, make_transaction(nonce=1), make_transaction("bob", nonce=1), network_id=s.genesis.network_id)
-    items = [
-        _pay("alice", 0),
-        _pay("bob", 0),
-        encode((7, terms, [transaction.raw for transaction in legs])),
-        _pay("bob", 2),
-    ]
-    _submit(s, *reversed(items[2:]))
-    yield "An Ethereum bundle is batched after the predecessors of all its legs", RULE, _resend(s, items, is_owed=False)
+    def start_funded() -> Scenario:
+        scenario = _start(Network(has_l1=True, rollups=[EVM], evm_gas_burst=300_000))
+        _order(scenario, _make_deposits(scenario.network, OWN))
+        return scenario
 
-    s = start()
+    name = "An Ethereum bundle is batched after the predecessors of all its legs"
+    scenario = suite.case(name, "I13.2", start_funded())
+    predecessors = [_make_payment("alice", nonce=0), _make_payment("bob", nonce=0)]
+    bundle = _make_joint_payment(scenario.network, nonce=1)
+    successor = _make_payment("bob", nonce=2)
+    _submit(scenario, successor, bundle)
+    _resend(scenario, [*predecessors, bundle, successor], is_owed=False)
+
+    scenario = suite.case("A delegation and the next transaction of its account are batched", "I13.2", start_funded())
     delegation = sign_as_sender(make_delegation(authorize()))
-    items = [encode((7, EvmTerms(0), [delegation.raw])), _pay("bob", 1)]
-    yield "A delegation and the next transaction of its account are batched", RULE, _resend(s, items)
+    _resend(scenario, [encode((EvmBundle.KIND, EvmTerms(), [delegation.raw])), _make_payment("bob", nonce=1)])
 
-    s = start()
-    dearer = _pay("alice", 0, value=6 * 10**20)
-    _order(
-        _order(_submit(_submit(s, _pay("alice", 0)), later := _pay("alice", 1, value=6 * 10**20)), dearer),
-        _pay("alice", 0),
-        lane=ME,
-    )
-    _order(s, later, lane=ME)
-    yield "A transaction is batched after its nonce was ordered without funds", RULE, _resend(s, [_pay("alice", 1)])
+    scenario = suite.case("A transaction is batched after its nonce was ordered without funds", "I13.2", start_funded())
+    most_funds = 6 * 10**20
+    first = _make_payment("alice", nonce=0)
+    second = _make_payment("alice", nonce=1, value=most_funds)
+    _submit(scenario, first)
+    _submit(scenario, second)
+    _order(scenario, _make_payment("alice", nonce=0, value=most_funds))
+    _order(scenario, first, lane=ME)
+    _order(scenario, second, lane=ME)
+    _resend(scenario, [_make_payment("alice", nonce=1)])
 
 
-def _fill() -> Rows:
-    s = _start(n := Network(rollups=[DATA]))
-    _submit(s, *(_publish(n, ALICE, 0, number) for number in range(20)))
-    s.finalize(n.extend(*(n.make_item(sequence=number) for number in range(20))))
-    s.wait(10_000).receive(0, n.certify_height(1))
-    yield "Bundles whose sequence numbers are used leave room for others", RULE, _resend(s, [n.make_item(sequence=20)])
-
-    s = _start(n := Network(rollups=[DATA])).step(restart=True)  # Nothing enters the lane until the HELLOs (D3).
-    short = n.make_item(nonce_key=3, valid_until=n.genesis.time_ms // 1_000)
-    _submit(s, short, _publish(n, ALICE, 3, 1), _publish(n, ALICE, 3, 2))
+def _fill_with_gaps(scenario: Scenario, *, count: int, wait: int) -> None:
+    """Submit `count` large bundles on each of two nonce keys of Alice and Bob, but none with the sequence number 0."""
     for payer in (ALICE, BOB):
-        for key in range(2):
-            _submit(s, *(_publish(n, payer, key, sequence) for sequence in range(1, 16)))
+        for nonce_key in range(2):
+            items = _make_data_items(scenario.network, payer, nonce_key=nonce_key, sequences=range(1, count + 1))
+            _submit(scenario, *items, wait=wait)
+
+
+def _add_large_bundles(suite: Suite) -> None:
+    """Add cases in which large bundles that cannot run compete with a small one that can."""
+    network = Network(rollups=[DATA])
+    scenario = suite.case("Bundles whose sequence numbers are used leave room for others", "I13.2", _start(network))
+    _submit(scenario, *_make_data_items(network, ALICE, sequences=range(20)))
+    scenario.finalize(network.extend(*_make_items(network, 20)))
+    scenario.wait(10_000)
+    scenario.receive(0, network.certify_height(1))
+    _resend(scenario, [network.make_item(sequence=20)])
+
     name = "Bundles behind gaps stay within their bound and leave room for others"
-    yield name, f"{RULE} I11.1", _resend(_order(s).greet(0, 1), [n.make_item(nonce_key=2)])
+    network = Network(rollups=[DATA])
+    scenario = suite.case(name, "I13.2 I11.1", _start(network))
+    scenario.step(restart=True)  # Nothing enters the lane until the HELLOs (D3).
+    expiring = _make_expiring_item(network, lifetime_s=0, nonce_key=3)
+    _submit(scenario, expiring, *_make_data_items(network, ALICE, nonce_key=3, sequences=[1, 2]))
+    _fill_with_gaps(scenario, count=15, wait=1_000)
+    _order_empty_blocks(scenario, 1)
+    scenario.greet(0, 1)
+    _resend(scenario, [network.make_item(nonce_key=2)])
 
 
-def _gossip() -> Rows:
-    n = Network()
-    items = [n.make_item(sequence=number) for number in range(2)]
-    s = start_follower(n, "gossiped exceeded")
-    s.step(gossip=[to_hex(items[1])], wait=100).step(gossip=[*map(to_hex, items)], wait=4_000)
-    s.respond(s.node.block_sync.last, n.extend(*items)).expect(height=1).is_negative = True
-    yield "A full node does not publish gossiped bundles again", "p2p#items.7", s
+def _add_received_gossip(suite: Suite) -> None:
+    """Add cases in which bundles arrive by gossip."""
+    items = _make_items(Network(), 2)
+    hex_items = [to_hex(item) for item in items]
 
-    s = start_member(Network(), "gossiped exceeded").step(gossip=[*map(to_hex, [*items, *items, b"item"])])
-    yield (
-        "A gossiped bundle is batched once a client submits it",
-        f"{RULE} p2p#items.7",
-        _resend(s, items, is_owed=False),
-    )
+    name = "A full node does not publish gossiped bundles again"
+    scenario = suite.case(name, "p2p#items.7", start_follower(Network(), "gossiped exceeded"), is_negative=True)
+    scenario.step(gossip=[hex_items[1]], wait=100)
+    scenario.step(gossip=hex_items, wait=4_000)
+    scenario.respond(scenario.sync_peer, scenario.network.extend(*items))
+    scenario.expect(height=1)
 
-    s = start_member(Network(), "lane").step(gossip=[to_hex(items[0])], wait=5_000, observe=[])
-    _submit(s, items[0], observe=[]).step(gossip=[to_hex(items[0])], wait=5_000).expect_lane()
-    _submit(s.step(restart=True).greet(0, 1).expect_lane(), items[0]).expect_lane().is_negative = True
-    yield "Neither gossip nor a restart makes a resent bundle enter the lane twice", "O5.2", s
+    name = "A gossiped bundle is batched once a client submits it"
+    scenario = suite.case(name, "I13.2 p2p#items.7", start_member(Network(), "gossiped exceeded"))
+    scenario.step(gossip=[*hex_items, *hex_items, to_hex(b"item")])
+    _resend(scenario, items, is_owed=False)
 
-    s = _start(n := Network())
-    _submit(s.step(gossip=[to_hex(n.make_item(nonce_key=1))]), items[0])
+    name = "Neither gossip nor a restart makes a resent bundle enter the lane twice"
+    scenario = suite.case(name, "O5.2", start_member(Network(), "lane"), is_negative=True)
+    scenario.step(gossip=[hex_items[0]], wait=5_000, observe=[])
+    _submit(scenario, items[0], observe=[])
+    scenario.step(gossip=[hex_items[0]], wait=5_000)
+    scenario.expect_lane([])
+    scenario.step(restart=True)
+    scenario.greet(0, 1)
+    scenario.expect_lane([])
+    _submit(scenario, items[0])
+    scenario.expect_lane([])
+
+    scenario = suite.case("A validator whose lane is left out keeps batching", "I13.2", _start(Network()))
+    scenario.step(gossip=[to_hex(scenario.network.make_item(nonce_key=1))])
+    _submit(scenario, items[0])
     for _ in range(4):
-        _order(s).wait(1_000)
-    yield "A validator whose lane is left out keeps batching", RULE, _resend(s, items)
-
-    s = start_member(n := Network(), "gossiped")
-    items = [n.make_item(sequence=number) for number in range(6)]
-    for item in items:
-        _submit(s, item)
-    for item in items:
-        _order(s, item, lane=ME).wait(1_000).is_negative = True
-    yield "A validator does not gossip the bundles of a lane that advances", "p2p#items.1", s
+        _order_empty_blocks(scenario, 1)
+        scenario.wait(1_000)
+    _resend(scenario, items)
 
 
-def _withhold_gossip() -> Rows:
-    s = start_member(n := Network(), "gossiped")
-    items = [n.make_item(sequence=number) for number in range(5)]
-    for item in items:
-        _submit(s, item)
-    for item in items:
-        _order(_order(s), item, lane=ME).wait(1_000).is_negative = True
-    yield "A validator does not gossip the bundles of a lane that advances in every other block", "p2p#items.1", s
+def _add_withheld_gossip(suite: Suite) -> None:
+    """Add cases in which a node publishes none of the bundles that clients submit."""
 
-    s = Scenario(n, "gossiped responses", without_gossip=True).receive(ALL, NO_OFFER)
-    yield "A full node without gossip answers submissions", "O5", _submit(s, items[1], items[0], items[0], wait=3_000)
+    def add_lane(progress: str, *, item_count: int, blocks_between: int) -> None:
+        name = f"A validator does not gossip the bundles of a lane that {progress}"
+        scenario = suite.case(name, "p2p#items.1", start_member(Network(), "gossiped"), is_negative=True)
+        items = _make_items(scenario.network, item_count)
+        for item in items:
+            _submit(scenario, item)
+        for item in items:
+            _order_empty_blocks(scenario, blocks_between)
+            _order(scenario, item, lane=ME)
+            scenario.wait(1_000)
 
+    add_lane("advances", item_count=6, blocks_between=0)
+    add_lane("advances in every other block", item_count=5, blocks_between=1)
 
-def _forget() -> Rows:
-    n = Network(funds={ALICE: 1_000}, fee_per_byte=0, fee_per_state_byte=0)
-    short = n.make_item(nonce_key=1, valid_until=n.genesis.time_ms // 1_000 + 1)
-    s = _order(_order(_order(_submit(_start(n), short))), short, lane=ME)
-    yield "A payer can spend the fee of a bundle that has expired", RULE, _resend(s, [n.make_item()])
-
-    n = Network(epoch_ms=2_000)
-    items = [n.make_item(sequence=number) for number in range(2)]
-    s = _order(_order(_submit(_start(n), items[0]))).greet(0, 1)
-    _order(_submit(s, items[0], observe=["lane"]).expect_lane(), items[0], lane=ME)
-    yield "A bundle that has moved to the next epoch's lane is ordered once", "O5.2 E5.15", _resend(s, items[1:])
-
-    n = Network()
-    short = n.make_item(valid_until=n.genesis.time_ms // 1_000 + 1)
-    second = n.make_item(sequence=1, valid_until=n.genesis.time_ms // 1_000 + 1)
-    items = [n.make_item(sequence=number) for number in range(3)]
-    s = _order(_order(_order(_submit(_start(n), short, second, items[2]))), *items[:2])
-    _submit(s, items[2], observe=["lane"]).expect_lane().is_negative = True
-    yield "A batched bundle gets no second copy after its expired predecessors are replaced", "O5.2", s
+    name = "A full node without gossip answers submissions"
+    scenario = suite.case(name, "O5", start_follower(Network(), "gossiped responses", without_gossip=True))
+    first, second = _make_items(scenario.network, 2)
+    _submit(scenario, second, first, first, wait=3_000)
 
 
-def _edit_nonces() -> Rows:
-    s = _start(n := Network(rollups=[EVM], is_development=True))
+def _add_batched_bundles(suite: Suite) -> None:
+    """Add cases for how long a validator remembers the bundles in its lane."""
+    network = Network(funds={ALICE: 1_000}, fee_per_byte=0, fee_per_state_byte=0)
+    scenario = suite.case("A payer can spend the fee of a bundle that has expired", "I13.2", _start(network))
+    expiring = _make_expiring_item(network, nonce_key=1)
+    _submit(scenario, expiring)
+    _order_empty_blocks(scenario, 2)
+    _order(scenario, expiring, lane=ME)
+    _resend(scenario, [network.make_item()])
+
+    name = "A bundle that has moved to the next epoch's lane is ordered once"
+    network = Network(epoch_ms=2_000)
+    scenario = suite.case(name, "O5.2 E5.15", _start(network))
+    first, second = _make_items(network, 2)
+    _submit(scenario, first)
+    _order_empty_blocks(scenario, 2)
+    scenario.greet(0, 1)
+    _submit(scenario, first, observe=["lane"])
+    scenario.expect_lane([])
+    _order(scenario, first, lane=ME)
+    _resend(scenario, [second])
+
+    name = "A batched bundle gets no second copy after its expired predecessors are replaced"
+    network = Network()
+    scenario = suite.case(name, "O5.2", _start(network), is_negative=True)
+    first, second, third = _make_items(network, 3)
+    _submit(scenario, _make_expiring_item(network), _make_expiring_item(network, sequence=1), third)
+    _order_empty_blocks(scenario, 2)
+    _order(scenario, first, second)
+    _submit(scenario, third, observe=["lane"])
+    scenario.expect_lane([])
+
+
+def _add_unusual_networks(suite: Suite) -> None:
+    """Add cases for a development network and for a large committee."""
+    name = "A transaction is batched after a test control has raised or lowered its sender's nonce"
+    network = Network(rollups=[EVM], is_development=True)
+    scenario = suite.case(name, "I13.2", _start(network))
     for sequence, nonce in enumerate((5, 2**60, 1)):
-        edit = EditAccounts(OWN, (AccountEdit(make_transaction().sender, (10**20).to_bytes(30), nonce),))
-        _order(s, n.make_item(leg(0, op("control"), entries=[encode(edit)]), sequence=sequence))
-        _submit(s, _pay("alice", nonce), observe=["batched"]).expect(batched=1)
-    yield "A transaction is batched after a test control has raised or lowered its sender's nonce", RULE, s
+        edit = AccountEdit(make_transaction().sender, balance=(10**20).to_bytes(30), nonce=nonce)
+        control = leg(0, op("control"), entries=[encode(EditAccounts(OWN, (edit,)))])
+        _order(scenario, network.make_item(control, sequence=sequence))
+        _submit(scenario, _make_payment("alice", nonce=nonce), observe=["batched"])
+        scenario.expect(batched=1)
+
+    name = "An encrypted bundle is batched although a block admits fewer than one per validator"
+    network = Network(size=24)
+    scenario = suite.case(name, "I13.2", start_member(network, "batched"))
+    recipients = get_recipients(network.genesis.committee)
+    bundle = encrypt_message(pad(network.make_item()), make_outer(network.genesis), recipients)
+    _submit(scenario, sign_bundle(bundle).item_bytes, wait=GRACE_MS)
+    scenario.expect(batched=1)
+    scenario.require("I13.2", batched=1)
 
 
-def _encrypt_for_many() -> Rows:
-    n = Network(size=24)
-    bundle = encrypt_message(pad(n.make_item()), make_outer(n.genesis), get_recipients(n.genesis.committee))
-    s = _submit(start_member(n, "batched"), sign_bundle(bundle).item_bytes, wait=GRACE_MS)
-    s.expect(batched=1).require(RULE, batched=1)
-    yield "An encrypted bundle is batched although a block admits fewer than one per validator", RULE, s
+def _add_new_gaps(suite: Suite) -> None:
+    """Add cases in which held items lose their predecessor while many others already wait behind gaps."""
+    name = "Bundles stay within the bound on gaps when their predecessor becomes unaffordable"
+    network = Network(rollups=[DATA], funds={CAROL: 280_000}, fee_per_state_byte=0)
+    scenario = suite.case(name, "I11.1", start_follower(network, "exceeded responses"))
+    small_items = _make_data_items(network, ALICE, nonce_key=5, sequences=range(15), size=2)
+    _submit(scenario, *reversed(small_items), wait=0)
+    _sync(scenario, *small_items)
+    _fill_with_gaps(scenario, count=13, wait=0)
+    (predecessor,) = _make_data_items(network, CAROL, sequences=[0])
+    (unrelated,) = _make_data_items(network, CAROL, nonce_key=1, sequences=[0])
+    successors = _make_data_items(network, CAROL, sequences=range(1, 5), size=30_000)
+    _submit(scenario, predecessor, unrelated, *successors, wait=100)
+    # These bundles use up most of Carol's fee balance.
+    _sync(scenario, *_make_data_items(network, CAROL, nonce_key=2, sequences=range(4), size=57_000))
+    scenario.wait(10_000)
+
+    name = "Transactions stay within the bound on gaps when a replacement removes their predecessor"
+    evm = replace(EVM, id=OWN + 1, name="other")
+    network = Network(has_l1=True, rollups=[DATA, evm])
+    scenario = suite.case(name, "I11.1", start_follower(network, "exceeded responses", without_gossip=True))
+    _sync(scenario, _make_deposits(network, evm.id))
+    _fill_with_gaps(scenario, count=13, wait=0)
+    successor = _make_payment("bob", nonce=1, data=bytes(60_000), gas=700_000)
+    _submit(scenario, _make_joint_payment(network, nonce=0), successor)
+    _submit(scenario, _make_payment("alice", nonce=0, max_fee=2 * make_transaction().max_fee), wait=0)
 
 
-def _fill_gapped(s: Scenario) -> Scenario:
-    for payer in (ALICE, BOB):
-        for key in range(2):
-            _submit(s, *(_publish(s.network, payer, key, sequence) for sequence in range(1, 14)), wait=0)
-    return s
+def _add_overload(suite: Suite) -> None:
+    """Add cases in which clients submit more than a node can check or hold."""
+    payers = [fill(byte)[: len(ALICE)] for byte in range(1, 31)]
+    network = Network(rollups=[DATA], funds=dict.fromkeys(payers, 10**9))
+    scenario = suite.case("Forged bundles of many payers are not all checked at once", "I11.1", _start(network))
+    (genuine,) = _make_data_items(network, ALICE, sequences=[0])
+    _submit(scenario, *(genuine.replace(ALICE, payer) for payer in payers))
+    _resend(scenario, [network.make_item()])
 
+    network = Network(lane_window=1)
+    scenario = suite.case("At most 4,096 requests wait for a full lane", "I11.1", start_member(network, "exceeded"))
+    first, second = _make_items(network, 2)
+    _submit(scenario, first)
+    _submit(scenario, second, wait=0, repeat=4_097)
 
-def _open_gaps() -> Rows:
-    n = Network(rollups=[DATA], funds={CAROL: 280_000}, fee_per_state_byte=0)
-    early = [_publish(n, ALICE, 5, number, 2) for number in reversed(range(15))]
-    s = _fill_gapped(_sync(_submit(start_follower(n, "exceeded responses"), *early, wait=0), *early[::-1]))
-    later = [_publish(n, CAROL, 0, number, 30_000) for number in range(1, 5)]
-    _submit(s, _publish(n, CAROL, 0, 0), _publish(n, CAROL, 1, 0), *later, wait=100)
-    _sync(s, *(_publish(n, CAROL, 2, number, 57_000) for number in range(4))).wait(10_000)
-    yield "Bundles stay within the bound on gaps when their predecessor becomes unaffordable", "I11.1", s
+    name = "A full node outlasts a bundle that is resent a thousand times"
+    network = Network()
+    scenario = suite.case(name, "I11.1", start_follower(network, "exceeded responses"))
+    first, second = _make_items(network, 2)
+    _submit(scenario, first, wait=100)
+    _sync(scenario, first)
+    _submit(scenario, second, wait=3_000, repeat=1_030)
 
-    n = Network(has_l1=True, rollups=[DATA, replace(EVM, id=OWN + 1, name="other")])
-    entries = tuple(deposit(OWN + 1, make_transaction(name).sender, 10**12) for name in ("alice", "bob"))
-    s = Scenario(n, "exceeded responses", without_gossip=True).receive(ALL, NO_OFFER)
-    terms = EvmTerms(2**32 - 1)
-    _fill_gapped(_sync(s, certify(n.genesis.hash, InboxBody(0, 0, ZERO_DIGEST, entries, ()), ("v0", "v1", "v2"))))
-    legs = bind(terms, make_transaction(), make_transaction("bob"), network_id=n.genesis.network_id)
-    _submit(
-        s,
-        encode((7, terms, [transaction.raw for transaction in legs])),
-        _pay("bob", 1, data=bytes(60_000), gas=700_000),
-    )
-    _submit(s, _pay("alice", 0, max_fee=2 * make_transaction().max_fee), wait=0)
-    yield "Transactions stay within the bound on gaps when a replacement removes their predecessor", "I11.1", s
-
-
-def _overload() -> Rows:
-    payers = [fill(number)[: len(ALICE)] for number in range(1, 31)]
-    n = Network(rollups=[DATA], funds=dict.fromkeys(payers, 10**9))
-    s = _submit(_start(n), *(_publish(n, ALICE, 0, 0).replace(ALICE, payer) for payer in payers))
-    yield "Forged bundles of many payers are not all checked at once", "I11.1", _resend(s, [n.make_item()])
-
-    s = _submit(start_member(n := Network(lane_window=1), "exceeded"), n.make_item())
-    _submit(s, n.make_item(sequence=1), repeat=4_097, wait=0)
-    yield "At most 4,096 requests wait for a full lane", "I11.1", s
-
-    s = start_follower(n := Network(), "exceeded responses")
-    _submit(
-        _sync(_submit(s, n.make_item(), wait=100), n.make_item()), n.make_item(sequence=1), repeat=1_030, wait=3_000
-    )
-    yield "A full node outlasts a bundle that is resent a thousand times", "I11.1", s
-
-    s = start_follower(n := Network(rollups=[DATA], gossip_delay_ms=5), "exceeded responses")
-    small = [n.make_item(nonce_key=key, sequence=number) for key in (1, 2) for number in (1, 0)]
-    _sync(_submit(s, *small, _publish(n, BOB, 1, 1), wait=0), small[1], small[0])
-    for first in range(0, 272, 8):
-        items = (_publish(n, payer, 0, first + number, 64_000) for number in range(8) for payer in (ALICE, BOB))
-        _sync(_submit(s, *items, wait=60, merge=True)).step(wait=60, merge=True)
-    yield "Bundles that no validator orders stay within the size of the mempool", "I11.1", s.wait(0)
+    name = "Bundles that no validator orders stay within the size of the mempool"
+    network = Network(rollups=[DATA], gossip_delay_ms=5)
+    scenario = suite.case(name, "I11.1", start_follower(network, "exceeded responses"))
+    ordered = _make_items(network, 2, nonce_key=1)
+    unordered = _make_items(network, 2, nonce_key=2)
+    behind_gap = _make_data_items(network, BOB, nonce_key=1, sequences=[1])
+    _submit(scenario, *reversed(ordered), *reversed(unordered), *behind_gap, wait=0)
+    _sync(scenario, *ordered)
+    for first_sequence in range(0, 272, 8):
+        request = []
+        for sequence in range(first_sequence, first_sequence + 8):
+            for payer in (ALICE, BOB):
+                request += _make_data_items(network, payer, sequences=[sequence], size=64_000)
+        _submit(scenario, *request, wait=60, merge=True)
+        _sync(scenario)
+        scenario.step(wait=60, merge=True)
+    scenario.wait(0)

@@ -10,10 +10,11 @@ from sequencer_spec.execution.security.execution import make_true_assertion
 from sequencer_spec.generators.execution.scenario import leg, op, put
 from sequencer_spec.generators.obligations import containing
 from sequencer_spec.generators.replication.rollups import OPTIMISTIC, OWN, RollupScenario
-from sequencer_spec.generators.replication.scenario import Rows
-from sequencer_spec.generators.samples import fill, get_key, get_seed, make_bundle
+from sequencer_spec.generators.replication.scenario import WRONG_DIGEST, Suite
+from sequencer_spec.generators.samples import get_key, get_seed, make_bundle
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import Assertion
+from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.steps import Applied
 from sequencer_spec.types.uploads import AccountAssertion, Announcement
@@ -21,10 +22,14 @@ from sequencer_spec.types.uploads import AccountAssertion, Announcement
 DEPOSIT = 5_000_000
 
 
-def list_rows() -> Rows:
-    """Yield the cases."""
-    for group in (_assert, _challenge, _meet_obligations, _postpone, _bid, _skip_steps):
-        yield from group()
+def add_cases(suite: Suite) -> None:
+    """Add the cases of this module. An upload appears as "upload SEQUENCE MAX_PRICE CONTENT"."""
+    _add_assertions(suite)
+    _add_challenges(suite)
+    _add_interruptions(suite)
+    _add_obligations(suite)
+    _add_costs(suite)
+    _add_skipped_steps(suite)
 
 
 def _start(observe: str, spare: int = 10**9, **parameters: Any) -> RollupScenario:
@@ -35,149 +40,203 @@ def _start(observe: str, spare: int = 10**9, **parameters: Any) -> RollupScenari
         "challenge_ms": 21_000,
         "executor_bond": 1_000,
     }
-    s = RollupScenario(observe, OPTIMISTIC, **defaults | parameters)
+    scenario = RollupScenario(observe, OPTIMISTIC, **defaults | parameters)
     for value in (1, 2, 3):
-        s.add(put(OWN, value=value), within=0)
-    return s.idle(2)
+        scenario.add_bundle(put(OWN, value=value), within=0)
+    scenario.deliver_blocks(2)
+    return scenario
 
 
-def _lie(s: RollupScenario, *indices: int, segment: int = 0) -> Assertion:
-    true = make_true_assertion(s.state, OWN, segment)
-    return replace(
-        true, results=tuple(Applied(fill(9)) if i in indices else result for i, result in enumerate(true.results))
-    )
+def _make_false_assertion(scenario: RollupScenario, *, steps: list[int]) -> Assertion:
+    """Return an assertion of the first segment in which these steps have a wrong root."""
+    assertion = make_true_assertion(scenario.state, OWN, 0)
+    results = list(assertion.results)
+    for index in steps:
+        results[index] = Applied(WRONG_DIGEST)
+    return replace(assertion, results=tuple(results))
 
 
-def _order_part(s: RollupScenario) -> RollupScenario:
+def _order_as_watcher(scenario: RollupScenario, bundle: Bundle) -> None:
+    """Deliver a block with a bundle that the watcher has signed."""
+    signature = sign(get_seed("own-a"), bundle.signing_bytes)
+    scenario.deliver_block(SignedBundle(bundle, (signature,)).item_bytes)
+
+
+def _order_part(scenario: RollupScenario) -> None:
     """Deliver a block with the watcher's next part."""
-    assert s.node.attester is not None
-    part = s.node.attester.watcher.parts[0]
-    return s.block(SignedBundle(part, (sign(get_seed("own-a"), part.signing_bytes),)).item_bytes)
+    assert scenario.node.attester is not None
+    _order_as_watcher(scenario, scenario.node.attester.watcher.parts[0])
 
 
-def _upload(s: RollupScenario, content: object) -> None:
+def _upload(scenario: RollupScenario, content: object) -> None:
+    """Put an upload by Alice in the next block."""
     data = encode(content)
-    s.add(leg(0, op("upload", len(data), 0), entries=[data]), within=0)
+    scenario.add_bundle(leg(0, op("upload", len(data), 0), entries=[data]), within=0)
 
 
-def _assert() -> Rows:
-    s = _start("assertion").expect_published("assertion 2").idle(6).expect_published("assertion 8")
-    s.add(put(OWN), within=0)
-    s.idle(3).block(_lie(s)).expect_published("assertion 12").idle(4).expect_published("assertion 16")
-    yield (
-        "An assertion is signed once it would be admitted, and again at multiples of 4",
-        "W10.4",
-        s.block(_lie(s, segment=1)).idle(3).expect_published(),
-    )
+def _add_assertions(suite: Suite) -> None:
+    """Add cases for when a watcher signs an assertion with its seat, and when it uploads one."""
+    name = "An assertion is signed once it would be admitted, and again at multiples of 4"
+    scenario = suite.case(name, "W10.4", _start("assertion"))
+    scenario.expect_published(["assertion 2"])
+    scenario.deliver_blocks(6)
+    scenario.expect_published(["assertion 8"])
+    scenario.add_bundle(put(OWN), within=0)
+    scenario.deliver_blocks(3)
+    scenario.deliver_block(make_true_assertion(scenario.state, OWN, 0))
+    scenario.expect_published(["assertion 12"])
+    scenario.deliver_blocks(4)
+    scenario.expect_published(["assertion 16"])
+    scenario.deliver_block(make_true_assertion(scenario.state, OWN, 1))
+    scenario.deliver_blocks(3)
+    scenario.expect_published([])
 
-    s = _start("assertion", challenge_ms=2_000)
-    s.add(put(OWN), within=0)
-    s.block(_lie(s, 2)).idle(5).expect_published().is_negative = True
-    yield "No assertion follows a false root, even a final one", "W10.4", s
+    name = "No assertion follows a false root, even a final one"
+    scenario = suite.case(name, "W10.4", _start("assertion", challenge_ms=2_000), is_negative=True)
+    scenario.add_bundle(put(OWN), within=0)
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[2]))
+    scenario.deliver_blocks(5)
+    scenario.expect_published([])
 
-    s = _start("upload", challenge_ms=4_000).idle(2).expect_published().block().expect_published("upload 0 * assertion")
-    yield (
-        "A watcher uploads its assertion once the seats have had their time",
-        "W13.4",
-        _order_part(s).block().expect_published(),
-    )
-    s = _start("upload", 3_000_000, challenge_ms=2_000).idle(2).expect_published()
-    yield (
-        "A watcher keeps the fees of two challenges, and uses them for one",
-        "W13.1 W13.4",
-        s.block(_lie(s, 0)).expect_published("upload 0 * challenge 0"),
-    )
+    name = "A watcher uploads its assertion once the seats have had their time"
+    scenario = suite.case(name, "W13.4", _start("upload", challenge_ms=4_000))
+    scenario.deliver_blocks(2)
+    scenario.expect_published([])
+    scenario.deliver_block()
+    scenario.expect_published(["upload 0 * assertion"])
+    _order_part(scenario)
+    scenario.deliver_block()
+    scenario.expect_published([])
 
-    s = _start("assertion")
-    s.add(put(OWN), within=0)
-    yield (
-        "No assertion follows a false one that has the true last root",
-        "W10.4",
-        s.block(_lie(s, 0)).block().expect_published(),
-    )
+    name = "A watcher keeps the fees of two challenges, and uses them for one"
+    scenario = suite.case(name, "W13.1 W13.4", _start("upload", spare=3_000_000, challenge_ms=2_000))
+    scenario.deliver_blocks(2)
+    scenario.expect_published([])
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
+    scenario.expect_published(["upload 0 * challenge 0"])
+
+    name = "No assertion follows a false one that has the true last root"
+    scenario = suite.case(name, "W10.4", _start("assertion"))
+    scenario.add_bundle(put(OWN), within=0)
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
+    scenario.deliver_block()
+    scenario.expect_published([])
 
 
-def _challenge() -> Rows:
-    s = _start("upload").step(restart=True)
-    s.block(_lie(s, 1, 2)).expect_published("upload 0 * announcement").idle(8).expect_published(
-        "upload 0 * announcement"
-    )
-    _order_part(s).expect_published("upload 1 * challenge 1").block().expect_published()
-    _order_part(s).expect_published("upload 2 * assertion")
-    yield (
-        "A watcher announces a challenge, reveals it once the log has that, and then asserts",
-        "W13.1 W13.2 W13.3 W13.4",
-        s,
-    )
+def _add_challenges(suite: Suite) -> None:
+    """Add cases for whether a challenge waits for its announcement."""
+    name = "A watcher announces a challenge, reveals it once the log has that, and then asserts"
+    scenario = suite.case(name, "W13.1 W13.2 W13.3 W13.4", _start("upload"))
+    scenario.step(restart=True)
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[1, 2]))
+    scenario.expect_published(["upload 0 * announcement"])
+    scenario.deliver_blocks(8)
+    scenario.expect_published(["upload 0 * announcement"])
+    _order_part(scenario)
+    scenario.expect_published(["upload 1 * challenge 1"])
+    scenario.deliver_block()
+    scenario.expect_published([])
+    _order_part(scenario)
+    scenario.expect_published(["upload 2 * assertion"])
 
-    s = _start("upload", challenge_ms=20_001)
-    _upload(s, Announcement(fill(9)))
-    _order_part(s.block(_lie(s, 2)).expect_published("upload 0 * challenge 2")).block().expect_published()
-    yield "A challenge is not announced with 20 s left, nor repeated while it is queued", "W13.1", s
+    name = "A challenge is not announced with 20 s left, nor repeated while it is queued"
+    scenario = suite.case(name, "W13.1", _start("upload", challenge_ms=20_001))
+    _upload(scenario, Announcement(WRONG_DIGEST))
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[2]))
+    scenario.expect_published(["upload 0 * challenge 2"])
+    _order_part(scenario)
+    scenario.deliver_block()
+    scenario.expect_published([])
 
-    for lag, parts in ((8, ["upload 0 * announcement"]), (9, ["upload 0 * announcement", "upload 1 * challenge 0"])):
-        s = _start("upload", max_delivery_lag=2)
-        block = s.extend(_lie(s, 0))
-        s.network.grow(lag)
+    parts_by_lag = {8: ["upload 0 * announcement"], 9: ["upload 0 * announcement", "upload 1 * challenge 0"]}
+    for lag, parts in parts_by_lag.items():
         name = f"A watcher that lags by {lag} blocks publishes {len(parts)} of its 2 parts"
-        yield name, "W13.1", s.deliver(block, certified=3 + lag).expect_published(*parts)
-
-    s = _start("upload", 3_000_000)
-    s.block(_lie(s, 0)).step(restart=True, merge=True).block().expect_published("upload 0 * challenge 0")
-    yield "A watcher resumes its challenge after a restart", "W13.2", s
-
-    s = _start("upload", 3_000_000)
-    half = leg(0, op("upload", 2_048, 0), signer=get_key("own-a"), entries=[bytes(1_024)])
-    part = make_bundle(half, network_id=s.genesis.network_id, payer=half.signer)
-    s.block(SignedBundle(part, (sign(get_seed("own-a"), part.signing_bytes),)).item_bytes)
-    yield (
-        "An abandoned upload lends its deposit to a challenge",
-        "W13.1",
-        s.block(_lie(s, 0)).expect_published("upload 1 * announcement"),
-    )
-
-    s = _start("upload")
-    s.extend()
-    s.install_snapshot().block(_lie(s, 1)).expect_published("upload 0 * announcement")
-    yield "A watcher keeps its steps across a snapshot that skips none", "W13.1 W13.2", s
+        scenario = suite.case(name, "W13.1", _start("upload", max_delivery_lag=2))
+        block = scenario.extend(_make_false_assertion(scenario, steps=[0]))
+        scenario.network.grow(lag)
+        scenario.deliver(block, certified=block.header.height + lag)
+        scenario.expect_published(parts)
 
 
-def _meet_obligations() -> Rows:
-    s = _start("upload", challenge_ms=4_000).idle(8)
-    s.require("W13.4", published=containing("upload * assertion *"))
-    yield "A watcher asserts for seats that stay silent", "W13.4", s
+def _add_interruptions(suite: Suite) -> None:
+    """Add cases in which a watcher challenges after a restart, an unfinished upload or a snapshot."""
+    name = "A watcher resumes its challenge after a restart"
+    scenario = suite.case(name, "W13.2", _start("upload", spare=3_000_000))
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
+    scenario.step(restart=True, merge=True)
+    scenario.deliver_block()
+    scenario.expect_published(["upload 0 * challenge 0"])
 
-    for subject, rules in (("", "W13.1"), (" after a restart", "W13.1 W13.2")):
-        s = _start("upload", challenge_ms=10_000)
-        if subject:
-            s.step(restart=True)
-        s.block(_lie(s, 1, 2)).idle(8).require(rules, published=containing("upload * challenge 1 *"))
-        yield f"A watcher challenges the first false result within the window{subject}", rules, s
+    name = "An abandoned upload lends its deposit to a challenge"
+    scenario = suite.case(name, "W13.1", _start("upload", spare=3_000_000))
+    first_half = leg(0, op("upload", 2_048, 0), signer=get_key("own-a"), entries=[bytes(1_024)])
+    part = make_bundle(first_half, network_id=scenario.genesis.network_id, payer=first_half.signer)
+    _order_as_watcher(scenario, part)
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
+    scenario.expect_published(["upload 1 * announcement"])
+
+    name = "A watcher keeps its steps across a snapshot that skips none"
+    scenario = suite.case(name, "W13.1 W13.2", _start("upload"))
+    scenario.extend()
+    scenario.install_snapshot()
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[1]))
+    scenario.expect_published(["upload 0 * announcement"])
 
 
-def _postpone() -> Rows:
+def _add_obligations(suite: Suite) -> None:
+    """Add cases for the uploads that every watcher owes, whenever it makes them."""
+    name = "A watcher asserts for seats that stay silent"
+    scenario = suite.case(name, "W13.4", _start("upload", challenge_ms=4_000))
+    scenario.deliver_blocks(8)
+    scenario.require("W13.4", published=containing("upload * assertion *"))
+
+    name = "A watcher challenges the first false result within the window"
+    scenario = suite.case(name, "W13.1", _start("upload", challenge_ms=10_000))
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[1, 2]))
+    scenario.deliver_blocks(8)
+    scenario.require("W13.1", published=containing("upload * challenge 1 *"))
+
+    name = "A watcher challenges the first false result within the window after a restart"
+    scenario = suite.case(name, "W13.1 W13.2", _start("upload", challenge_ms=10_000))
+    scenario.step(restart=True)
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[1, 2]))
+    scenario.deliver_blocks(8)
+    scenario.require("W13.1 W13.2", published=containing("upload * challenge 1 *"))
+
+
+def _add_costs(suite: Suite) -> None:
+    """Add cases in which an attacker makes challenges expensive."""
+    name = "A watcher that has not recovered its fees challenges when 300 s remain"
+    scenario = suite.case(name, "W13.1", _start("upload", spare=3_000_000, challenge_ms=302_001))
     # The reward from so small a bond is less than the fees of the first challenge.
-    s = _start("upload", 3_000_000, challenge_ms=302_001)
-    s.add(leg(0, op("bond", 1_000)), within=0)
-    s.block(_lie(s, 0)).expect_published("upload 0 * announcement")
-    _order_part(_order_part(s))
-    _upload(s, AccountAssertion(_lie(s, 1)))
-    s.block().expect_published().block().expect_published().block().expect_published("upload 2 * announcement")
-    yield "A watcher that has not recovered its fees challenges when 300 s remain", "W13.1", s
+    scenario.add_bundle(leg(0, op("bond", 1_000)), within=0)
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
+    scenario.expect_published(["upload 0 * announcement"])
+    _order_part(scenario)
+    _order_part(scenario)
+    _upload(scenario, AccountAssertion(_make_false_assertion(scenario, steps=[1])))
+    for _ in range(2):
+        scenario.deliver_block()
+        scenario.expect_published([])
+    scenario.deliver_block()
+    scenario.expect_published(["upload 2 * announcement"])
 
-
-def _bid() -> Rows:
-    s = _start("upload")
+    name = "A watcher accepts every price at which the window clock runs"
+    scenario = suite.case(name, "W13.1", _start("upload"))
     for _ in range(44):
-        _upload(s, Announcement(fill(9)))
-    s.block(_lie(s, 0)).expect_published("upload 0 32 ")
-    yield "A watcher accepts every price at which the window clock runs", "W13.1", s
+        _upload(scenario, Announcement(WRONG_DIGEST))
+    scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
+    scenario.expect_published(["upload 0 32 "])
 
 
-def _skip_steps() -> Rows:
-    s = RollupScenario("verdict", OPTIMISTIC)
-    s.add(put(OWN), within=0)
-    for _ in range(3):
-        s.extend()
-    bundle = s.install_snapshot().send_state().add(put(OWN))
-    yield "An executor votes after a snapshot that skips unasserted steps", "A49.2", s.block().expect_verdicts(bundle)
+def _add_skipped_steps(suite: Suite) -> None:
+    """Add a case in which the executor never runs a step of its rollup."""
+    name = "An executor votes after a snapshot that skips unasserted steps"
+    scenario = suite.case(name, "A49.2", RollupScenario("verdict", own=OPTIMISTIC))
+    scenario.add_bundle(put(OWN), within=0)
+    scenario.grow(3)
+    scenario.install_snapshot()
+    scenario.send_state()
+    bundle = scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[bundle])
