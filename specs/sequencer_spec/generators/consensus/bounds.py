@@ -18,123 +18,156 @@ def list_cases() -> list[Case]:
 
 
 def _add_tables(suite: Suite) -> None:
-    s = suite.negative(
-        "Notarizations of 66 unknown blocks stay within the bounds, also once a later one is final", "I11.1"
-    )
-    s.certify(NULLIFY, 66).certify(NOTARIZE, *map(s.block, range(1, 67)))
-    s.certify(FINALIZE, s.block(67)).expect(finalized_view=67)
+    """Add cases with more certificates, blocks, batches, votes or fetches than a table holds."""
+    name = "Notarizations of 66 unknown blocks stay within the bounds, also once a later one is final"
+    scenario = suite.negative(name, "I11.1")
+    scenario.nullify_views(66)
+    for view in range(1, 67):
+        scenario.certify(NOTARIZE, scenario.make_block(view=view))
+    scenario.certify(FINALIZE, scenario.make_block(view=67))
+    scenario.expect(finalized_view=67)
 
-    s = suite.negative("The spam window stays within its bound over 66 blocks", "I11.1", max_delivery_lag=1)
-    s.commit_many(64).commit_many(2)
+    scenario = suite.negative("The spam window stays within its bound over 66 blocks", "I11.1", max_delivery_lag=1)
+    scenario.commit_without_proposals(count=64)
+    scenario.commit_without_proposals(count=2)
 
     name = "Stored batches behind a gap stay within the bounds, and neither displace a complete one nor hide its fork"
-    s = suite.negative(name, "I11.1 L4 L8.1", leads=2, observe="bounds consensus")
-    first = s.batch(owner := s.a)
-    s.boot_without_lane(batches=[first, *(s.batch(owner, position=position) for position in range(3, 260))])
-    s.push(s.batch(owner, item_count=1)).certify(NULLIFY, 1).wait(500).expect_block(0)
-    s.commit_many(1, first).expect_count("delivered", 1)
+    scenario = suite.negative(name, "I11.1 L4 L8.1", leads=2, observe="bounds consensus")
+    first = scenario.make_batch(scenario.peer1)
+    behind_gap = [scenario.make_batch(scenario.peer1, position=position) for position in range(3, 260)]
+    scenario.boot_without_lane(batches=[first, *behind_gap])
+    scenario.push(scenario.make_fork(scenario.peer1))
+    scenario.nullify_views(1)
+    scenario.wait(500)
+    scenario.expect_block(parent_view=0, tips=[])
+    scenario.commit_without_proposals(first)
+    scenario.expect_count("delivered", 1)
 
-    s = suite.negative("Late votes for 128 views stay within the bounds", "I11.1")
-    s.certify(NULLIFY, 200)
-    for low in (1, 65):
-        s.hello(s.a, votes=tuple(s.make_vote(s.a, NULLIFY, view) for view in range(low, low + 64)))
+    scenario = suite.negative("Late votes for 128 views stay within the bounds", "I11.1")
+    scenario.nullify_views(200)
+    votes = tuple(scenario.make_vote(scenario.peer1, NULLIFY, view) for view in range(1, 129))
+    scenario.hello(scenario.peer1, votes=votes[:64])
+    scenario.hello(scenario.peer1, votes=votes[64:])
 
-    s = suite.negative("A proposal with 65 invented tips stays within the bounds", "I11.1", powers=(1,) * 66)
-    s.propose(s.block(1, None, *(s.batch(lane) for lane in range(66) if lane != s.me)))
-
-    def invent_tips(s: Scenario, view: int) -> None:
-        lanes = s.others[5:]
-        s.propose(s.block(view, None, *(s.batch(lane, item_count=view) for lane in lanes))).wait(150)
-        s.expect_count("sent", len(lanes)).certify(NULLIFY, view)
+    scenario = suite.negative("A proposal with 65 invented tips stays within the bounds", "I11.1", powers=(1,) * 66)
+    scenario.propose_block(view=1, tips=[scenario.make_batch(lane) for lane in range(66) if lane != scenario.me])
 
     name = "Fetches for 65 invented tips give way to those of later views and of delivery"
-    s = suite.negative(name, "I11.1 L6", powers=(1,) * 19, leads=19, observe="bounds lanes")
+    scenario = suite.negative(name, "I11.1 L6", powers=(1,) * 19, leads=19, observe="bounds lanes")
     for view in range(1, 6):
-        invent_tips(s, view)
-    s.announce(s.others[-2:], batch := s.batch(s.a)).commit_many(1, batch).wait(300).expect("get_batches")
+        invented_tips = [scenario.make_batch(lane, item_count=view) for lane in scenario.others[5:]]
+        scenario.propose_block(view=view, tips=invented_tips)
+        scenario.wait(150)
+        scenario.expect_count("sent", len(invented_tips))
+        scenario.nullify_views(view)
+    batch = scenario.make_batch(scenario.peer1)
+    scenario.announce(scenario.others[-2:], batch)
+    scenario.commit_without_proposals(batch)
+    scenario.wait(300)
+    scenario.expect("get_batches")
 
 
 def _add_buffers(suite: Suite) -> None:
-    s = suite.negative(
-        "The reorder buffer takes 32 batches, and is free again once they are stored",
-        "L3.1 I11.1",
-        observe="bounds lanes",
-    )
-    lane = s.chain(s.a, 35)
-    s.push(*lane[1:34], lane[0]).expect_count("stored", 33).push(lane[34], lane[33]).expect_count("stored", 2)
+    """Add cases for the buffer of batches that arrive before their parents."""
+    name = "The reorder buffer takes 32 batches, and is free again once they are stored"
+    scenario = suite.negative(name, "L3.1 I11.1", observe="bounds lanes")
+    lane = scenario.make_lane(scenario.peer1, length=35)
+    scenario.push(*lane[1:34], lane[0])
+    scenario.expect_count("stored", 33)
+    scenario.push(lane[34], lane[33])
+    scenario.expect_count("stored", 2)
 
-    s = suite.case(
-        "A finalized position frees its place in the reorder buffer and completes its successors",
-        "L3.1",
-        observe="lanes",
-    )
-    lane = s.chain(s.a, 36)
-    s.push(lane[1], *lane[4:35]).commit_many(1, lane[1]).push(lane[35]).respond(lane[1], lane[0])
-    s.commit_many(1, lane[3]).expect_count("stored", 32)
+    name = "A finalized position frees its place in the reorder buffer and completes its successors"
+    scenario = suite.case(name, "L3.1", observe="lanes")
+    lane = scenario.make_lane(scenario.peer1, length=36)
+    scenario.push(lane[1], *lane[4:35])
+    scenario.commit_without_proposals(lane[1])
+    scenario.push(lane[35])
+    scenario.respond(lane[1], lane[0])
+    scenario.commit_without_proposals(lane[3])
+    scenario.expect_count("stored", 32)
 
 
-def _make_lane(s: Scenario, *sizes: int) -> list[Batch]:
+def _make_sized_lane(scenario: Scenario, sizes: list[int]) -> list[Batch]:
     """Return batches that count as these sizes towards their lane's share. Their payloads hold no items."""
     batches: list[Batch] = []
     for size in sizes:
-        batches.append(s.batch(s.a, batches[-1] if batches else None, bytes(size - 1_024)))
+        parent = batches[-1] if batches else None
+        batches.append(scenario.make_batch(scenario.peer1, parent=parent, payload=bytes(size - 1_024)))
     return batches
 
 
 def _add_shares(suite: Suite) -> None:
+    """Add cases for the bytes that a lane, a batch and a response may take."""
+
     def start(name: str) -> Scenario:
         """Start a case in which each lane's share is 2 MiB."""
         return suite.negative(name, "L3.1 I11.1", powers=(1,) * 32, max_batch_bytes=MIB, observe="bounds lanes")
 
-    s = start("A lane fills its share exactly, and only a delivered batch makes room again")
-    lane = _make_lane(s, MIB, MIB, MIB, 1_025)
-    s.push(lane[0], lane[0], lane[1]).expect_count("stored", 1).push(lane[2]).expect(stored=None)
-    s.commit(lane[0]).push(lane[2]).expect_count("stored", 1).push(lane[3]).expect(stored=None)
+    scenario = start("A lane fills its share exactly, and only a delivered batch makes room again")
+    lane = _make_sized_lane(scenario, [MIB, MIB, MIB, 1_025])
+    scenario.push(lane[0], lane[0], lane[1])
+    scenario.expect_count("stored", 1)
+    scenario.push(lane[2])
+    scenario.expect(stored=None)
+    scenario.commit(lane[0])
+    scenario.push(lane[2])
+    scenario.expect_count("stored", 1)
+    scenario.push(lane[3])
+    scenario.expect(stored=None)
 
-    s = start("A buffered batch counts towards the share once, and a repeated or conflicting one does not")
-    lane = _make_lane(s, 2_000, 2_000, MIB - 4_000, MIB, 1_025)
-    s.push(lane[1], lane[1], lane[0], lane[0], s.batch(s.a), *lane[2:4]).expect_count("stored", 1).push(lane[4]).expect(
-        stored=None
-    )
+    scenario = start("A buffered batch counts towards the share once, and a repeated or conflicting one does not")
+    lane = _make_sized_lane(scenario, [2_000, 2_000, MIB - 4_000, MIB, 1_025])
+    conflicting = scenario.make_batch(scenario.peer1)
+    scenario.push(lane[1], lane[1], lane[0], lane[0], conflicting, lane[2], lane[3])
+    scenario.expect_count("stored", 1)
+    scenario.push(lane[4])
+    scenario.expect(stored=None)
 
-    s = suite.negative(
+    scenario = suite.negative(
         "A batch of max_batch_bytes is stored, and a larger one bans its sender", "L3.1", observe="lanes"
     )
-    s.push(s.batch(s.a, None, bytes(500_000))).expect_count("stored", 1)
-    s.push(s.batch(s.b, None, bytes(500_001))).expect(banned=[s.b], stored=None)
+    scenario.push_batch(scenario.peer1, payload=bytes(500_000))
+    scenario.expect_count("stored", 1)
+    scenario.push_batch(scenario.peer2, payload=bytes(500_001))
+    scenario.expect(banned=[scenario.peer2], stored=None)
 
-    s = suite.negative(
-        "A response ends before the batch that would make it too large",
-        "messages#batches",
-        max_batch_bytes=MIB,
-        observe="lanes",
-    )
-    s.push(*(lane := _make_lane(s, *[MIB + 1_024] * 4))).receive(s.b, messages.GetBatches(s.a, lane[3].digest, 1, 4))
-    assert len(s.result["sent"][0]["batches"]) == 3
+    name = "A response ends before the batch that would make it too large"
+    scenario = suite.negative(name, "messages#batches", max_batch_bytes=MIB, observe="lanes")
+    lane = _make_sized_lane(scenario, [MIB + 1_024] * 4)
+    scenario.push(*lane)
+    scenario.receive(scenario.peer2, messages.GetBatches(scenario.peer1, lane[3].digest, low=1, high=4))
+    assert len(scenario.result["sent"][0]["batches"]) == 3
 
 
 def _add_haves(suite: Suite) -> None:
-    for count, outcome, vote in ((3, "still counts", "notarize"), (4, "is forgotten", "")):
-        s = suite.case(
-            f"A HAVE {outcome} after {count} later ones of its sender",
-            "I11.1 V6.1",
-            not vote,
-            observe="bounds consensus",
+    """Add cases which show that a validator keeps a peer's latest four HAVEs for a lane."""
+    for later_count in (3, 4):
+        is_forgotten = later_count == 4
+        name = (
+            f"A HAVE {'is forgotten' if is_forgotten else 'still counts'} after {later_count} later ones of its sender"
         )
-        s.announce([s.c], s.batch(s.b, position=9)).announce([s.a, s.b], batch := s.batch(s.b, position=2))
-        for number in range(count):
-            s.announce([s.b], s.batch(s.b, item_count=number))
-        s.propose(s.block(1, None, batch)).expect(vote)
+        scenario = suite.case(name, "I11.1 V6.1", is_negative=is_forgotten, observe="bounds consensus")
+        owner = scenario.peer2
+        batch = scenario.make_batch(owner, position=2)
+        scenario.announce([scenario.peer3], scenario.make_batch(owner, position=9))
+        scenario.announce([scenario.peer1, owner], batch)
+        for item_count in range(later_count):
+            scenario.announce([owner], scenario.make_batch(owner, item_count=item_count))
+        scenario.propose_block(view=1, tips=[batch])
+        scenario.expect("" if is_forgotten else "notarize")
 
-    s = suite.case(
-        "A lane is no longer overdue once a HAVE that supported its next batch is forgotten",
-        "V8.1",
-        inclusion_views=1,
-        observe="consensus",
-    )
-    lane = s.chain(s.a, 5)
-    s.push(*lane[:2]).announce([s.b, s.c], lane[1]).commit().propose(parent := s.block(2, None, lane[0]))
-    s.certify(NOTARIZE, parent).propose(s.block(3, parent)).expect()
-    s.announce([s.b], lane[0]).announce([s.b], lane[2]).announce([s.b], lane[3]).expect().announce(
-        [s.b], lane[4]
-    ).expect("notarize")
+    name = "A lane is no longer overdue once a HAVE that supported its next batch is forgotten"
+    scenario = suite.case(name, "V8.1", inclusion_views=1, observe="consensus")
+    lane = scenario.make_lane(scenario.peer1, length=5)
+    scenario.push(*lane[:2])
+    scenario.announce([scenario.peer2, scenario.peer3], lane[1])
+    scenario.commit()
+    parent = scenario.notarize_block(view=2, tips=[lane[0]])
+    scenario.propose_block(view=3, parent=parent)
+    scenario.expect_silence()
+    for batch in (lane[0], lane[2], lane[3]):
+        scenario.announce([scenario.peer2], batch)
+    scenario.expect_silence()
+    scenario.announce([scenario.peer2], lane[4])
+    scenario.expect("notarize")

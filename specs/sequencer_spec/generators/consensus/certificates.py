@@ -5,315 +5,532 @@ from dataclasses import replace
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
-from sequencer_spec.generators.consensus.scenario import Suite
+from sequencer_spec.generators.consensus.scenario import (
+    FORGED_SIGNATURE,
+    Suite,
+)
 from sequencer_spec.generators.samples import fill
+from sequencer_spec.types.block import FLAG_RESERVED
+from sequencer_spec.types.vote import VoteKind
 
 
 def list_cases() -> list[Case]:
     """Return the cases of `certificate_steps`."""
     suite = Suite()
-    for add_cases in (_add_assembly, _add_received, _add_forwarding, _add_counting, _add_requests):
-        add_cases(suite)
+    _add_quorums(suite)
+    _add_assembly(suite)
+    _add_received(suite)
+    _add_conflicts(suite)
+    _add_ancestors(suite)
+    _add_entry_certificates(suite)
+    _add_lagging_peers(suite)
+    _add_ignored_votes(suite)
+    _add_stored_proposals(suite)
+    _add_requests(suite)
+    _add_responses(suite)
     return suite.list_cases()
 
 
+def _add_quorums(suite: Suite) -> None:
+    """Add cases for the number and the power of the votes that form a certificate."""
+    quorums_by_size = {5: 4, 6: 5, 7: 5}
+    for size, quorum in quorums_by_size.items():
+        scenario = suite.case(f"A notarization needs {quorum} of {size} equal votes", "G1.1 I7.1", powers=(1,) * size)
+        block = scenario.make_block(view=1)
+        scenario.vote(scenario.others[: quorum - 1], NOTARIZE, block)
+        scenario.expect(view=1)
+        scenario.vote([scenario.others[quorum - 1]], NOTARIZE, block)
+        scenario.expect("finalize", view=2)
+
+    name = "Most validators are no quorum without the power of a large one"
+    scenario = suite.negative(name, "G1.1", powers=(4, 1, 1, 1, 1, 1))
+    block = scenario.make_block(view=1)
+    scenario.vote([peer for peer in scenario.others if peer != 0], NOTARIZE, block)
+    scenario.expect(view=1)
+    scenario.vote([0], NOTARIZE, block)
+    scenario.expect("finalize", view=2)
+
+    scenario = suite.negative("A repeated vote counts once", "I7.1")
+    scenario.vote([scenario.peer1, scenario.peer2, scenario.peer2], NOTARIZE, scenario.make_block(view=1))
+    scenario.expect(view=1)
+
+    scenario = suite.negative("Votes for different blocks do not add up", "C1")
+    scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, scenario.make_block(view=1))
+    scenario.vote([scenario.peer3], NOTARIZE, scenario.make_block(view=1, flags=FLAG_RESERVED))
+    scenario.expect(view=1)
+
+
 def _add_assembly(suite: Suite) -> None:
-    for size, quorum in ((5, 4), (6, 5), (7, 5)):
-        s = suite.case(f"A notarization needs {quorum} of {size} equal votes", "G1.1 I7.1", powers=(1,) * size)
-        s.vote(s.others[: quorum - 1], NOTARIZE, block := s.block(1)).expect(view=1)
-        s.vote([s.others[quorum - 1]], NOTARIZE, block).expect("finalize", view=2)
+    """Add cases for which votes are valid, and for what happens to the certificate that they form."""
+    scenario = suite.negative("A forged vote is discarded and bans its sender", "C1.1 C1.2 I7.2")
+    block = scenario.propose_block(view=1)
+    scenario.vote([scenario.peer1], NOTARIZE, block)
+    scenario.vote([scenario.peer2], NOTARIZE, block, signature=FORGED_SIGNATURE)
+    scenario.expect(banned=[scenario.peer2], view=1)
+    scenario.vote([scenario.peer3], NOTARIZE, block)
+    scenario.expect("finalize", view=2)
 
-    s = suite.negative(
-        "Most validators are no quorum without the power of a large one", "G1.1", powers=(4, 1, 1, 1, 1, 1)
-    )
-    s.vote([peer for peer in s.others if peer], NOTARIZE, block := s.block(1)).expect(view=1)
-    s.vote([0], NOTARIZE, block).expect("finalize", view=2)
+    scenario = suite.negative("A vote that another validator signed bans the peer that relays it", "G4.1 C1.2")
+    block = scenario.make_block(view=1)
+    scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
+    scenario.receive(scenario.peer3, scenario.make_vote(scenario.peer1, NOTARIZE, block), comment="relayed vote")
+    scenario.expect(banned=[scenario.peer3], view=1)
 
-    s = suite.negative("A repeated vote counts once", "I7.1")
-    s.vote([s.a, s.b, s.b], NOTARIZE, s.block(1)).expect(view=1)
+    scenario = suite.negative("A notarize signature does not count as a finalize vote", "G2.1 C1.1")
+    block = scenario.make_block(view=1)
+    notarize_vote = scenario.make_vote(scenario.peer3, NOTARIZE, block)
+    scenario.vote([scenario.peer1, scenario.peer2], FINALIZE, block)
+    scenario.vote([scenario.peer3], FINALIZE, block, signature=notarize_vote.signature)
+    scenario.expect(banned=[scenario.peer3], view=1)
 
-    s = suite.negative("Votes for different blocks do not add up", "C1")
-    s.vote([s.a, s.b], NOTARIZE, s.block(1)).vote([s.c], NOTARIZE, s.block(1, flags=1)).expect(view=1)
+    scenario = suite.negative("A vote of another epoch is ignored", "E6.1")
+    scenario.vote(scenario.others, NULLIFY, 1, epoch=1)
+    scenario.expect(view=1)
 
-    s = suite.negative("A forged vote is discarded and bans its sender", "C1.1 C1.2 I7.2")
-    s.propose(block := s.block(1)).vote([s.a], NOTARIZE, block)
-    s.vote([s.b], NOTARIZE, block, signature=bytes(64)).expect(banned=[s.b], view=1)
-    s.vote([s.c], NOTARIZE, block).expect("finalize", view=2)
+    scenario = suite.case("Votes 16 views ahead are counted", "C1 C3.1")
+    scenario.vote(scenario.others, NOTARIZE, scenario.make_block(view=17))
+    scenario.expect("finalize", view=18)
 
-    s = suite.negative("A vote that another validator signed bans the peer that relays it", "G4.1 C1.2")
-    s.vote([s.a, s.b], NOTARIZE, block := s.block(1))
-    s.receive(s.c, s.make_vote(s.a, NOTARIZE, block), "relayed vote").expect(banned=[s.c], view=1)
+    scenario = suite.negative("Votes 17 views ahead only cause a request for certificates", "C1")
+    scenario.vote(scenario.others, NOTARIZE, scenario.make_block(view=18))
+    scenario.expect("get_certificates", view=1)
 
-    s = suite.negative("A notarize signature does not count as a finalize vote", "G2.1 C1.1")
-    s.vote([s.a, s.b], FINALIZE, block := s.block(1))
-    s.vote([s.c], FINALIZE, block, signature=s.sign(s.c, NOTARIZE, 1, block.digest)).expect(banned=[s.c], view=1)
+    scenario = suite.case("An assembled nullification is broadcast, and its votes are not", "F6.1 G4.2")
+    scenario.wait(1400)
+    scenario.vote([scenario.peer2, scenario.peer3], NULLIFY, 1)
+    scenario.expect("certificate", view=2)
 
-    s = suite.negative("A vote of another epoch is ignored", "E6.1")
-    s.vote(s.others, NULLIFY, 1, epoch=1).expect(view=1)
+    scenario = suite.negative("An assembled finalization is not broadcast", "F6 G4.2")
+    scenario.vote(scenario.others, FINALIZE, scenario.make_block(view=1))
+    scenario.expect(view=2, finalized_view=1)
 
-    s = suite.case("Votes 16 views ahead are counted", "C1 C3.1")
-    s.vote(s.others, NOTARIZE, s.block(17)).expect("finalize", view=18)
 
-    s = suite.negative("Votes 17 views ahead only cause a request for certificates", "C1")
-    s.vote(s.others, NOTARIZE, s.block(18)).expect("get_certificates", view=1)
-
-    s = suite.case("An assembled nullification is broadcast, and its votes are not", "F6.1 G4.2")
-    s.wait(1400).vote([s.b, s.c], NULLIFY, 1).expect("certificate", view=2)
-
-    s = suite.negative("An assembled finalization is not broadcast", "F6 G4.2")
-    s.vote(s.others, FINALIZE, s.block(1)).expect(view=2, finalized_view=1)
+def _shift_scalar(signature: bytes, shift: int) -> bytes:
+    """Add to the scalar S of an Ed25519 signature."""
+    scalar = int.from_bytes(signature[32:], "little") + shift
+    return signature[:32] + scalar.to_bytes(32, "little")
 
 
 def _add_received(suite: Suite) -> None:
-    s = suite.case("A certificate skips views, and an older one does not lead back", "C3.1 C3.2 R3.1")
-    s.certify(NULLIFY, 40).expect(view=41).certify(NULLIFY, 7).expect(view=41)
+    """Add cases for the verification of a peer's certificate."""
+    scenario = suite.case("A certificate skips views, and an older one does not lead back", "C3.1 C3.2 R3.1")
+    scenario.nullify_views(40)
+    scenario.expect(view=41)
+    scenario.nullify_views(7)
+    scenario.expect(view=41)
 
-    s = suite.negative("A certificate without a quorum bans its sender", "C2.1 C2.2 I7.1")
-    s.receive(s.a, s.certificate(NULLIFY, 1, [s.a, s.b])).expect(banned=[s.a], view=1)
+    scenario = suite.negative("A certificate without a quorum bans its sender", "C2.1 C2.2 I7.1")
+    scenario.certify(NULLIFY, 1, signers=[scenario.peer1, scenario.peer2])
+    scenario.expect(banned=[scenario.peer1], view=1)
 
-    s = suite.negative("A certificate with a signer outside the committee bans its sender", "C2.1 C2.2 I7.1")
-    s.receive(s.a, s.certificate(NULLIFY, 1, [*s.others, 4])).expect(banned=[s.a], view=1)
+    scenario = suite.negative("A certificate with a signer outside the committee bans its sender", "C2.1 C2.2 I7.1")
+    scenario.certify(NULLIFY, 1, signers=[*scenario.others, 4])
+    scenario.expect(banned=[scenario.peer1], view=1)
 
-    s = suite.negative("A certificate whose last signature is forged bans its sender", "C2.1 C2.2 I7.2 G5.3")
-    valid = s.certificate(FINALIZE, s.block(1))
-    s.receive(s.a, replace(valid, signatures=(*valid.signatures[:2], bytes(64)))).expect(banned=[s.a], view=1)
+    scenario = suite.negative("A certificate whose last signature is forged bans its sender", "C2.1 C2.2 I7.2 G5.3")
+    valid = scenario.make_certificate(FINALIZE, scenario.make_block(view=1))
+    scenario.receive(scenario.peer1, replace(valid, signatures=(*valid.signatures[:2], FORGED_SIGNATURE)))
+    scenario.expect(banned=[scenario.peer1], view=1)
 
-    s = suite.negative("Two forged signatures that cancel out in a sum ban their sender", "G3.2 C2.1")
-    valid = s.certificate(NULLIFY, 1)
-    shifted = [
-        signature[:32] + (int.from_bytes(signature[32:], "little") + shift).to_bytes(32, "little")
-        for signature, shift in zip(valid.signatures, (1, -1, 0), strict=True)
-    ]
-    s.receive(s.a, replace(valid, signatures=tuple(shifted))).expect(banned=[s.a], view=1)
+    scenario = suite.negative("Two forged signatures that cancel out in a sum ban their sender", "G3.2 C2.1")
+    valid = scenario.make_certificate(NULLIFY, 1)
+    first, second, third = valid.signatures
+    forged = replace(valid, signatures=(_shift_scalar(first, 1), _shift_scalar(second, -1), third))
+    scenario.receive(scenario.peer1, forged)
+    scenario.expect(banned=[scenario.peer1], view=1)
 
-    s = suite.negative("A certificate of another epoch is ignored", "E6.1 I7.1")
-    s.receive(s.a, s.certificate(NULLIFY, 1, epoch=1)).expect(view=1)
+    scenario = suite.negative("A certificate of another epoch is ignored", "E6.1 I7.1")
+    scenario.receive(scenario.peer1, scenario.make_certificate(NULLIFY, 1, epoch=1))
+    scenario.expect(view=1)
 
-    s = suite.negative("A certificate that is already held is not verified", "C2")
-    s.certify(NULLIFY, 1).receive(s.b, s.certificate(NULLIFY, 1, [s.b])).expect()
+    scenario = suite.negative("A certificate that is already held is not verified", "C2")
+    scenario.nullify_views(1)
+    scenario.certify(NULLIFY, 1, signers=[scenario.peer2], sender=scenario.peer2)
+    scenario.expect_silence()
 
-    s = suite.negative("A certificate below the finalized view is ignored", "C2")
-    s.commit().commit().certify(NULLIFY, 1).expect(alarm=None)
-
-    for subject, earlier, later in (
-        ("Notarizations of two blocks", NOTARIZE, NOTARIZE),
-        ("A notarization and a finalization of different blocks", NOTARIZE, FINALIZE),
-        ("Finalizations of two blocks", FINALIZE, FINALIZE),
-        ("A finalization and then a nullification", FINALIZE, NULLIFY),
-        ("A nullification and then a finalization", NULLIFY, FINALIZE),
-    ):
-        s = suite.negative(f"{subject} raise the alarm and end signing", "C2.3 C2.4")
-        s.propose(block := s.block(1)).certify(earlier, 1 if earlier == NULLIFY else block)
-        s.certify(later, 1 if later == NULLIFY else s.block(1, flags=1)).expect(alarm=True)
-        s.propose(s.block(2, s.root if earlier == NULLIFY else block)).expect(finalized_view=int(earlier == FINALIZE))
-
-    s = suite.negative("The alarm survives a restart", "C2.5")
-    s.propose(block := s.block(1)).certify(NOTARIZE, block, s.block(1, flags=1)).restart()
-    s.propose(s.block(2, block)).expect(alarm=True)
-
-    s = suite.case("A finalization delivers the block's ancestors first", "C4 I7.4 O1")
-    s.propose(first := s.block(1)).certify(NOTARIZE, first).expect("finalize", delivered=None).certify(NULLIFY, 2)
-    s.propose(third := s.block(3, first)).certify(FINALIZE, third).expect(finalized_view=3)
-
-    s = suite.negative("A finalized block is not delivered until the headers of its ancestors arrive", "C4 O1")
-    second = s.block(2, first := s.block(1))
-    s.propose(second).certify(FINALIZE, second).expect(delivered=None).receive(s.a, messages.BlockHeaders((first,)))
+    scenario = suite.negative("A certificate below the finalized view is ignored", "C2")
+    scenario.commit()
+    scenario.commit()
+    scenario.nullify_views(1)
+    scenario.expect(alarm=None)
 
 
-def _add_forwarding(suite: Suite) -> None:
-    s = suite.case("The entry certificate goes to a silent leader after half a view timeout", "F1.1")
-    s.certify(NULLIFY, 1).expect_after(150, "certificate")
+def _add_conflicts(suite: Suite) -> None:
+    """Add cases with two certificates of view 1 that an honest quorum cannot both have signed."""
 
-    s = suite.negative("The entry certificate is not sent to a leader that has proposed", "F1.1")
-    s.certify(NULLIFY, 1).propose(s.block(2)).wait(150).expect()
+    def add_conflict(subject: str, *, earlier: VoteKind, later: VoteKind) -> None:
+        scenario = suite.negative(f"{subject} raise the alarm and end signing", "C2.3 C2.4")
+        block = scenario.propose_block(view=1)
+        rival = scenario.make_block(view=1, flags=FLAG_RESERVED)
+        scenario.certify(earlier, block.view if earlier == NULLIFY else block)
+        scenario.certify(later, rival.view if later == NULLIFY else rival)
+        scenario.expect(alarm=True)
+        scenario.propose_block(view=2, parent=scenario.root if earlier == NULLIFY else block)
+        scenario.expect(finalized_view=1 if earlier == FINALIZE else 0)
 
-    s = suite.negative("The entry certificate is not sent to a leader that has voted to finalize", "F1.1")
-    s.certify(NOTARIZE, block := s.block(1)).vote([s.b], FINALIZE, block).wait(150).expect()
+    add_conflict("Notarizations of two blocks", earlier=NOTARIZE, later=NOTARIZE)
+    add_conflict("A notarization and a finalization of different blocks", earlier=NOTARIZE, later=FINALIZE)
+    add_conflict("Finalizations of two blocks", earlier=FINALIZE, later=FINALIZE)
+    add_conflict("A finalization and then a nullification", earlier=FINALIZE, later=NULLIFY)
+    add_conflict("A nullification and then a finalization", earlier=NULLIFY, later=FINALIZE)
 
-    s = suite.case("The certificates in a proposal move the validator into its view", "F2.1")
-    s.propose(parent := s.block(1))
-    s.propose(s.block(3, parent), s.certificate(NOTARIZE, parent), s.certificate(NULLIFY, 2)).expect(
-        "finalize notarize"
+    scenario = suite.negative("The alarm survives a restart", "C2.5")
+    block = scenario.notarize_block(view=1)
+    scenario.certify(NOTARIZE, scenario.make_block(view=1, flags=FLAG_RESERVED))
+    scenario.restart()
+    scenario.propose_block(view=2, parent=block)
+    scenario.expect(alarm=True)
+
+
+def _add_ancestors(suite: Suite) -> None:
+    """Add cases in which a finalization also makes an earlier block final."""
+    scenario = suite.case("A finalization delivers the block's ancestors first", "C4 I7.4 O1")
+    parent = scenario.notarize_block(view=1)
+    scenario.expect("finalize", delivered=None)
+    scenario.nullify_views(2)
+    child = scenario.propose_block(view=3, parent=parent)
+    scenario.certify(FINALIZE, child)
+    scenario.expect(finalized_view=3)
+
+    scenario = suite.negative("A finalized block is not delivered until the headers of its ancestors arrive", "C4 O1")
+    parent = scenario.make_block(view=1)
+    child = scenario.propose_block(view=2, parent=parent)
+    scenario.certify(FINALIZE, child)
+    scenario.expect(delivered=None)
+    scenario.respond_with_headers(parent)
+
+
+def _add_entry_certificates(suite: Suite) -> None:
+    """Add cases for the certificates that lead into a view, which travel alone, in proposals and in nullify votes."""
+    scenario = suite.case("The entry certificate goes to a silent leader after half a view timeout", "F1.1")
+    scenario.nullify_views(1)
+    scenario.expect_after(150, "certificate")
+
+    scenario = suite.negative("The entry certificate is not sent to a leader that has proposed", "F1.1")
+    scenario.nullify_views(1)
+    scenario.propose_block(view=2)
+    scenario.expect_silence_for(150)
+
+    scenario = suite.negative("The entry certificate is not sent to a leader that has voted to finalize", "F1.1")
+    block = scenario.make_block(view=1)
+    scenario.certify(NOTARIZE, block)
+    scenario.vote([scenario.peer2], FINALIZE, block)
+    scenario.expect_silence_for(150)
+
+    scenario = suite.case("The certificates in a proposal move the validator into its view", "F2.1")
+    parent = scenario.propose_block(view=1)
+    justification = [scenario.make_certificate(NOTARIZE, parent), scenario.make_certificate(NULLIFY, 2)]
+    scenario.propose(scenario.make_block(view=3, parent=parent), *justification)
+    scenario.expect("finalize notarize")
+
+    scenario = suite.negative(
+        "An invalid certificate rejects a proposal but not its earlier certificates", "F2.1 G5.3 C2.2"
     )
+    parent = scenario.propose_block(view=1)
+    invalid = scenario.make_certificate(NULLIFY, 2, signers=[scenario.peer3])
+    scenario.propose(scenario.make_block(view=3, parent=parent), scenario.make_certificate(NOTARIZE, parent), invalid)
+    scenario.expect("finalize", banned=[scenario.peer3], view=2)
+    scenario.nullify_views(2)
+    scenario.expect(view=3)
 
-    s = suite.negative("An invalid certificate rejects a proposal but not its earlier certificates", "F2.1 G5.3 C2.2")
-    s.propose(parent := s.block(1))
-    s.propose(s.block(3, parent), s.certificate(NOTARIZE, parent), s.certificate(NULLIFY, 2, [s.c]))
-    s.expect("finalize", banned=[s.c], view=2).certify(NULLIFY, 2).expect(view=3)
-
-    s = suite.case("A full justification that is incomplete causes a request", "P3", max_justification_certificates=1)
-    s.propose(s.block(3), s.certificate(NULLIFY, 2)).expect("get_certificates")
-    s.receive(s.c, s.certificate(NULLIFY, 1)).expect("notarize")
-
-    s = suite.case("A nullify vote carries the entry certificate", "F3.1 ordering#durability-and-restart.1")
-    s.certify(NOTARIZE, s.block(1)).certify(NULLIFY, 2).vote([s.c], NULLIFY, 3).expect("nullify")
-
-    s = suite.case("The certificate in a nullify vote moves the validator into the vote's view", "F3 C3.1")
-    s.vote([s.c], NULLIFY, 2, entry_certificate=s.certificate(NULLIFY, 1)).expect(view=2)
-
-    s = suite.case("A stale nullify vote gets the view's notarization once per retry interval", "F4.1 I14.3")
-    s.propose(block := s.block(1)).certify(NOTARIZE, block).vote([s.c], NULLIFY, 1).expect("certificate")
-    s.wait(1499).vote([s.c], NULLIFY, 1, is_resend=True).expect()
-    s.wait(1).vote([s.c], NULLIFY, 1, is_resend=True).expect("certificate")
-
-    s = suite.case("A resent vote for a finalized view gets the newest finalization", "F4.1")
-    first = s.commit().head
-    s.commit().vote([s.c], FINALIZE, first, is_resend=True).expect("certificate")
-
-    s = suite.negative("A late notarize vote gets no response", "F4.1")
-    s.certify(NULLIFY, 1).vote([s.c], NOTARIZE, s.block(1)).expect()
-
-    s = suite.case("A HELLO has the finalization, later certificates, own votes and tips", "F5.1")
-    s.commit().push(s.batch(s.c)).propose(block := s.block(2)).certify(NOTARIZE, block).vote([s.c], NULLIFY, 3)
-    s.certify(NULLIFY, 3).connect(s.b).expect("hello proposal")
-
-    s = suite.case("A HELLO after a restart repeats the logged votes and certificates", "F5.1 R1")
-    s.propose(block := s.block(1)).certify(NOTARIZE, block).restart().connect(s.b).expect("hello")
-
-    s = suite.case("The certificates, votes and HAVE of a HELLO take effect", "F5.2")
-    block = s.block(2, None, batch := s.batch(s.b))
-    s.propose(block).announce([s.b], batch).vote([s.b], NOTARIZE, block).connect(s.c)
-    votes = (s.make_vote(s.c, NOTARIZE, block),)
-    s.hello(s.c, view=2, certificates=(s.certificate(NULLIFY, 1),), votes=votes, have=s.make_have(batch))
-    s.expect("notarize finalize", view=3)
-
-    s = suite.negative("A HELLO from another chain bans its sender", "F5")
-    s.connect(s.c).hello(s.c, genesis_hash=fill(1), certificates=(s.certificate(NULLIFY, 1),)).expect(
-        banned=[s.c], view=1
+    scenario = suite.case(
+        "A full justification that is incomplete causes a request", "P3", max_justification_certificates=1
     )
+    scenario.propose(scenario.make_block(view=3), scenario.make_certificate(NULLIFY, 2))
+    scenario.expect("get_certificates")
+    scenario.certify(NULLIFY, 1, sender=scenario.peer3)
+    scenario.expect("notarize")
 
-    s = suite.case("A leader sends its proposal to a peer that connects", "F5.3", leads=1)
-    s.wait(500).connect(s.a).expect("hello proposal")
+    scenario = suite.case("A nullify vote carries the entry certificate", "F3.1 ordering#durability-and-restart.1")
+    scenario.certify(NOTARIZE, scenario.make_block(view=1))
+    scenario.nullify_views(2)
+    scenario.vote([scenario.peer3], NULLIFY, 3)
+    scenario.expect("nullify")
 
-    s = suite.case("GetCertificates returns the finalization and only the requested views", "I14.1 P3")
-    s.commit().certify(NULLIFY, 2, 3, 4).receive(s.c, messages.GetCertificates(1, 3)).expect("certificate")
+    scenario = suite.case("The certificate in a nullify vote moves the validator into the vote's view", "F3 C3.1")
+    scenario.vote([scenario.peer3], NULLIFY, 2, entry_certificate=scenario.make_certificate(NULLIFY, 1))
+    scenario.expect(view=2)
 
 
-def _add_counting(suite: Suite) -> None:
-    s = suite.negative("A certificate below the finalized view is not verified", "C2")
-    s.commit().commit().receive(s.b, s.certificate(NULLIFY, 1, [s.b])).expect()
+def _add_lagging_peers(suite: Suite) -> None:
+    """Add cases in which a validator catches up after a stale vote, a new connection or a request."""
+    scenario = suite.case("A stale nullify vote gets the view's notarization once per retry interval", "F4.1 I14.3")
+    scenario.notarize_block(view=1)
+    scenario.vote([scenario.peer3], NULLIFY, 1)
+    scenario.expect("certificate")
+    scenario.wait(1499)
+    scenario.vote([scenario.peer3], NULLIFY, 1, is_resend=True)
+    scenario.expect_silence()
+    scenario.wait(1)
+    scenario.vote([scenario.peer3], NULLIFY, 1, is_resend=True)
+    scenario.expect("certificate")
 
-    s = suite.negative("A forged vote is not verified before its digest has a quorum", "C1")
-    s.vote([s.b], NOTARIZE, s.block(1), signature=bytes(64)).expect()
+    scenario = suite.case("A resent vote for a finalized view gets the newest finalization", "F4.1")
+    scenario.commit()
+    older_block = scenario.head
+    scenario.commit()
+    scenario.vote([scenario.peer3], FINALIZE, older_block, is_resend=True)
+    scenario.expect("certificate")
 
-    s = suite.negative("A forged repetition does not replace a stored vote", "C1")
-    s.vote([s.a], NOTARIZE, block := s.block(1)).vote([s.a], NOTARIZE, block, signature=bytes(64))
-    s.vote([s.b, s.c], NOTARIZE, block).expect("finalize")
+    scenario = suite.negative("A late notarize vote gets no response", "F4.1")
+    scenario.nullify_views(1)
+    scenario.vote([scenario.peer3], NOTARIZE, scenario.make_block(view=1))
+    scenario.expect_silence()
 
-    s = suite.negative("A vote after the certificate is neither verified nor counted", "C1 F6")
-    s.propose(block := s.block(1)).vote([s.a, s.b], NOTARIZE, block).vote(
-        [s.c], NOTARIZE, block, signature=bytes(64)
-    ).expect()
+    scenario = suite.case("A HELLO has the finalization, later certificates, own votes and tips", "F5.1")
+    scenario.commit()
+    scenario.push_batch(scenario.peer3)
+    scenario.notarize_block(view=2)
+    scenario.vote([scenario.peer3], NULLIFY, 3)
+    scenario.nullify_views(3)
+    scenario.connect(scenario.peer2)
+    scenario.expect("hello proposal")
 
-    s = suite.negative("A signer's vote for a third block is not counted, but that for a second one is", "C1 I11.1")
-    blocks = [s.block(1, time_ms=s.root.time_ms + offset_ms) for offset_ms in (1, 2, 3)]
+    scenario = suite.case("A HELLO after a restart repeats the logged votes and certificates", "F5.1 R1")
+    scenario.notarize_block(view=1)
+    scenario.restart()
+    scenario.connect(scenario.peer2)
+    scenario.expect("hello")
+
+    scenario = suite.case("The certificates, votes and HAVE of a HELLO take effect", "F5.2")
+    batch = scenario.make_batch(scenario.peer2)
+    block = scenario.propose_block(view=2, tips=[batch])
+    scenario.announce([scenario.peer2], batch)
+    scenario.vote([scenario.peer2], NOTARIZE, block)
+    scenario.connect_with_hello(
+        scenario.peer3,
+        view=2,
+        certificates=(scenario.make_certificate(NULLIFY, 1),),
+        votes=(scenario.make_vote(scenario.peer3, NOTARIZE, block),),
+        have=scenario.make_have(batch),
+    )
+    scenario.expect("notarize finalize", view=3)
+
+    scenario = suite.negative("A HELLO from another chain bans its sender", "F5")
+    nullification = scenario.make_certificate(NULLIFY, 1)
+    scenario.connect_with_hello(scenario.peer3, genesis_hash=fill(1), certificates=(nullification,))
+    scenario.expect(banned=[scenario.peer3], view=1)
+
+    scenario = suite.case("A leader sends its proposal to a peer that connects", "F5.3", leads=1)
+    scenario.wait(500)
+    scenario.connect(scenario.peer1)
+    scenario.expect("hello proposal")
+
+    scenario = suite.case("GetCertificates returns the finalization and only the requested views", "I14.1 P3")
+    scenario.commit()
+    scenario.nullify_views(2, 3, 4)
+    scenario.receive(scenario.peer3, messages.GetCertificates(low=1, high=3))
+    scenario.expect("certificate")
+
+
+def _add_ignored_votes(suite: Suite) -> None:
+    """Add cases for the signatures that a validator does not verify or does not count."""
+    scenario = suite.negative("A certificate below the finalized view is not verified", "C2")
+    scenario.commit()
+    scenario.commit()
+    scenario.certify(NULLIFY, 1, signers=[scenario.peer2], sender=scenario.peer2)
+    scenario.expect_silence()
+
+    scenario = suite.negative("A forged vote is not verified before its digest has a quorum", "C1")
+    scenario.vote([scenario.peer2], NOTARIZE, scenario.make_block(view=1), signature=FORGED_SIGNATURE)
+    scenario.expect_silence()
+
+    scenario = suite.negative("A forged repetition does not replace a stored vote", "C1")
+    block = scenario.make_block(view=1)
+    scenario.vote([scenario.peer1], NOTARIZE, block)
+    scenario.vote([scenario.peer1], NOTARIZE, block, signature=FORGED_SIGNATURE)
+    scenario.vote([scenario.peer2, scenario.peer3], NOTARIZE, block)
+    scenario.expect("finalize")
+
+    scenario = suite.negative("A vote after the certificate is neither verified nor counted", "C1 F6")
+    block = scenario.propose_block(view=1)
+    scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
+    scenario.vote([scenario.peer3], NOTARIZE, block, signature=FORGED_SIGNATURE)
+    scenario.expect_silence()
+
+    scenario = suite.negative(
+        "A signer's vote for a third block is not counted, but that for a second one is", "C1 I11.1"
+    )
+    blocks = [scenario.make_block(view=1, time_ms=scenario.root.time_ms + offset_ms) for offset_ms in (1, 2, 3)]
     for block in blocks:
-        s.vote([s.a], NOTARIZE, block)
-    s.vote([s.b, s.c], NOTARIZE, blocks[2]).expect(view=1).vote([s.b, s.c], NOTARIZE, blocks[1]).expect("finalize")
+        scenario.vote([scenario.peer1], NOTARIZE, block)
+    scenario.vote([scenario.peer2, scenario.peer3], NOTARIZE, blocks[2])
+    scenario.expect(view=1)
+    scenario.vote([scenario.peer2, scenario.peer3], NOTARIZE, blocks[1])
+    scenario.expect("finalize")
 
-    s = suite.negative("Votes below the finalized view form no certificate", "C2 I11.1")
-    s.commit().commit().vote(s.others, NULLIFY, 1).expect_sent("kind", "finalization")
+    scenario = suite.negative("Votes below the finalized view form no certificate", "C2 I11.1")
+    scenario.commit()
+    scenario.commit()
+    scenario.vote(scenario.others, NULLIFY, 1)
+    scenario.expect_sent("kind", "finalization")
 
-    s = suite.negative("A vote for view 0 has no effect", "C1")
-    s.vote([s.a], NOTARIZE, s.root).expect()
+    scenario = suite.negative("A vote for view 0 has no effect", "C1")
+    scenario.vote([scenario.peer1], NOTARIZE, scenario.root)
+    scenario.expect_silence()
 
-    s = suite.case("A timeout that completes a nullification leads straight to the next proposal", "C3.1 V1.1")
-    s.propose(s.block(2)).vote([s.b, s.c], NULLIFY, 1).expect_after(1400, "nullify certificate notarize")
 
-    s = suite.case("A proposal 16 views ahead is stored", "C1")
-    s.propose(parent := s.block(15)).propose(s.block(17, parent)).expect().certify(FINALIZE, parent).certify(
-        NULLIFY, 16
-    ).expect("notarize")
+def _add_stored_proposals(suite: Suite) -> None:
+    """Add cases in which a new certificate meets the proposals and certificates that the validator has stored."""
+    scenario = suite.case("A timeout that completes a nullification leads straight to the next proposal", "C3.1 V1.1")
+    scenario.propose_block(view=2)
+    scenario.vote([scenario.peer2, scenario.peer3], NULLIFY, 1)
+    scenario.expect_after(1400, "nullify certificate notarize")
 
-    s = suite.negative("A proposal 17 views ahead only causes a request for certificates", "C1 I11.1")
-    s.propose(parent := s.block(17)).propose(s.block(18, parent)).expect("get_certificates").certify(
-        FINALIZE, parent
-    ).expect()
+    scenario = suite.case("A proposal 16 views ahead is stored", "C1")
+    parent = scenario.propose_block(view=15)
+    scenario.propose_block(view=17, parent=parent)
+    scenario.expect_silence()
+    scenario.certify(FINALIZE, parent)
+    scenario.nullify_views(16)
+    scenario.expect("notarize")
 
-    s = suite.negative("A conflict among a proposal's certificates prevents the vote for it", "C2.3")
-    s.propose(parent := s.block(1)).certify(NOTARIZE, parent)
-    s.propose(s.block(2, parent), s.certificate(NOTARIZE, s.block(1, flags=1))).expect(alarm=True)
+    scenario = suite.negative("A proposal 17 views ahead only causes a request for certificates", "C1 I11.1")
+    parent = scenario.propose_block(view=17)
+    scenario.propose_block(view=18, parent=parent)
+    scenario.expect("get_certificates")
+    scenario.certify(FINALIZE, parent)
+    scenario.expect_silence()
 
-    for subject, kind in (("A nullification", NULLIFY), ("Another finalization", FINALIZE)):
-        s = suite.negative(f"{subject} of the finalized view raises the alarm after a restart too", "C2.3 R1")
-        s.commit(time_ms=s.root.time_ms + 200).restart().certify(
-            kind, 1 if kind == NULLIFY else s.block(1, s.root)
-        ).expect(alarm=True)
+    scenario = suite.negative("A conflict among a proposal's certificates prevents the vote for it", "C2.3")
+    parent = scenario.notarize_block(view=1)
+    rival = scenario.make_block(view=1, flags=FLAG_RESERVED)
+    scenario.propose(scenario.make_block(view=2, parent=parent), scenario.make_certificate(NOTARIZE, rival))
+    scenario.expect(alarm=True)
 
-    s = suite.case("The valid certificates of a rejected proposal lead to a vote for a stored one", "F2.1")
-    s.propose(s.block(2)).propose(s.block(3), s.certificate(NULLIFY, 1), s.certificate(NULLIFY, 2, [s.c])).expect(
-        "notarize", banned=[s.c]
-    )
+    for subject, kind in {"A nullification": NULLIFY, "Another finalization": FINALIZE}.items():
+        scenario = suite.negative(f"{subject} of the finalized view raises the alarm after a restart too", "C2.3 R1")
+        rival = scenario.make_block(view=1)
+        scenario.commit_signed_height()
+        scenario.restart()
+        scenario.certify(kind, rival.view if kind == NULLIFY else rival)
+        scenario.expect(alarm=True)
 
-    s = suite.case(
-        "A certificate above a newly finalized view is still persisted with the next vote",
-        "ordering#durability-and-restart.1",
-    )
-    s.propose(parent := s.block(1)).certify(NULLIFY, 2).certify(FINALIZE, parent).propose(s.block(3, parent))
-    s.expect_sent("durable", ["record", "header", "nullification 2"])
+    scenario = suite.case("The valid certificates of a rejected proposal lead to a vote for a stored one", "F2.1")
+    scenario.propose_block(view=2)
+    invalid = scenario.make_certificate(NULLIFY, 2, signers=[scenario.peer3])
+    scenario.propose(scenario.make_block(view=3), scenario.make_certificate(NULLIFY, 1), invalid)
+    scenario.expect("notarize", banned=[scenario.peer3])
 
-    s = suite.negative("A HELLO with a vote or certificate of another epoch bans its sender", "F5")
-    s.hello(s.a, votes=(s.make_vote(s.a, NOTARIZE, s.block(1), epoch=1),)).expect(banned=[s.a])
-    s.certify(NULLIFY, 1).hello(s.b, certificates=(s.certificate(NULLIFY, 1, epoch=1),)).expect(banned=[s.b])
+    name = "A certificate above a newly finalized view is still persisted with the next vote"
+    scenario = suite.case(name, "ordering#durability-and-restart.1")
+    parent = scenario.propose_block(view=1)
+    scenario.nullify_views(2)
+    scenario.certify(FINALIZE, parent)
+    scenario.propose_block(view=3, parent=parent)
+    scenario.expect_sent("durable", ["record", "header", "nullification 2"])
+
+    scenario = suite.negative("A HELLO with a vote or certificate of another epoch bans its sender", "F5")
+    vote = scenario.make_vote(scenario.peer1, NOTARIZE, scenario.make_block(view=1), epoch=1)
+    scenario.hello(scenario.peer1, votes=(vote,))
+    scenario.expect(banned=[scenario.peer1])
+    scenario.nullify_views(1)
+    scenario.hello(scenario.peer2, certificates=(scenario.make_certificate(NULLIFY, 1, epoch=1),))
+    scenario.expect(banned=[scenario.peer2])
 
 
 def _add_requests(suite: Suite) -> None:
-    s = suite.case("Certificates are requested from the lowest gap, once per retry interval and connection", "C1 T4 F5")
-    s.commit().certify(NULLIFY, 2, 4).vote([s.b], NULLIFY, 30).expect_sent("low", 3)
-    s.wait(1499).vote([s.b], NULLIFY, 30).expect().wait(1).vote([s.b], NULLIFY, 30).expect("get_certificates")
-    s.connect(s.b).hello(s.b).vote([s.b], NULLIFY, 30).expect("get_certificates")
-
-    s = suite.case("A leader's request omits the certified views at both ends", "P1", leads=8)
-    s.commit().certify(NULLIFY, 2, 4, 6, 7).expect_sent("low", 3, 3, 3).expect_sent("high", 5, 5, 5)
-
-    s = suite.case("A leader requests at most 32 views", "P1")
-    s.certify(NULLIFY, 39).expect_sent("low", 7, 7, 7)
-
-    s = suite.case(
-        "A voter's request starts at a parent that is nullified but not notarized",
-        "P3",
-        max_justification_certificates=1,
+    """Add cases for the views whose certificates a validator requests. A leader asks all three peers."""
+    scenario = suite.case(
+        "Certificates are requested from the lowest gap, once per retry interval and connection", "C1 T4 F5"
     )
-    s.propose(s.block(3, s.block(2)), s.certificate(NULLIFY, 2)).expect_sent("low", 2)
+    scenario.commit()
+    scenario.nullify_views(2, 4)
+    scenario.vote([scenario.peer2], NULLIFY, 30)
+    scenario.expect_sent("low", 3)
+    scenario.wait(1499)
+    scenario.vote([scenario.peer2], NULLIFY, 30)
+    scenario.expect_silence()
+    scenario.wait(1)
+    scenario.vote([scenario.peer2], NULLIFY, 30)
+    scenario.expect("get_certificates")
+    scenario.connect_with_hello(scenario.peer2)
+    scenario.vote([scenario.peer2], NULLIFY, 30)
+    scenario.expect("get_certificates")
 
-    s = suite.case(
-        "A voter's request starts at the lowest skipped view that it knows nothing of",
-        "P3",
-        max_justification_certificates=1,
-    )
-    s.commit().certify(NULLIFY, 2, 3).propose(s.block(7), s.certificate(NULLIFY, 6)).expect_sent("low", 4)
-    s.certify(NULLIFY, 4).propose(s.block(9), s.certificate(NULLIFY, 8)).expect_sent("low", 5)
+    scenario = suite.case("A leader's request omits the certified views at both ends", "P1", leads=8)
+    scenario.commit()
+    scenario.nullify_views(2, 4, 6, 7)
+    scenario.expect_sent("low", 3, 3, 3)
+    scenario.expect_sent("high", 5, 5, 5)
 
-    s = suite.negative(
+    scenario = suite.case("A leader requests at most 32 views", "P1")
+    scenario.nullify_views(39)
+    scenario.expect_sent("low", 7, 7, 7)
+
+    name = "A voter's request starts at a parent that is nullified but not notarized"
+    scenario = suite.case(name, "P3", max_justification_certificates=1)
+    parent = scenario.make_block(view=2)
+    scenario.propose(scenario.make_block(view=3, parent=parent), scenario.make_certificate(NULLIFY, 2))
+    scenario.expect_sent("low", 2)
+
+    name = "A voter's request starts at the lowest skipped view that it knows nothing of"
+    scenario = suite.case(name, "P3", max_justification_certificates=1)
+    scenario.commit()
+    scenario.nullify_views(2, 3)
+    scenario.propose(scenario.make_block(view=7), scenario.make_certificate(NULLIFY, 6))
+    scenario.expect_sent("low", 4)
+    scenario.nullify_views(4)
+    scenario.propose(scenario.make_block(view=9), scenario.make_certificate(NULLIFY, 8))
+    scenario.expect_sent("low", 5)
+
+    scenario = suite.negative(
         "A full justification that is complete causes no request", "P3", max_justification_certificates=1
     )
-    s.propose(s.block(2), s.certificate(NULLIFY, 1)).expect("notarize")
+    scenario.propose(scenario.make_block(view=2), scenario.make_certificate(NULLIFY, 1))
+    scenario.expect("notarize")
 
-    s = suite.negative("GetCertificates is answered from its lowest view, once per retry interval", "I14.1 T4")
-    s.commit().certify(NULLIFY, 2, 5).receive(s.c, request := messages.GetCertificates(3, 2**64 - 1)).expect_sent(
-        "view", 5
+
+def _add_responses(suite: Suite) -> None:
+    """Add cases for which certificates a validator sends to a single peer, and how often."""
+    scenario = suite.negative("GetCertificates is answered from its lowest view, once per retry interval", "I14.1 T4")
+    scenario.commit()
+    scenario.nullify_views(2, 5)
+    request = messages.GetCertificates(low=3, high=2**64 - 1)
+    scenario.receive(scenario.peer3, request)
+    scenario.expect_sent("view", 5)
+    scenario.receive(scenario.peer3, request)
+    scenario.expect_silence()
+
+    scenario = suite.case("For the finalized view, the finalization is sent instead of the notarization", "F4.1 P3")
+    block = scenario.notarize_block(view=1)
+    scenario.certify(FINALIZE, block)
+    scenario.receive(scenario.peer3, messages.GetCertificates(low=1, high=1))
+    scenario.expect_sent("kind", "finalization")
+    scenario.vote([scenario.peer2], FINALIZE, block, is_resend=True)
+    scenario.expect_sent("kind", "finalization")
+
+    scenario = suite.negative("A stale vote for a view without a certificate gets no response", "F4.1")
+    scenario.nullify_views(4)
+    scenario.vote([scenario.peer2], NULLIFY, 3)
+    scenario.expect_silence()
+
+    scenario = suite.case("A new connection resets the limit on responses for its peer only", "F4.1 F5 I14.3")
+    scenario.nullify_views(1)
+    scenario.vote([scenario.peer1, scenario.peer3], NULLIFY, 1)
+    scenario.expect("certificate")
+    scenario.connect_with_hello(scenario.peer3)
+    scenario.vote([scenario.peer1], NULLIFY, 1)
+    scenario.expect_silence()
+    scenario.vote([scenario.peer3], NULLIFY, 1)
+    scenario.expect("certificate")
+
+    scenario = suite.negative("The entry certificate is not sent to a leader that has proposed in a later view", "F1.1")
+    scenario.nullify_views(1)
+    scenario.propose_block(view=6)
+    scenario.expect_silence_for(150)
+
+    scenario = suite.case("The entry certificate is sent to a leader that has reconnected since its vote", "F1.1 F5")
+    block = scenario.make_block(view=1)
+    scenario.certify(NOTARIZE, block)
+    scenario.vote([scenario.peer2], FINALIZE, block)
+    scenario.connect_with_hello(scenario.peer2)
+    scenario.expect_after(150, "certificate")
+
+    scenario = suite.negative(
+        "The entry certificate is not sent to a leader that has reconnected since its proposal", "F1.1"
     )
-    s.receive(s.c, request).expect()
-
-    s = suite.case("For the finalized view, the finalization is sent instead of the notarization", "F4.1 P3")
-    s.propose(block := s.block(1)).certify(NOTARIZE, block).certify(FINALIZE, block)
-    s.receive(s.c, messages.GetCertificates(1, 1)).expect_sent("kind", "finalization")
-    s.vote([s.b], FINALIZE, block, is_resend=True).expect_sent("kind", "finalization")
-
-    s = suite.negative("A stale vote for a view without a certificate gets no response", "F4.1")
-    s.certify(NULLIFY, 4).vote([s.b], NULLIFY, 3).expect()
-
-    s = suite.case("A new connection resets the limit on responses for its peer only", "F4.1 F5 I14.3")
-    s.certify(NULLIFY, 1).vote([s.a, s.c], NULLIFY, 1).expect("certificate").connect(s.c).hello(s.c)
-    s.vote([s.a], NULLIFY, 1).expect().vote([s.c], NULLIFY, 1).expect("certificate")
-
-    s = suite.negative("The entry certificate is not sent to a leader that has proposed in a later view", "F1.1")
-    s.certify(NULLIFY, 1).propose(s.block(6)).wait(150).expect()
-
-    s = suite.case("The entry certificate is sent to a leader that has reconnected since its vote", "F1.1 F5")
-    s.certify(NOTARIZE, block := s.block(1)).vote([s.b], FINALIZE, block).connect(s.b).hello(s.b).expect_after(
-        150, "certificate"
-    )
-
-    s = suite.negative("The entry certificate is not sent to a leader that has reconnected since its proposal", "F1.1")
-    s.certify(NULLIFY, 1).propose(s.block(2)).connect(s.b).hello(s.b).wait(150).expect()
+    scenario.nullify_views(1)
+    scenario.propose_block(view=2)
+    scenario.connect_with_hello(scenario.peer2)
+    scenario.expect_silence_for(150)

@@ -1,6 +1,6 @@
 """Cases for signing and certifying commitments (E2)."""
 
-from dataclasses import replace
+from collections.abc import Iterator
 
 from sequencer_spec.consensus.certifier import Certifier
 from sequencer_spec.consensus.host import Disk, Host, Record
@@ -60,51 +60,98 @@ def _run(given: Json) -> Json:
     return results
 
 
-def _make_commitment(height: int, state: int = 1) -> Commitment:
-    roots = [samples.fill(state)] * 4
+def _make_commitment(height: int, *, is_rival: bool = False) -> Commitment:
+    """Return the validator's own result of a height, or a rival one with other roots."""
+    roots = [samples.fill(2 if is_rival else 1)] * 4
     parent = _make_commitment(height - 1).digest if height else bytes(32)
     return Commitment(GENESIS.hash, 0, height, samples.fill(height), height, parent, GENESIS.committee.digest, *roots)
 
 
-def _execute(height: int, is_signed_height: bool = True) -> Json:
+def _execute(*, height: int, is_signed_height: bool = True) -> Json:
+    """Return the step in which the validator executes a block."""
     return {"executed": samples.to_wire(_make_commitment(height)), "is_signed_height": is_signed_height}
 
 
-def _vote(peer: int, height: int, state: int = 1, is_forged: bool = False) -> Json:
-    digest = _make_commitment(height, state).digest
-    vote = CommitmentVote(0, height, digest, samples.sign_digest(peer, KIND, height, digest, 0, GENESIS))
-    return {"from": peer, "message": write_message(replace(vote, signature=bytes(64)) if is_forged else vote)}
+def _vote(*, peer: int, height: int = 1, is_rival: bool = False, is_forged: bool = False) -> Json:
+    """Return the step in which a peer sends its vote."""
+    digest = _make_commitment(height, is_rival=is_rival).digest
+    signature = bytes(64) if is_forged else samples.sign_digest(peer, KIND, height, digest, 0, GENESIS)
+    return {"from": peer, "message": write_message(CommitmentVote(0, height, digest, signature))}
 
 
-def _certify(height: int, state: int = 1, signers: tuple[int, ...] = (1, 2, 3)) -> Json:
-    digest = _make_commitment(height, state).digest
+def _certify(*, height: int, is_rival: bool = False, signers: tuple[int, ...] = (1, 2, 3)) -> Json:
+    """Return the step in which peer 1 sends a certificate."""
+    digest = _make_commitment(height, is_rival=is_rival).digest
     quorum = samples.sign_quorum(KIND, height, digest, signers, genesis=GENESIS)
     return {"from": 1, "message": write_message(CommitmentCertificate(0, height, digest, *quorum))}
 
 
-def _list_cases() -> list[Case]:
-    first, second, third = map(_execute, (1, 2, 3))
-    positive = [
-        ("A signed height gets a vote, and two more votes certify it", "E2.1 E2.3", [first, _vote(1, 1), _vote(2, 1)]),
-        ("Votes that precede execution count", "E2.1", [_vote(1, 1), _vote(2, 1), first]),
-        ("A signed height gets a vote although it is already certified", "E2.1", [_certify(1), first]),
-        ("Uncertified signed heights halt the chain until a certificate", "E2.5", [first, second, third, _certify(1)]),
-    ]
-    negative = [
-        ("A height that is not a signed height is not signed", "E2.1", [_execute(1, is_signed_height=False), second]),
-        ("A signed height max_delivery_lag below a certificate is not signed", "E2.1", [_certify(3), first, second]),
-        ("Votes for another digest get no second signature", "E2.2 X6.1", [first, _vote(1, 1, 2), _vote(2, 1, 2)]),
-        ("A forged vote bans its sender", "E2", [first, _vote(1, 1), _vote(2, 1, is_forged=True), _vote(3, 1)]),
-        ("A certificate without a quorum bans its sender", "E2", [first, _certify(1, signers=(1, 2))]),
-        ("A certificate for another result raises the alarm", "E2.4", [first, _certify(1, 2), second]),
-        ("A result that contradicts an earlier certificate raises the alarm", "E2.4", [_certify(1, 2), first]),
-    ]
+def _make_case(name: str, rules: str, *, steps: list[Json], is_negative: bool = False) -> Case:
     setup = {"genesis": samples.to_wire(GENESIS), "validator": 0, "secret_key": to_hex(samples.get_seed("v0"))}
-    return [
-        Case(name, rules, setup | {"steps": steps}, rows is negative)
-        for rows in (positive, negative)
-        for name, rules, steps in rows
-    ]
+    return Case(name, rules, setup | {"steps": steps}, is_negative)
+
+
+def _list_cases() -> Iterator[Case]:
+    yield _make_case(
+        "A signed height gets a vote, and two more votes certify it",
+        "E2.1 E2.3",
+        steps=[_execute(height=1), _vote(peer=1), _vote(peer=2)],
+    )
+    yield _make_case(
+        "Votes that precede execution count", "E2.1", steps=[_vote(peer=1), _vote(peer=2), _execute(height=1)]
+    )
+    yield _make_case(
+        "A signed height gets a vote although it is already certified",
+        "E2.1",
+        steps=[_certify(height=1), _execute(height=1)],
+    )
+    yield _make_case(
+        "Uncertified signed heights halt the chain until a certificate",
+        "E2.5",
+        steps=[_execute(height=1), _execute(height=2), _execute(height=3), _certify(height=1)],
+    )
+    yield _make_case(
+        "A height that is not a signed height is not signed",
+        "E2.1",
+        steps=[_execute(height=1, is_signed_height=False), _execute(height=2)],
+        is_negative=True,
+    )
+    yield _make_case(
+        "A signed height max_delivery_lag below a certificate is not signed",
+        "E2.1",
+        steps=[_certify(height=3), _execute(height=1), _execute(height=2)],
+        is_negative=True,
+    )
+    yield _make_case(
+        "Votes for another digest get no second signature",
+        "E2.2 X6.1",
+        steps=[_execute(height=1), _vote(peer=1, is_rival=True), _vote(peer=2, is_rival=True)],
+        is_negative=True,
+    )
+    yield _make_case(
+        "A forged vote bans its sender",
+        "E2",
+        steps=[_execute(height=1), _vote(peer=1), _vote(peer=2, is_forged=True), _vote(peer=3)],
+        is_negative=True,
+    )
+    yield _make_case(
+        "A certificate without a quorum bans its sender",
+        "E2",
+        steps=[_execute(height=1), _certify(height=1, signers=(1, 2))],
+        is_negative=True,
+    )
+    yield _make_case(
+        "A certificate for another result raises the alarm",
+        "E2.4",
+        steps=[_execute(height=1), _certify(height=1, is_rival=True), _execute(height=2)],
+        is_negative=True,
+    )
+    yield _make_case(
+        "A result that contradicts an earlier certificate raises the alarm",
+        "E2.4",
+        steps=[_certify(height=1, is_rival=True), _execute(height=1)],
+        is_negative=True,
+    )
 
 
 HANDLER = Handler("commitment_steps", DESCRIPTION, _run, _list_cases)

@@ -4,152 +4,231 @@ from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.generators.case import Case
-from sequencer_spec.generators.consensus.scenario import Scenario, Suite
+from sequencer_spec.generators.consensus.scenario import (
+    FORGED_SIGNATURE,
+    HAVE_DELAY_MS,
+    Scenario,
+    Suite,
+)
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.block import BlockHeader
+from sequencer_spec.types.vote import VoteKind
 
-RULES = "ordering#handling-evidence"
 BATCH = SignatureKind.BATCH_HEADER
 
 
 def list_cases() -> list[Case]:
     """Return the cases of `detection_steps`."""
     suite = Suite("evidence")
-    for add_cases in (_add_votes, _add_proposals, _add_batches):
-        add_cases(suite)
+    _add_conflict(suite, "Notarize votes for two blocks", "X1", first=NOTARIZE, second=NOTARIZE)
+    _add_conflict(suite, "Finalize votes for two blocks", "X2", first=FINALIZE, second=FINALIZE)
+    _add_conflict(suite, "A nullify and then a finalize vote", "X3", first=NULLIFY, second=FINALIZE)
+    _add_conflict(suite, "A finalize and then a nullify vote", "X3", first=FINALIZE, second=NULLIFY)
+    _add_votes(suite)
+    _add_proposals(suite)
+    _add_batches(suite)
+    _add_proven_forks(suite)
     return suite.list_cases()
 
 
-def _make_rival(s: Scenario) -> BlockHeader:
-    return s.block(1, time_ms=s.root.time_ms + 2)
+def _report(scenario: Scenario, kind: int, *, signer: int, number: int, digest: bytes = fill(1)) -> None:
+    """Let `peer3` report a signature for a view or a position. The default digest is that of no known object."""
+    signature = scenario.sign(signer, kind, number, digest)
+    scenario.receive(scenario.peer3, SignedDigest(kind, 0, signer, number, digest, signature))
 
 
-def _report(s: Scenario, kind: int, signer: int, number: int, digest: bytes) -> Scenario:
-    return s.receive(s.c, SignedDigest(kind, 0, signer, number, digest, s.sign(signer, kind, number, digest)))
+def _add_conflict(suite: Suite, subject: str, rule: str, *, first: VoteKind, second: VoteKind) -> None:
+    """Add a case for each way in which two conflicting votes of `peer2` can reach the validator."""
+    for source in (
+        "both come from their signer",
+        "the first is in a certificate",
+        "the second is in a certificate",
+        "the second is reported by a peer",
+    ):
+        scenario = suite.case(f"{subject} are evidence if {source}", f"{rule} ordering#handling-evidence")
+        offender = scenario.peer2
+        view = 1
+        first_subject: BlockHeader | int = view if first == NULLIFY else scenario.make_block(view=view)
+        second_subject: BlockHeader | int = view if second == NULLIFY else scenario.make_rival_block()
+        if source == "the first is in a certificate":
+            scenario.certify(first, first_subject)
+        else:
+            scenario.vote([offender], first, first_subject)
+        if source == "the second is reported by a peer":
+            vote = scenario.make_vote(offender, second, second_subject)
+            _report(scenario, second, signer=offender, number=view, digest=vote.digest)
+        elif source == "the second is in a certificate":
+            scenario.certify(second, second_subject)
+        else:
+            scenario.vote([offender], second, second_subject)
+        scenario.expect("evidence")
+        scenario.expect_sent("kind", f"{rule} {offender}")
 
 
 def _add_votes(suite: Suite) -> None:
-    for subject, rule, first, second in (
-        ("Notarize votes for two blocks", "X1", NOTARIZE, NOTARIZE),
-        ("Finalize votes for two blocks", "X2", FINALIZE, FINALIZE),
-        ("A nullify and then a finalize vote", "X3", NULLIFY, FINALIZE),
-        ("A finalize and then a nullify vote", "X3", FINALIZE, NULLIFY),
-    ):
-        for source in (
-            "both come from their signer",
-            "the first is in a certificate",
-            "the second is in a certificate",
-            "the second is reported by a peer",
-        ):
-            s = suite.case(f"{subject} are evidence if {source}", f"{rule} {RULES}")
-            one: BlockHeader | int = 1 if first == NULLIFY else s.block(1)
-            other: BlockHeader | int = 1 if second == NULLIFY else _make_rival(s)
-            if "first" in source:
-                s.certify(first, one)
-            else:
-                s.vote([s.b], first, one)
-            if "reported" in source:
-                _report(s, second, s.b, 1, s.make_vote(s.b, second, other).digest)
-            elif "second" in source:
-                s.certify(second, other)
-            else:
-                s.vote([s.b], second, other)
-            s.expect("evidence").expect_sent("kind", f"{rule} {s.b}")
+    """Add cases for differing votes that must not become evidence, or must not be shared."""
+    name = "Notarize and nullify votes in one view are neither evidence nor shared"
+    scenario = suite.negative(name, "I9.4 ordering#handling-evidence")
+    block = scenario.propose_block(view=1)
+    scenario.vote([scenario.peer2], NOTARIZE, block)
+    scenario.vote([scenario.peer2], NULLIFY, 1)
+    scenario.expect_silence()
+    scenario.nullify_views(1)
+    scenario.expect_silence()
+    scenario.certify(NOTARIZE, block)
+    scenario.expect_silence()
 
-    s = suite.negative("Notarize and nullify votes in one view are neither evidence nor shared", f"I9.4 {RULES}")
-    s.propose(block := s.block(1)).vote([s.b], NOTARIZE, block).vote([s.b], NULLIFY, 1).expect()
-    s.certify(NULLIFY, 1).expect().certify(NOTARIZE, block).expect()
+    name = "A vote against a certificate without its signer is no evidence"
+    scenario = suite.negative(name, "I9.4 ordering#handling-evidence", powers=(1,) * 7)
+    scenario.certify(NOTARIZE, scenario.make_block(view=1), signers=scenario.others[1:])
+    scenario.vote([scenario.peer1], NOTARIZE, scenario.make_rival_block())
+    scenario.expect_silence()
 
-    s = suite.negative(
-        "A vote against a certificate without its signer is no evidence", f"I9.4 {RULES}", powers=(1,) * 7
-    )
-    s.receive(s.a, s.certificate(NOTARIZE, s.block(1), s.others[1:])).vote([s.a], NOTARIZE, _make_rival(s)).expect()
+    name = "A conflicting vote with a forged signature bans its sender"
+    scenario = suite.negative(name, "C1.2 ordering#handling-evidence")
+    scenario.vote([scenario.peer2], NOTARIZE, scenario.make_block(view=1))
+    scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block(), signature=FORGED_SIGNATURE)
+    scenario.expect(banned=[scenario.peer2])
 
-    s = suite.negative("A conflicting vote with a forged signature bans its sender", f"C1.2 {RULES}")
-    s.vote([s.b], NOTARIZE, s.block(1)).vote([s.b], NOTARIZE, _make_rival(s), signature=bytes(64)).expect(banned=[s.b])
+    name = "A certificate that conflicts with a forged vote bans only the vote's sender"
+    scenario = suite.negative(name, "C1.2 ordering#handling-evidence")
+    scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block(), signature=FORGED_SIGNATURE)
+    scenario.certify(NOTARIZE, scenario.make_block(view=1), sender=scenario.peer3)
+    scenario.expect(banned=[scenario.peer2])
 
-    s = suite.negative("A certificate that conflicts with a forged vote bans only the vote's sender", f"C1.2 {RULES}")
-    s.vote([s.b], NOTARIZE, _make_rival(s), signature=bytes(64))
-    s.receive(s.c, s.certificate(NOTARIZE, s.block(1), s.others)).expect(banned=[s.b])
+    name = "A report that conflicts with a forged vote bans only the vote's sender"
+    scenario = suite.negative(name, "C1.2 ordering#handling-evidence")
+    scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block(), signature=FORGED_SIGNATURE)
+    _report(scenario, NOTARIZE, signer=scenario.peer2, number=1, digest=scenario.make_block(view=1).digest)
+    scenario.expect(banned=[scenario.peer2])
 
-    s = suite.negative("A report that conflicts with a forged vote bans only the vote's sender", f"C1.2 {RULES}")
-    s.vote([s.b], NOTARIZE, _make_rival(s), signature=bytes(64))
-    _report(s, NOTARIZE, s.b, 1, s.block(1).digest).expect(banned=[s.b])
-
-    s = suite.case("A vote that completes evidence is not also shared", f"X1 {RULES}")
-    s.propose(block := s.block(1)).vote([s.b], NOTARIZE, block).vote([s.b], NOTARIZE, _make_rival(s)).expect("evidence")
+    scenario = suite.case("A vote that completes evidence is not also shared", "X1 ordering#handling-evidence")
+    block = scenario.propose_block(view=1)
+    scenario.vote([scenario.peer2], NOTARIZE, block)
+    scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block())
+    scenario.expect("evidence")
 
 
 def _add_proposals(suite: Suite) -> None:
-    s = suite.case("Two proposals for one view are evidence, and a repeated one is not", f"X4 {RULES}")
-    s.propose(s.block(1)).propose(s.block(1)).expect().propose(_make_rival(s)).expect("evidence")
+    """Add cases in which a leader has signed, or may have signed, a second or an invalid proposal."""
+    name = "Two proposals for one view are evidence, and a repeated one is not"
+    scenario = suite.case(name, "X4 ordering#handling-evidence")
+    block = scenario.propose_block(view=1)
+    scenario.propose(block)
+    scenario.expect_silence()
+    scenario.propose(scenario.make_rival_block())
+    scenario.expect("evidence")
 
-    s = suite.case("A vote for another block is shared with the proposal, whatever else its signer voted", RULES)
-    s.propose(s.block(1)).vote([s.b], NULLIFY, 1).certify(NULLIFY, 1).vote([s.b], NOTARIZE, _make_rival(s))
-    s.expect_sent("kind", f"NOTARIZE {s.b}", f"PROPOSAL {s.a}")
+    name = "A vote for another block is shared with the proposal, whatever else its signer voted"
+    scenario = suite.case(name, "ordering#handling-evidence")
+    scenario.propose_block(view=1)
+    scenario.vote([scenario.peer2], NULLIFY, 1)
+    scenario.nullify_views(1)
+    scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block())
+    scenario.expect_sent("kind", f"NOTARIZE {scenario.peer2}", f"PROPOSAL {scenario.peer1}")
 
-    s = suite.case("A proposal is shared if an earlier vote names another block", RULES)
-    s.vote([s.b], NOTARIZE, _make_rival(s)).propose(s.block(1)).expect("signed_digest")
+    scenario = suite.case("A proposal is shared if an earlier vote names another block", "ordering#handling-evidence")
+    scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block())
+    scenario.propose_block(view=1)
+    scenario.expect("signed_digest")
 
-    s = suite.case("A proposal is shared if a certificate names another block", RULES)
-    s.propose(s.block(1)).certify(NOTARIZE, _make_rival(s)).expect("signed_digest")
+    scenario = suite.case("A proposal is shared if a certificate names another block", "ordering#handling-evidence")
+    scenario.propose_block(view=1)
+    scenario.certify(NOTARIZE, scenario.make_rival_block())
+    scenario.expect("signed_digest")
 
-    s = suite.case("A reported proposal is evidence only against a held one of its signer", f"X4 I9.4 {RULES}")
-    _report(s, PROPOSAL, s.a, 1, fill(1)).expect()
-    _report(s, PROPOSAL, s.a, 5, fill(1)).expect().propose(s.block(1))
-    _report(s, PROPOSAL, s.b, 1, fill(1)).expect()
-    _report(s, PROPOSAL, s.a, 1, fill(1)).expect("evidence")
+    name = "A reported proposal is evidence only against a held one of its signer"
+    scenario = suite.case(name, "X4 I9.4 ordering#handling-evidence")
+    for view in (1, 5):
+        _report(scenario, PROPOSAL, signer=scenario.peer1, number=view)
+        scenario.expect_silence()
+    scenario.propose_block(view=1)
+    _report(scenario, PROPOSAL, signer=scenario.peer2, number=1)
+    scenario.expect_silence()
+    _report(scenario, PROPOSAL, signer=scenario.peer1, number=1)
+    scenario.expect("evidence")
 
-    s = suite.case("A proposal with an invalid cut is evidence", f"X7 {RULES}")
-    s.propose(s.block(1, None, s.batch(s.b, position=5))).expect("evidence")
+    scenario = suite.case("A proposal with an invalid cut is evidence", "X7 ordering#handling-evidence")
+    scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer2, position=5)])
+    scenario.expect("evidence")
 
-    s = suite.negative("A proposal with an invalid timestamp is no evidence", f"X7 {RULES}")
-    s.propose(s.block(1, time_ms=s.root.time_ms)).expect()
+    scenario = suite.negative("A proposal with an invalid timestamp is no evidence", "X7 ordering#handling-evidence")
+    scenario.propose_block(view=1, time_ms=scenario.root.time_ms)
+    scenario.expect_silence()
 
 
 def _add_batches(suite: Suite) -> None:
-    s = suite.case("Two batches at one position are evidence, and a repeated one is not", f"X5 {RULES}")
-    s.push(s.batch(s.a), s.batch(s.a)).expect().push(s.batch(s.a, item_count=1)).expect("evidence")
+    """Add cases in which a lane's owner has signed, or may have signed, a fork or an invalid batch."""
+    name = "Two batches at one position are evidence, and a repeated one is not"
+    scenario = suite.case(name, "X5 ordering#handling-evidence")
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.push(batch)
+    scenario.expect_silence()
+    scenario.push(scenario.make_fork(scenario.peer1))
+    scenario.expect("evidence")
 
-    s = suite.case("A batch from before a restart is compared with later ones", f"X5 {RULES}")
-    s.push(s.batch(s.a)).wait(12).restart().push(s.batch(s.a, item_count=1)).expect("evidence")
+    scenario = suite.case("A batch from before a restart is compared with later ones", "X5 ordering#handling-evidence")
+    scenario.push_batch(scenario.peer1)
+    scenario.wait(HAVE_DELAY_MS)
+    scenario.restart()
+    scenario.push(scenario.make_fork(scenario.peer1))
+    scenario.expect("evidence")
 
-    s = suite.case("A batch is shared if a HAVE names another digest", RULES)
-    s.push(batch := s.batch(s.a)).announce([s.b], batch).expect()
-    s.announce([s.b], s.batch(s.a, item_count=1)).expect("signed_digest")
+    scenario = suite.case("A batch is shared if a HAVE names another digest", "ordering#handling-evidence")
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.announce([scenario.peer2], batch)
+    scenario.expect_silence()
+    scenario.announce([scenario.peer2], scenario.make_fork(scenario.peer1))
+    scenario.expect("signed_digest")
 
-    s = suite.case("A reported batch is evidence only against a held one of its lane and position", f"X5 {RULES}")
-    s.push(s.batch(s.a))
-    _report(s, BATCH, s.a, 2, fill(1)).expect()
-    _report(s, BATCH, 4, 1, fill(1)).expect()
-    _report(s, BATCH, s.a, 1, fill(1)).expect("evidence")
+    name = "A reported batch is evidence only against a held one of its lane and position"
+    scenario = suite.case(name, "X5 ordering#handling-evidence")
+    scenario.push_batch(scenario.peer1)
+    _report(scenario, BATCH, signer=scenario.peer1, number=2)
+    scenario.expect_silence()
+    _report(scenario, BATCH, signer=4, number=1)
+    scenario.expect_silence()
+    _report(scenario, BATCH, signer=scenario.peer1, number=1)
+    scenario.expect("evidence")
 
-    for subject, size in (("too large a size", 500_001), ("a false size equal to the limit", 500_000)):
-        s = suite.negative(f"A batch header with {subject} is evidence", f"X7 L3.1 {RULES}")
-        s.push(s.batch(s.a, payload_bytes=size)).expect("evidence", banned=[s.a])
+    for fault, size in {"too large a size": 500_001, "a false size equal to the limit": 500_000}.items():
+        scenario = suite.negative(f"A batch header with {fault} is evidence", "X7 L3.1 ordering#handling-evidence")
+        scenario.push_batch(scenario.peer1, payload_bytes=size)
+        scenario.expect("evidence", banned=[scenario.peer1])
 
-    s = suite.negative("A payload that does not match its hash is no evidence", f"X7 {RULES}")
-    s.push(s.batch(s.a, payload_hash=fill(1), payload_bytes=2)).expect(banned=[s.a])
+    scenario = suite.negative("A payload that does not match its hash is no evidence", "X7 ordering#handling-evidence")
+    scenario.push_batch(scenario.peer1, payload_hash=fill(1), payload_bytes=2)
+    scenario.expect(banned=[scenario.peer1])
 
-    def prove_fork(s: Scenario, owner: int) -> Scenario:
-        first, second = ((fill(byte), s.sign(owner, BATCH, 9, fill(byte))) for byte in (1, 2))
-        return s.receive(s.c, messages.EvidenceMessage(Equivocation(5, 0, owner, 9, first, second)))
 
-    s = suite.negative(
-        "A lane whose fork a peer proves neither advances nor ends the idle wait",
-        "L8.1 P4",
-        leads=1,
-        observe="consensus",
-    )
-    prove_fork(s.boot_without_lane(), s.a).push(batch := s.batch(s.a)).announce(s.others, batch)
-    s.expect_after(500, "proposal notarize").expect_block(0)
+def _prove_fork(scenario: Scenario, owner: int) -> None:
+    """Let `peer3` send evidence that a lane has two batches at one position (X5)."""
+    position = 9
+    first = (fill(1), scenario.sign(owner, BATCH, position, fill(1)))
+    second = (fill(2), scenario.sign(owner, BATCH, position, fill(2)))
+    evidence = Equivocation(rule=5, epoch=0, signer=owner, number=position, first=first, second=second)
+    scenario.receive(scenario.peer3, messages.EvidenceMessage(evidence))
 
-    s = suite.case(
-        "A withheld vote is cast once the overdue lane is proven to have forked",
-        "V8.1 ordering#votes.1",
-        inclusion_views=1,
-        observe="consensus",
-    )
-    s.push(batch := s.batch(s.a)).announce(s.others, batch).commit().commit().propose(s.block(3)).expect()
-    prove_fork(s, s.a).expect("notarize")
+
+def _add_proven_forks(suite: Suite) -> None:
+    """Add cases for the effect of a peer's evidence on proposals and votes."""
+    name = "A lane whose fork a peer proves neither advances nor ends the idle wait"
+    scenario = suite.negative(name, "L8.1 P4", leads=1, observe="consensus")
+    scenario.boot_without_lane()
+    _prove_fork(scenario, scenario.peer1)
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.announce(scenario.others, batch)
+    scenario.expect_after(500, "proposal notarize")
+    scenario.expect_block(parent_view=0, tips=[])
+
+    name = "A withheld vote is cast once the overdue lane is proven to have forked"
+    scenario = suite.case(name, "V8.1 ordering#votes.1", inclusion_views=1, observe="consensus")
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.announce(scenario.others, batch)
+    scenario.commit()
+    scenario.commit()
+    scenario.propose_block(view=3)
+    scenario.expect_silence()
+    _prove_fork(scenario, scenario.peer1)
+    scenario.expect("notarize")

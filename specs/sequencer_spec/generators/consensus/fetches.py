@@ -4,9 +4,13 @@ L6 does not order the peers of one rank, so each rank has two peers wherever a c
 """
 
 from sequencer_spec import peer_messages as messages
-from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
+from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE
 from sequencer_spec.generators.case import Case
-from sequencer_spec.generators.consensus.scenario import Scenario, Suite
+from sequencer_spec.generators.consensus.scenario import (
+    HAVE_DELAY_MS,
+    Scenario,
+    Suite,
+)
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import Tip
@@ -15,211 +19,330 @@ from sequencer_spec.types.block import Tip
 def list_cases() -> list[Case]:
     """Return the cases of `fetch_steps`."""
     suite = Suite("fetches")
-    for add_cases in (_add_votes, _add_delivery, _add_responses, _add_headers):
-        add_cases(suite)
+    _add_votes(suite)
+    _add_concurrent_fetches(suite)
+    _add_delivery(suite)
+    _add_responses(suite)
+    _add_gaps(suite)
+    _add_headers(suite)
     return suite.list_cases()
 
 
 def _add_votes(suite: Suite) -> None:
-    s = suite.case("A fetch for a vote asks the owner and the leader for the batches above the parent", "L6.1 I14.4")
-    s.push((lane := s.chain(s.c, 3))[0]).commit(lane[0]).propose(s.block(2, None, lane[2]))
-    s.expect_after(150, "fetch").expect_sent("to", s.b, s.c).expect_sent("low", 2, 2).expect_after(500, "fetch")
-
-    s = suite.negative("A fetch for a vote in a view that has ended stops after 8 attempts", "L6")
-    s.propose(s.block(1, None, s.batch(s.a))).certify(NULLIFY, 1).wait(6_000).expect_count("sent", 8)
-
-    s = suite.case("A fetch starts at once after the owner has disconnected", "L6")
-    s.step({"disconnect": s.b}).propose(s.block(1, None, s.batch(s.b))).expect("fetch")
-
-    s = suite.negative("A fetch ends when the push arrives", "L6")
-    s.propose(s.block(1, None, batch := s.batch(s.b))).wait(150).push(batch).wait(1_000).expect()
-
-    s = suite.negative("A response for one fetch does not repeat another of the same lane", "I14.4")
-    lane = s.boot(offline=[s.c]).chain(s.c, 3)
-    s.propose(s.block(1, None, lane[0])).certify(NULLIFY, 1).propose(s.block(2, None, lane[2])).expect("fetch")
-    s.respond(lane[0]).expect()
-
-    s = suite.negative("Two fetches that reach the same batch request it once, and share their peers", "I14.4 L6")
-    lane = s.boot(offline=[s.c]).chain(s.c, 2)
-    s.propose(s.block(1, None, lane[0])).certify(NULLIFY, 1).propose(s.block(2, None, lane[1])).wait(100)
-    s.respond(lane[1]).expect().expect_after(400, "fetch").expect_sent("to", s.b, s.c)
-    s.expect_after(500, "fetch").expect_sent("to", s.a, s.b)
-
-    s = suite.case(
-        "A digest that a leader names in two lanes is fetched in each, and is valid in one",
-        "L6.3 V6.1",
-        observe="consensus fetches",
+    """Add cases for the start and the end of a fetch that a proposal causes."""
+    scenario = suite.case(
+        "A fetch for a vote asks the owner and the leader for the batches above the parent", "L6.1 I14.4"
     )
-    batch = s.boot(offline=[s.b]).batch(s.b)
-    cut = tuple(Tip(1, batch.digest) if lane in (s.b, s.c) else tip for lane, tip in enumerate(s.root.cut))
-    s.propose(s.block(1, cut=cut)).expect_after(150, "fetch").respond(batch).expect()
+    lane = scenario.make_lane(scenario.peer3, length=3)
+    scenario.push(lane[0])
+    scenario.commit(lane[0])
+    scenario.propose_block(view=2, tips=[lane[2]])
+    scenario.expect_after(150, "fetch")
+    scenario.expect_sent("to", scenario.peer2, scenario.peer3)
+    scenario.expect_sent("low", 2, 2)
+    scenario.expect_after(500, "fetch")
 
-    s = suite.negative("A ninth request to one peer waits until a fetch ends", "L6 I11.1", powers=(1,) * 10)
-    batches = [s.batch(lane) for lane in s.boot(offline=s.others[1:]).others]
-    s.propose(s.block(1, None, *batches)).expect_count("sent", 16).wait(200).expect()
-    s.respond(batches[1]).expect_sent("lane", s.a).expect_after(300, "fetch").expect_count("sent", 14)
+    scenario = suite.negative("A fetch for a vote in a view that has ended stops after 8 attempts", "L6")
+    scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer1)])
+    scenario.nullify_views(1)
+    scenario.wait(6_000)
+    scenario.expect_count("sent", 8)
+
+    scenario = suite.case("A fetch starts at once after the owner has disconnected", "L6")
+    scenario.step({"disconnect": scenario.peer2})
+    scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer2)])
+    scenario.expect("fetch")
+
+    scenario = suite.negative("A fetch ends when the push arrives", "L6")
+    batch = scenario.make_batch(scenario.peer2)
+    scenario.propose_block(view=1, tips=[batch])
+    scenario.wait(150)
+    scenario.push(batch)
+    scenario.expect_silence_for(1_000)
+
+
+def _add_concurrent_fetches(suite: Suite) -> None:
+    """Add cases in which several fetches share a lane, a digest or a peer."""
+    scenario = suite.negative("A response for one fetch does not repeat another of the same lane", "I14.4")
+    scenario.boot(offline=[scenario.peer3])
+    lane = scenario.make_lane(scenario.peer3, length=3)
+    scenario.propose_block(view=1, tips=[lane[0]])
+    scenario.nullify_views(1)
+    scenario.propose_block(view=2, tips=[lane[2]])
+    scenario.expect("fetch")
+    scenario.respond(lane[0])
+    scenario.expect_silence()
+
+    scenario = suite.negative(
+        "Two fetches that reach the same batch request it once, and share their peers", "I14.4 L6"
+    )
+    scenario.boot(offline=[scenario.peer3])
+    lane = scenario.make_lane(scenario.peer3, length=2)
+    scenario.propose_block(view=1, tips=[lane[0]])
+    scenario.nullify_views(1)
+    scenario.propose_block(view=2, tips=[lane[1]])
+    scenario.wait(100)
+    scenario.respond(lane[1])
+    scenario.expect_silence()
+    scenario.expect_after(400, "fetch")
+    scenario.expect_sent("to", scenario.peer2, scenario.peer3)
+    scenario.expect_after(500, "fetch")
+    scenario.expect_sent("to", scenario.peer1, scenario.peer2)
+
+    name = "A digest that a leader names in two lanes is fetched in each, and is valid in one"
+    scenario = suite.case(name, "L6.3 V6.1", observe="consensus fetches")
+    scenario.boot(offline=[scenario.peer2])
+    batch = scenario.make_batch(scenario.peer2)
+    cut = list(scenario.root.cut)
+    for owner in (scenario.peer2, scenario.peer3):
+        cut[owner] = Tip(position=1, digest=batch.digest)
+    scenario.propose_block(view=1, cut=tuple(cut))
+    scenario.expect_after(150, "fetch")
+    scenario.respond(batch)
+    scenario.expect_silence()
+
+    scenario = suite.negative("A ninth request to one peer waits until a fetch ends", "L6 I11.1", powers=(1,) * 10)
+    scenario.boot(offline=scenario.others[1:])
+    batches = [scenario.make_batch(owner) for owner in scenario.others]
+    scenario.propose_block(view=1, tips=batches)
+    scenario.expect_count("sent", 16)
+    scenario.expect_silence_for(200)
+    scenario.respond(batches[1])
+    scenario.expect_sent("lane", scenario.peer1)
+    scenario.expect_after(300, "fetch")
+    scenario.expect_count("sent", 14)
 
 
 def _add_delivery(suite: Suite) -> None:
-    def lack_first(s: Scenario) -> tuple[list[Batch], list[int], list[int]]:
-        """Finalize a missing batch that the two peers with the highest indices have announced."""
-        lane = s.chain(s.a, 3)
-        peers = sorted(s.others)
-        s.step({"disconnect": s.a}).announce(peers[2:], lane[0]).commit_many(1, lane[0]).expect_sent("to", *peers[2:])
-        return lane, peers[2:], peers[:2]
+    """Add cases for the order in which a validator asks its peers for the batch of a final block."""
 
-    s = suite.case(
-        "A fetch for delivery asks the announcers first, then the others, and never ends", "L6 O1", powers=(1,) * 5
+    def commit_missing(scenario: Scenario, batch: Batch, *, announcers: list[int]) -> None:
+        """Finalize a batch whose owner has left, and check that its announcers are asked."""
+        scenario.step({"disconnect": batch.header.lane})
+        scenario.announce(announcers, batch)
+        scenario.commit_without_proposals(batch)
+        scenario.expect_sent("to", *announcers)
+
+    name = "A fetch for delivery asks the announcers first, then the others, and never ends"
+    scenario = suite.case(name, "L6 O1", powers=(1,) * 5)
+    peers = sorted(scenario.others)
+    commit_missing(scenario, scenario.make_batch(scenario.peer1), announcers=peers[2:])
+    scenario.expect_after(500, "fetch")
+    scenario.expect_sent("to", *peers[:2])
+    scenario.wait(5_000)
+    scenario.expect_count("sent", 20)
+
+    name = "A fetch for delivery asks the peers that last served the lane before the announcers"
+    scenario = suite.case(name, "L6", powers=(1,) * 5)
+    lane = scenario.make_lane(scenario.peer1, length=2)
+    peers = sorted(scenario.others)
+    commit_missing(scenario, lane[0], announcers=peers[2:])
+    scenario.respond(lane[0], sender=peers[2])
+    scenario.announce(peers[:2], lane[1])
+    scenario.commit_without_proposals(lane[1])
+    scenario.expect_sent("to", *peers[2:])
+
+    scenario = suite.negative("A peer that has announced only a lower batch is not asked first", "L6", powers=(1,) * 5)
+    lane = scenario.make_lane(scenario.peer1, length=2)
+    peers = sorted(scenario.others)
+    scenario.announce(peers[:2], lane[0])
+    scenario.announce(peers[2:], lane[1])
+    scenario.commit_without_proposals(lane[1])
+    scenario.expect_after(150, "fetch")
+    scenario.expect_sent("to", *peers[2:])
+
+    scenario = suite.case(
+        "A fetch for a vote goes on to the other peers once its block is final", "L6 O1", powers=(1,) * 5
     )
-    _, _, others = lack_first(s)
-    s.expect_after(500, "fetch").expect_sent("to", *others).wait(5_000).expect_count("sent", 20)
+    scenario.commit(scenario.make_batch(scenario.peer2))
+    scenario.wait(150)
+    scenario.expect_sent("to", scenario.peer1, scenario.peer2)
+    scenario.wait(500)
+    scenario.expect_sent("to", *scenario.others[2:])
 
-    s = suite.case(
-        "A fetch for delivery asks the peers that last served the lane before the announcers", "L6", powers=(1,) * 5
+    name = "A fetch for delivery reaches the last of 18 peers, although it began for a vote"
+    scenario = suite.case(name, "L6 I12.1", powers=(1,) * 19)
+    scenario.commit(scenario.make_batch(scenario.peer2))
+    scenario.wait(150 + 8 * 500)
+    scenario.expect_sent("to", *scenario.others)
+
+    delay_ms_by_block_count = {8: 150, 9: 400}
+    for count, delay_ms in delay_ms_by_block_count.items():
+        scenario = suite.case(
+            f"With {count} waiting blocks, a fetch starts after {delay_ms} ms", "R2 L6", observe="lanes"
+        )
+        scenario.commit_without_proposals(scenario.make_batch(scenario.peer1), count=count)
+        scenario.expect_after(delay_ms, "get_batches")
+
+    scenario = suite.case(
+        "Each block that has lacked a batch for a second is requested by height", "R2", observe="sync"
     )
-    lane, servers, others = lack_first(s)
-    s.receive(servers[0], messages.Batches(s.a, (lane[0],))).announce(others, lane[1])
-    s.commit_many(1, lane[1]).expect_sent("to", *servers)
-
-    s = suite.negative("A peer that has announced only a lower batch is not asked first", "L6", powers=(1,) * 5)
-    lane = s.chain(s.a, 2)
-    peers = sorted(s.others)
-    s.announce(peers[:2], lane[0]).announce(peers[2:], lane[1]).commit_many(1, lane[1]).expect_after(
-        150, "fetch"
-    ).expect_sent("to", *peers[2:])
-
-    s = suite.case("A fetch for a vote goes on to the other peers once its block is final", "L6 O1", powers=(1,) * 5)
-    s.commit(s.batch(s.b)).wait(150).expect_sent("to", s.a, s.b).wait(500).expect_sent("to", *s.others[2:])
-
-    s = suite.case(
-        "A fetch for delivery reaches the last of 18 peers, although it began for a vote", "L6 I12.1", powers=(1,) * 19
-    )
-    s.commit(s.batch(s.b)).wait(150 + 8 * 500).expect_sent("to", *s.others)
-
-    for count, delay_ms in ((8, 150), (9, 400)):
-        s = suite.case(f"With {count} waiting blocks, a fetch starts after {delay_ms} ms", "R2 L6", observe="lanes")
-        s.commit_many(count, s.batch(s.a)).expect_after(delay_ms, "get_batches")
-
-    s = suite.case("Each block that has lacked a batch for a second is requested by height", "R2", observe="sync")
-    s.commit(batch := s.batch(s.a)).wait(400).commit(s.batch(s.b)).respond(batch)
-    s.expect_after(1_000, "sync_request").expect_sent("height", 2)
+    batch = scenario.make_batch(scenario.peer1)
+    scenario.commit(batch)
+    scenario.wait(400)
+    scenario.commit(scenario.make_batch(scenario.peer2))
+    scenario.respond(batch)
+    scenario.expect_after(1_000, "sync_request")
+    scenario.expect_sent("height", 2)
 
 
 def _add_responses(suite: Suite) -> None:
-    s = suite.case(
+    """Add cases for which batches satisfy a proposal's cut."""
+    scenario = suite.case(
         "A fetched batch allows the vote without the batches of the parent block", "V6.1", observe="consensus"
     )
-    lane = s.boot(offline=[s.c]).chain(s.c, 2)
-    s.propose(parent := s.block(1, None, lane[0])).certify(NOTARIZE, parent).propose(s.block(2, parent, lane[1]))
-    s.wait(150).respond(lane[1]).expect("notarize")
+    scenario.boot(offline=[scenario.peer3])
+    lane = scenario.make_lane(scenario.peer3, length=2)
+    parent = scenario.notarize_block(view=1, tips=[lane[0]])
+    scenario.propose_block(view=2, parent=parent, tips=[lane[1]])
+    scenario.wait(150)
+    scenario.respond(lane[1])
+    scenario.expect("notarize")
 
-    s = suite.negative(
-        "During a fetch, an empty response and batches that it does not name are discarded", "L6.5", observe="lanes"
-    )
-    s.boot(offline=[s.b]).propose(s.block(1, None, batch := s.batch(s.b))).receive(
-        s.a, messages.Batches(s.b, ())
-    ).expect()
-    s.respond(s.batch(s.b, item_count=1)).expect(stored=None).receive(s.a, messages.Batches(s.c, (batch,))).expect(
-        stored=None
-    )
+    name = "During a fetch, an empty response and batches that it does not name are discarded"
+    scenario = suite.negative(name, "L6.5", observe="lanes")
+    scenario.boot(offline=[scenario.peer2])
+    batch = scenario.make_batch(scenario.peer2)
+    scenario.propose_block(view=1, tips=[batch])
+    scenario.receive(scenario.peer1, messages.Batches(lane=scenario.peer2, batches=()))
+    scenario.expect_silence()
+    scenario.respond(scenario.make_fork(scenario.peer2))
+    scenario.expect(stored=None)
+    scenario.receive(scenario.peer1, messages.Batches(lane=scenario.peer3, batches=(batch,)))
+    scenario.expect(stored=None)
 
-    s = suite.negative("A fetched parent from another epoch bans its sender", "L6.4", observe="consensus")
-    lane = s.boot(offline=[s.b]).chain(s.b, 2, epoch=1)
-    s.propose(s.block(1, None, lane[1])).respond(lane[1], lane[0]).expect(banned=[s.a])
+    scenario = suite.negative("A fetched parent from another epoch bans its sender", "L6.4", observe="consensus")
+    scenario.boot(offline=[scenario.peer2])
+    lane = scenario.make_lane(scenario.peer2, length=2, epoch=1)
+    scenario.propose_block(view=1, tips=[lane[1]])
+    scenario.respond(lane[1], lane[0])
+    scenario.expect(banned=[scenario.peer1])
 
-    s = suite.case("A fetched fork allows the vote", "V6.1 ordering#votes.1", observe="consensus")
-    s.push(s.batch(s.b)).propose(s.block(1, None, fork := s.batch(s.b, item_count=1))).respond(fork).expect("notarize")
+    scenario = suite.case("A fetched fork allows the vote", "V6.1 ordering#votes.1", observe="consensus")
+    scenario.push_batch(scenario.peer2)
+    fork = scenario.make_fork(scenario.peer2)
+    scenario.propose_block(view=1, tips=[fork])
+    scenario.respond(fork)
+    scenario.expect("notarize")
 
-    s = suite.negative(
-        "A held batch that a cut names at another position does not allow the vote", "V6.1", observe="consensus"
-    )
-    s.push(*(lane := s.chain(s.b, 2)))
-    cut = tuple(Tip(1, lane[1].digest) if index == s.b else tip for index, tip in enumerate(s.root.cut))
-    s.propose(s.block(1, cut=cut)).expect()
+    name = "A held batch that a cut names at another position does not allow the vote"
+    scenario = suite.negative(name, "V6.1", observe="consensus")
+    lane = scenario.push_lane(scenario.peer2, length=2)
+    cut = list(scenario.root.cut)
+    cut[scenario.peer2] = Tip(position=1, digest=lane[1].digest)
+    scenario.propose_block(view=1, cut=tuple(cut))
+    scenario.expect_silence()
 
-    s = suite.negative(
+
+def _add_gaps(suite: Suite) -> None:
+    """Add cases in which the validator lacks the parent of a held batch, or a batch that a peer requests."""
+    scenario = suite.negative(
         "A pushed batch is not stored while its fetched parent is incomplete", "L3.1 L4.2", observe="lanes"
     )
-    lane = s.chain(s.b, 3)
-    s.push(lane[2]).propose(s.block(1, None, lane[1])).respond(lane[1]).expect_count("stored", 1)
-    s.respond(lane[0]).expect_count("stored", 2)
+    lane = scenario.make_lane(scenario.peer2, length=3)
+    scenario.push(lane[2])
+    scenario.propose_block(view=1, tips=[lane[1]])
+    scenario.respond(lane[1])
+    scenario.expect_count("stored", 1)
+    scenario.respond(lane[0])
+    scenario.expect_count("stored", 2)
 
-    s = suite.case(
-        "A batch behind a gap is announced once the gap closes, after other blocks were delivered",
-        "L4.1",
-        observe="lanes",
-    )
-    lane = s.chain(s.b, 2)
-    s.boot(batches=lane[1:]).commit().push(lane[0]).expect_after(12, "have")
+    name = "A batch behind a gap is announced once the gap closes, after other blocks were delivered"
+    scenario = suite.case(name, "L4.1", observe="lanes")
+    lane = scenario.make_lane(scenario.peer2, length=2)
+    scenario.boot(batches=[lane[1]])
+    scenario.commit()
+    scenario.push(lane[0])
+    scenario.expect_after(HAVE_DELAY_MS, "have")
 
-    s = suite.negative(
-        "The announced one of two batches is logged if the other was written first", "L4.3 L4.4", observe="consensus"
-    )
-    owner = s.a
-    lane = s.chain(owner, 2)
-    rival = s.chain(owner, 2, item_count=1)
-    s.propose(s.block(1, None, rival[1])).wait(150).respond(rival[1]).push(*lane).wait(200).restart().connect(s.b)
-    assert s.run.validator.lanes.lanes[owner].top.digest == lane[1].digest
+    name = "The announced one of two batches is logged if the other was written first"
+    scenario = suite.negative(name, "L4.3 L4.4", observe="consensus")
+    forked_lane = scenario.make_forked_lane(scenario.peer1, length=2)
+    scenario.propose_block(view=1, tips=[forked_lane[1]])
+    scenario.wait(150)
+    scenario.respond(forked_lane[1])
+    lane = scenario.push_lane(scenario.peer1, length=2)
+    scenario.wait(200)
+    scenario.restart()
+    scenario.connect(scenario.peer2)
+    assert scenario.run.validator.lanes.lanes[scenario.peer1].top.digest == lane[1].digest
 
-    s = suite.negative(
-        "A request for an unknown batch gets no batches, and one for an unknown lane a ban",
-        "L6 I14.1",
-        observe="consensus",
-    )
-    s.receive(s.b, messages.GetBatches(s.a, fill(1), 1, 1)).expect()
-    s.receive(s.b, messages.GetBatches(4, fill(1), 1, 1)).expect(banned=[s.b])
+    name = "A request for an unknown batch gets no batches, and one for an unknown lane a ban"
+    scenario = suite.negative(name, "L6 I14.1", observe="consensus")
+    scenario.receive(scenario.peer2, messages.GetBatches(lane=scenario.peer1, tip_digest=fill(1), low=1, high=1))
+    scenario.expect_silence()
+    scenario.receive(scenario.peer2, messages.GetBatches(lane=4, tip_digest=fill(1), low=1, high=1))
+    scenario.expect(banned=[scenario.peer2])
 
 
 def _add_headers(suite: Suite) -> None:
-    s = suite.negative("Other messages do not cause further requests for a header", "I14.4", observe="bounds")
-    s.certify(NOTARIZE, parent := s.block(1)).propose(s.block(2, parent)).wait(1).push(*s.chain(s.a, 3))
+    """Add cases in which a certificate names a block whose header the validator lacks."""
+    scenario = suite.negative("Other messages do not cause further requests for a header", "I14.4", observe="bounds")
+    parent = scenario.make_block(view=1)
+    scenario.certify(NOTARIZE, parent)
+    scenario.propose_block(view=2, parent=parent)
+    scenario.wait(1)
+    scenario.push_lane(scenario.peer1, length=3)
 
     name = "Certificates that only the validator's key has signed name no peer to fetch from"
-    s = suite.negative(name, "C2 D3.1", powers=(9, 1, 1, 1), observe="consensus")
-    s.receive(s.a, s.certificate(NOTARIZE, s.block(1), [s.me])).expect(observer=True)
-    s.receive(s.a, s.certificate(NOTARIZE, block := s.block(2), [s.me, s.a]))
-    s.receive(s.a, s.certificate(FINALIZE, block, [s.me])).expect(finalized_view=2, observer=True)
+    scenario = suite.negative(name, "C2 D3.1", powers=(9, 1, 1, 1), observe="consensus")
+    scenario.certify(NOTARIZE, scenario.make_block(view=1), signers=[scenario.me])
+    scenario.expect(observer=True)
+    block = scenario.make_block(view=2)
+    scenario.certify(NOTARIZE, block, signers=[scenario.me, scenario.peer1])
+    scenario.certify(FINALIZE, block, signers=[scenario.me])
+    scenario.expect(finalized_view=2, observer=True)
 
     for index in range(3):
-        s = suite.case(
-            f"A final block's header is obtained if only signer {index + 1} of 3 answers",
-            "C4.3 I14.4",
-            idle_ms=60_000,
-            observe="bounds",
-        )
-        s.certify(FINALIZE, block := s.block(1)).serve([s.others[index]], block).wait(12_000).expect_count(
-            "delivered", 1
-        )
+        name = f"A final block's header is obtained if only signer {index + 1} of 3 answers"
+        scenario = suite.case(name, "C4.3 I14.4", idle_ms=60_000, observe="bounds")
+        block = scenario.make_block(view=1)
+        scenario.certify(FINALIZE, block)
+        scenario.serve([scenario.others[index]], block)
+        scenario.wait(12_000)
+        scenario.expect_count("delivered", 1)
 
-    s = suite.case("A header is still requested after a minute without an answer", "C4.3 I14.4", observe="bounds")
-    s.certify(FINALIZE, block := s.block(1)).wait(70_000).serve(s.others, block).wait(4_000).expect_count(
-        "delivered", 1
+    scenario = suite.case(
+        "A header is still requested after a minute without an answer", "C4.3 I14.4", observe="bounds"
     )
+    block = scenario.make_block(view=1)
+    scenario.certify(FINALIZE, block)
+    scenario.wait(70_000)
+    scenario.serve(scenario.others, block)
+    scenario.wait(4_000)
+    scenario.expect_count("delivered", 1)
 
-    s = suite.negative(
-        "A header that a certificate and a proposal need is requested at the rate for one",
-        "I14.4",
-        observe="bounds",
-        powers=(1,) * 7,
-    )
-    s.certify(NOTARIZE, parent := s.block(1)).propose(s.block(2, parent)).certify(NULLIFY, 2).propose(
-        s.block(3, parent)
-    ).wait(3_000)
+    name = "A header that a certificate and a proposal need is requested at the rate for one"
+    scenario = suite.negative(name, "I14.4", observe="bounds", powers=(1,) * 7)
+    parent = scenario.make_block(view=1)
+    scenario.certify(NOTARIZE, parent)
+    scenario.propose_block(view=2, parent=parent)
+    scenario.nullify_views(2)
+    scenario.propose_block(view=3, parent=parent)
+    scenario.wait(3_000)
 
-    s = suite.case(
-        "The header of a notarized block is fetched, so that its finalization delivers it", "C2", observe="consensus"
-    )
-    s.serve(s.others, block := s.block(1)).certify(NOTARIZE, block).certify(FINALIZE, block).expect_count(
-        "delivered", 1
-    )
+    name = "The header of a notarized block is fetched, so that its finalization delivers it"
+    scenario = suite.case(name, "C2", observe="consensus")
+    block = scenario.make_block(view=1)
+    scenario.serve(scenario.others, block)
+    scenario.certify(NOTARIZE, block)
+    scenario.certify(FINALIZE, block)
+    scenario.expect_count("delivered", 1)
 
-    s = suite.case(
-        "A leader fetches its parent's header although an older block has become final", "P1.2", observe="consensus"
-    )
-    s.propose(first := s.block(1)).certify(NOTARIZE, second := s.block(2, first)).certify(FINALIZE, first)
-    s.serve(s.others, second).certify(NULLIFY, 3).wait(500).expect_block(2)
+    name = "A leader fetches its parent's header although an older block has become final"
+    scenario = suite.case(name, "P1.2", observe="consensus")
+    grandparent = scenario.propose_block(view=1)
+    parent = scenario.make_block(view=2, parent=grandparent)
+    scenario.certify(NOTARIZE, parent)
+    scenario.certify(FINALIZE, grandparent)
+    scenario.serve(scenario.others, parent)
+    scenario.nullify_views(3)
+    scenario.wait(500)
+    scenario.expect_block(parent_view=2)
 
-    s = suite.negative(
-        "An empty list of headers and a request for an unknown header have no effect", "C4", observe="consensus"
-    )
-    s.receive(s.a, messages.BlockHeaders(())).expect().receive(s.a, messages.GetBlockHeaders(fill(1), 2)).expect()
+    name = "An empty list of headers and a request for an unknown header have no effect"
+    scenario = suite.negative(name, "C4", observe="consensus")
+    scenario.respond_with_headers()
+    scenario.expect_silence()
+    scenario.receive(scenario.peer1, messages.GetBlockHeaders(digest=fill(1), count=2))
+    scenario.expect_silence()

@@ -45,7 +45,7 @@ def _run_finality(given: Json) -> Json:
     voted = given.get("voted", [])
     state = Finality(blocks, [head], given.get("finalized", 0), given.get("has_finalization", False), set(voted))
     state.closing = head if blocks[head].is_closing else None
-    state.waiting = [state.finalized] * state.has_finalization
+    state.waiting = [state.finalized] if state.has_finalization else []
     state.add_headers([state.finalized, *voted])
     results: list[Json] = []
     for step in given["steps"]:
@@ -81,157 +81,188 @@ def _perform(state: Finality, step: Json) -> Json:
     }
 
 
+def _headers(first: int, *, through: int | None = None) -> Json:
+    """Return the step that delivers the header of one block, or those of a range."""
+    return {"headers": [first, through or first]}
+
+
+def _finalize(first: int, *, through: int | None = None) -> Json:
+    """Return the step that delivers the finalization of one block, or those of a range."""
+    return {"finalizations": [first, through or first]}
+
+
+def _fork(*, block: int, parent: int, view: int) -> Json:
+    """Return an entry of the input `forks`."""
+    return {str(block): [parent, view]}
+
+
+def _make_case(name: str, rules: str, *, steps: list[Json], is_negative: bool = False, **start: Json) -> Case:
+    return Case(name, rules, {"last": 5, **start, "steps": steps}, is_negative)
+
+
 def _list_finality() -> Iterator[Case]:
-    def headers(first: int, last: int = 0) -> Json:
-        return {"headers": [first, last or first]}
+    yield from _list_finalizations()
+    yield from _list_synced_blocks()
+    yield from _list_chain_ends()
+    yield from _list_bounds()
 
-    def final(first: int, last: int = 0) -> Json:
-        return {"finalizations": [first, last or first]}
 
-    def case(name: str, rules: str, *steps: Json, **start: Json) -> Case:
-        return Case(name, rules, {"last": 5, **start, "steps": steps}, " not " in name or "stops" in name)
-
-    yield case(
+def _list_finalizations() -> Iterator[Case]:
+    """Yield cases in which finalizations extend the chain, also after a restart or a snapshot."""
+    yield _make_case(
         "Blocks become final when the last header arrives, with their own finalizations",
         "C4",
-        final(2),
-        final(3),
-        headers(2, 3),
-        headers(1),
+        steps=[_finalize(2), _finalize(3), _headers(2, through=3), _headers(1)],
     )
-    yield case("An older finalization does not lower the finalized view", "C4", final(3), final(2), headers(1, 3))
-    yield case("A block that is skipped does not become final", "C4", headers(1, 3), final(3), forks={"3": [1, 3]})
-    yield case(
+    yield _make_case(
+        "An older finalization does not lower the finalized view",
+        "C4",
+        steps=[_finalize(3), _finalize(2), _headers(1, through=3)],
+        is_negative=True,
+    )
+    yield _make_case(
+        "A block that is skipped does not become final",
+        "C4",
+        forks=_fork(block=3, parent=1, view=3),
+        steps=[_headers(1, through=3), _finalize(3)],
+        is_negative=True,
+    )
+    yield _make_case(
         "A stored finalization above the executed block needs only the headers between them",
         "R1",
-        {},
-        headers(2),
         head=1,
         finalized=3,
         has_finalization=True,
+        steps=[{}, _headers(2)],
     )
-    yield case(
+    yield _make_case(
         "Executed blocks above the stored finalization are not delivered again",
         "R1",
-        {},
-        final(2),
-        final(3),
-        headers(4) | final(4),
         head=3,
         finalized=1,
         has_finalization=True,
+        steps=[{}, _finalize(2), _finalize(3), _headers(4) | _finalize(4)],
+        is_negative=True,
     )
-    yield case(
+    yield _make_case(
         "After a snapshot, the finalization of its block is adopted, but not that of another",
         "R2 C2.4",
-        final(1),
-        final(3),
-        final(2),
         head=2,
         finalized=2,
-        forks={"3": [1, 2]},
+        forks=_fork(block=3, parent=1, view=2),
+        steps=[_finalize(1), _finalize(3), _finalize(2)],
+        is_negative=True,
     )
-    yield case(
+
+
+def _list_synced_blocks() -> Iterator[Case]:
+    """Yield cases in which block sync proves a block."""
+    yield _make_case(
         "A synced block is final although later headers are missing",
         "R2",
-        final(5),
-        headers(1, 2) | {"synced": 2},
-        headers(3, 5),
+        steps=[_finalize(5), _headers(1, through=2) | {"synced": 2}, _headers(3, through=5)],
     )
-    yield case(
+    yield _make_case(
         "A synced block is not final until it and its ancestors are held",
         "R2",
-        {"synced": 2},
-        headers(2) | {"synced": 2},
-        headers(1) | {"synced": 2},
+        steps=[{"synced": 2}, _headers(2) | {"synced": 2}, _headers(1) | {"synced": 2}],
+        is_negative=True,
     )
-    yield case(
+    yield _make_case(
         "A synced block at a final height does not change the chain",
         "R2 I1.1",
-        headers(1, 3) | final(2),
-        {"synced": 1},
-        {"synced": 3},
-        forks={"3": [1, 3]},
+        forks=_fork(block=3, parent=1, view=3),
+        steps=[_headers(1, through=3) | _finalize(2), {"synced": 1}, {"synced": 3}],
+        is_negative=True,
     )
-    yield case(
+    yield _make_case(
         "A long synced run supplies the header that a finalization lacked",
         "R2 I11.1",
-        headers(2, 1_030) | final(1_030),
-        headers(1) | {"synced": 1_029},
         last=1_030,
+        steps=[_headers(2, through=1_030) | _finalize(1_030), _headers(1) | {"synced": 1_029}],
     )
-    yield case(
+
+
+def _list_chain_ends() -> Iterator[Case]:
+    """Yield cases in which a conflict or the closing block ends delivery."""
+    yield _make_case(
         "A finalization of a longer fork stops the node",
         "C4.4 I1.1",
-        headers(1, 3) | final(1),
-        final(3),
-        forks={"2": [0, 2]},
+        forks=_fork(block=2, parent=0, view=2),
+        steps=[_headers(1, through=3) | _finalize(1), _finalize(3)],
+        is_negative=True,
     )
-    yield case(
+    yield _make_case(
         "A finalization of another block at the executed height stops the node",
         "C4.4 I1.1",
-        headers(2) | final(2),
         head=1,
         finalized=1,
-        forks={"2": [0, 2]},
+        forks=_fork(block=2, parent=0, view=2),
+        steps=[_headers(2) | _finalize(2)],
+        is_negative=True,
     )
-    yield case(
+    yield _make_case(
         "A finalization of another block in the executed block's view stops the node",
         "C4.4 I1.1",
-        headers(2) | final(2),
         head=1,
-        forks={"2": [0, 1]},
+        forks=_fork(block=2, parent=0, view=1),
+        steps=[_headers(2) | _finalize(2)],
+        is_negative=True,
     )
-    yield case(
+    yield _make_case(
         "Descendants of the closing block prove it final and are not delivered",
         "E4.3 E4.5",
-        headers(1, 4) | final(3),
-        final(4),
         closing=2,
+        steps=[_headers(1, through=4) | _finalize(3), _finalize(4)],
+        is_negative=True,
     )
-    yield case(
+    yield _make_case(
         "After a restart, an older finalization does not prove the closing block, and voted headers are kept",
         "E4.4 E4.6",
-        {},
-        headers(4) | final(4),
         closing=3,
         head=3,
         finalized=1,
         has_finalization=True,
         voted=[2],
         watched=2,
+        steps=[{}, _headers(4) | _finalize(4)],
+        is_negative=True,
     )
-    yield case(
+
+
+def _list_bounds() -> Iterator[Case]:
+    """Yield cases that fill the tables of finalizations and headers, which hold 4,096 each."""
+    yield _make_case(
         "The oldest of 4,097 waiting finalizations is not kept",
         "I11.1",
-        final(1, 4_097),
-        headers(1, 4_097),
         last=4_097,
         voted=[1],
+        steps=[_finalize(1, through=4_097), _headers(1, through=4_097)],
+        is_negative=True,
     )
-    yield case(
-        "The oldest of 4,097 headers is not kept", "I11.1", headers(1, 4_096), headers(4_097), last=4_097, watched=1
+    yield _make_case(
+        "The oldest of 4,097 headers is not kept",
+        "I11.1",
+        last=4_097,
+        watched=1,
+        steps=[_headers(1, through=4_096), _headers(4_097)],
+        is_negative=True,
     )
-    yield case(
+    yield _make_case(
         "Notarized headers are not evicted, whether they arrive before or after the notarization",
         "C4 I11.1",
-        headers(1),
-        {"notarized": 1},
-        {"notarized": 2},
-        headers(2, 4_098),
-        final(2),
         last=4_098,
+        steps=[_headers(1), {"notarized": 1}, {"notarized": 2}, _headers(2, through=4_098), _finalize(2)],
+        is_negative=True,
     )
-    yield case(
+    yield _make_case(
         "Headers up to the finalized view do not count towards the bound",
         "C4 I11.1",
-        headers(3),
-        headers(1, 2) | final(2),
-        headers(2),
-        headers(4, 4_098),
         last=4_098,
         watched=3,
-        forks={"1": [0, 2], "2": [0, 2]},
+        forks=_fork(block=1, parent=0, view=2) | _fork(block=2, parent=0, view=2),
+        steps=[_headers(3), _headers(1, through=2) | _finalize(2), _headers(2), _headers(4, through=4_098)],
+        is_negative=True,
     )
 
 
@@ -244,19 +275,19 @@ def _run_permissions(given: Json) -> Json:
 def _list_permissions() -> Iterator[Case]:
     votes = ["notarize", "nullify", "finalize"]
     usual = {"view": 5, "current_view": 5, "finalized_view": 4, "signed": [], "is_nullified": False, "kinds": [*KINDS]}
+
+    def refusal(name: str, rules: str, **changes: Json) -> Case:
+        return Case(name, rules, usual | changes, is_negative=True)
+
     yield Case("Everything may be signed in a new view", "V1.1 V12.1", usual)
-    rows: list[tuple[str, str, Json]] = [
-        ("No vote may be signed in an earlier view", "V1.1 V12.3", {"current_view": 6, "kinds": votes}),
-        ("Only a finalize vote may be signed in a later view", "V1.1 V12.1", {"view": 6, "kinds": votes}),
-        ("No vote may be signed in the finalized view", "V1.2 C4.2", {"finalized_view": 5, "kinds": votes}),
-        ("Nothing may be signed below the highest logged view", "R1.1", {"signed": [["notarize", 6]]}),
-        ("No finalize vote may be signed in a nullified view", "V12.1", {"is_nullified": True, "kinds": ["finalize"]}),
-    ]
+    yield refusal("No vote may be signed in an earlier view", "V1.1 V12.3", current_view=6, kinds=votes)
+    yield refusal("Only a finalize vote may be signed in a later view", "V1.1 V12.1", view=6, kinds=votes)
+    yield refusal("No vote may be signed in the finalized view", "V1.2 C4.2", finalized_view=5, kinds=votes)
+    yield refusal("Nothing may be signed below the highest logged view", "R1.1", signed=[["notarize", 6]])
+    yield refusal("No finalize vote may be signed in a nullified view", "V12.1", is_nullified=True, kinds=["finalize"])
     for kinds in (*combinations(KINDS, 1), *combinations(KINDS, 2)):
         name = f"A log with {' and '.join(kinds)} records forbids the signatures that conflict with them"
-        rows.append((name, "P1.1 V1.3 V11.4 V11.5 V12.1", {"signed": [[kind, 5] for kind in kinds]}))
-    for name, rules, changes in rows:
-        yield Case(name, rules, usual | changes, True)
+        yield refusal(name, "P1.1 V1.3 V11.4 V11.5 V12.1", signed=[[kind, 5] for kind in kinds])
 
 
 HANDLERS = [

@@ -1,6 +1,7 @@
 """Cases for the rules of ordering.md that need no validator: G1, E7, O2, O3, E2 and L9."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from sequencer_spec.consensus import spam
 from sequencer_spec.consensus.ordering import order_positions
@@ -23,13 +24,25 @@ def _read_headers(given: Json) -> tuple[BlockHeader, BlockHeader]:
     return decode(from_hex(given["header"]), BlockHeader), decode(from_hex(given["parent"]), BlockHeader)
 
 
-def _make_headers(before: Sequence[int], after: Sequence[int], times: Sequence[int]) -> Json:
-    cuts = [tuple(Tip(position, fill(position)) for position in cut) for cut in (before, after)]
-    parent = BlockHeader(0, 1, 1, 0, fill(0), times[0], 0, cuts[0])
-    return {
-        "parent": to_wire(parent),
-        "header": to_wire(BlockHeader(0, 2, 2, 1, parent.digest, times[1], 0, cuts[1])),
-    }
+def _make_cut(positions: list[int]) -> tuple[Tip, ...]:
+    return tuple(Tip(position, fill(position)) for position in positions)
+
+
+def _make_headers(before: list[int], after: list[int], *, parent_ms: int = 1, time_ms: int = 2) -> Json:
+    """Return the inputs `parent` and `header`, whose lanes have the positions `before` and `after`."""
+    parent = BlockHeader(
+        epoch=0,
+        view=1,
+        height=1,
+        parent_view=0,
+        parent_digest=fill(0),
+        time_ms=parent_ms,
+        flags=0,
+        cut=_make_cut(before),
+    )
+    cut = _make_cut(after)
+    header = replace(parent, view=2, height=2, parent_view=1, parent_digest=parent.digest, time_ms=time_ms, cut=cut)
+    return {"parent": to_wire(parent), "header": to_wire(header)}
 
 
 def _run_thresholds(given: Json) -> Json:
@@ -39,28 +52,48 @@ def _run_thresholds(given: Json) -> Json:
 
 
 def _list_thresholds() -> Iterator[Case]:
+    def case(name: str, *, powers: list[int], signers: list[int], is_negative: bool = False) -> Case:
+        return Case(name, "G1.1", {"powers": powers, "signers": signers}, is_negative)
+
     large = 2**32 - 1
-    for name, powers, signers in (
-        ("A single validator is a quorum", [1], [0]),
-        ("Two of three validators are no quorum", [1] * 3, [0, 1]),
-        ("One of four validators is no weak quorum", [1] * 4, [0]),
-        ("Two of four validators are a weak quorum but no quorum", [1] * 4, [0, 3]),
-        ("Three of four validators are a quorum", [1] * 4, [0, 1, 3]),
-        ("Three of five validators, although 2F + 1, are no quorum", [1] * 5, [0, 1, 2]),
-        ("Four of six validators are no quorum", [1] * 6, [0, 1, 2, 3]),
-        ("One validator with 7 of 10 units of power is a quorum", [7, 1, 1, 1], [0]),
-        ("Three validators with 3 of 10 units of power are no weak quorum", [7, 1, 1, 1], [1, 2, 3]),
-        ("Exactly two thirds of a power above 32 bits are no quorum", [large] * 3, [0, 1]),
-        ("One unit more than two thirds is a quorum", [large, large, large - 1, 1], [0, 1, 3]),
-    ):
-        yield Case(name, "G1.1", {"powers": powers, "signers": signers}, " no " in name)
+    yield case("A single validator is a quorum", powers=[1], signers=[0])
+    yield case("Two of three validators are no quorum", powers=[1] * 3, signers=[0, 1], is_negative=True)
+    yield case("One of four validators is no weak quorum", powers=[1] * 4, signers=[0], is_negative=True)
+    yield case(
+        "Two of four validators are a weak quorum but no quorum", powers=[1] * 4, signers=[0, 3], is_negative=True
+    )
+    yield case("Three of four validators are a quorum", powers=[1] * 4, signers=[0, 1, 3])
+    yield case(
+        "Three of five validators, although 2F + 1, are no quorum", powers=[1] * 5, signers=[0, 1, 2], is_negative=True
+    )
+    yield case("Four of six validators are no quorum", powers=[1] * 6, signers=[0, 1, 2, 3], is_negative=True)
+    yield case("One validator with 7 of 10 units of power is a quorum", powers=[7, 1, 1, 1], signers=[0])
+    yield case(
+        "Three validators with 3 of 10 units of power are no weak quorum",
+        powers=[7, 1, 1, 1],
+        signers=[1, 2, 3],
+        is_negative=True,
+    )
+    yield case(
+        "Exactly two thirds of a power above 32 bits are no quorum",
+        powers=[large] * 3,
+        signers=[0, 1],
+        is_negative=True,
+    )
+    yield case("One unit more than two thirds is a quorum", powers=[large, large, large - 1, 1], signers=[0, 1, 3])
     # Rounding depends on the total modulo three, so these totals have both sides of each threshold for each remainder.
     for total in (6, 7, 8):
         for power in range(1, total):
             given = {"powers": [power, total - power], "signers": [0]}
-            reached = sum(_run_thresholds(given).values())
-            outcome = ("no weak quorum", "only a weak quorum", "a quorum")[reached]
-            yield Case(f"A power of {power} out of {total} is {outcome}", "G1.1", given, is_negative=reached < 2)
+            result = _run_thresholds(given)
+            if result["is_quorum"]:
+                outcome = "a quorum"
+            elif result["is_weak_quorum"]:
+                outcome = "only a weak quorum"
+            else:
+                outcome = "no weak quorum"
+            name = f"A power of {power} out of {total} is {outcome}"
+            yield Case(name, "G1.1", given, is_negative=not result["is_quorum"])
 
 
 def _run_leaders(given: Json) -> Json:
@@ -94,7 +127,7 @@ def _list_batch_orders() -> Iterator[Case]:
 
     def case(name: str, *, before: list[int], after: list[int], seed: bytes = fill(1)) -> Case:
         """Return a block that moves the tips of the lanes from the positions `before` to the positions `after`."""
-        return Case(name, "O3.1", {"seed": to_hex(seed), **_make_headers(before, after, times=(1, 2))})
+        return Case(name, "O3.1", {"seed": to_hex(seed), **_make_headers(before, after)})
 
     yield case("A block that advances no lane has no batches", before=[0], after=[0])
     yield case("The first batch of a lane has position 1", before=[0], after=[1])
@@ -115,19 +148,19 @@ def _run_signed_height(given: Json) -> Json:
 
 
 def _list_signed_heights() -> Iterator[Case]:
-    for name, position, times, has_outcomes in (
-        ("A block that orders a batch is a signed height", 1, (210, 220), False),
-        ("An empty block that decides an outcome is a signed height", 0, (210, 220), True),
-        ("An empty block at the start of an interval is a signed height", 0, (199, 200), False),
-        ("An empty block several intervals later is a signed height", 0, (10, 1_010), False),
-        ("An empty block at the end of its parent's interval is no signed height", 0, (200, 399), False),
-        ("An empty block 1 ms after the start of an interval is no signed height", 0, (400, 401), False),
-    ):
-        given = _make_headers([0], [position], times=times) | {
-            "has_outcomes": has_outcomes,
-            "commitment_interval_ms": 200,
-        }
-        yield Case(name, "E2.1", given, " no " in name)
+    def case(name: str, *, parent_ms: int, time_ms: int, has_batch: bool = False, has_outcomes: bool = False) -> Case:
+        given = _make_headers(before=[0], after=[1 if has_batch else 0], parent_ms=parent_ms, time_ms=time_ms)
+        given |= {"has_outcomes": has_outcomes, "commitment_interval_ms": 200}
+        return Case(name, "E2.1", given, is_negative=not _run_signed_height(given)["is_signed_height"])
+
+    yield case("A block that orders a batch is a signed height", parent_ms=210, time_ms=220, has_batch=True)
+    yield case(
+        "An empty block that decides an outcome is a signed height", parent_ms=210, time_ms=220, has_outcomes=True
+    )
+    yield case("An empty block at the start of an interval is a signed height", parent_ms=199, time_ms=200)
+    yield case("An empty block several intervals later is a signed height", parent_ms=10, time_ms=1_010)
+    yield case("An empty block at the end of its parent's interval is no signed height", parent_ms=200, time_ms=399)
+    yield case("An empty block 1 ms after the start of an interval is no signed height", parent_ms=400, time_ms=401)
 
 
 def _run_throttling(given: Json) -> Json:
@@ -145,48 +178,69 @@ def _run_throttling(given: Json) -> Json:
 
 
 def _list_throttling() -> Iterator[Case]:
-    def items(count: int, rejection: str | None = None, kind: int = 1, lane: int = 1, height: int = 50) -> Json:
+    """Yield cases for lane 1 in a spam window of the heights 5 to 68."""
+    chain = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32}
+
+    def items(count: int, rejection: str | None = None, *, kind: int = 1, lane: int = 1, height: int = 50) -> Json:
         return {"height": height, "lane": lane, "kind": kind, "rejection": rejection, "count": count}
 
+    def case(name: str, *ordered: Json, **changes: int) -> Case:
+        given = {**chain, **changes, "items": ordered}
+        return Case(name, "L9.1", given, is_negative=bool(_run_throttling(given)["throttled"]))
+
+    def snapshot_case(name: str, *, epoch_start: int = 0, snapshot_height: int) -> Case:
+        given = {
+            **chain,
+            "epoch_start": epoch_start,
+            "snapshot_height": snapshot_height,
+            "items": [items(1, "EXPIRED")],
+        }
+        return Case(name, "L9.1 L9.3", given)
+
+    yield case("One useless item in ten does not throttle a lane", items(9), items(1, "EXPIRED"))
+    yield case("One useless item in nine throttles a lane", items(8), items(1, "EXPIRED"), items(50, lane=0))
+    yield case("Spam at the first height of the window throttles a lane", items(1, "EXPIRED", height=5))
+    yield case("Spam at the last height of the window throttles a lane", items(1, "EXPIRED", height=68))
+    yield case(
+        "Spam outside the window does not throttle a lane",
+        items(1, "EXPIRED", height=4),
+        items(1, "EXPIRED", height=69),
+    )
+
     effective = items(1, kind=2, lane=0)
-    for name, listed in (
-        ("One useless item in ten does not throttle a lane", [items(9), items(1, "EXPIRED")]),
-        ("One useless item in nine throttles a lane", [items(8), items(1, "EXPIRED"), items(50, lane=0)]),
-        ("Spam at the first height of the window throttles a lane", [items(1, "EXPIRED", height=5)]),
-        ("Spam at the last height of the window throttles a lane", [items(1, "EXPIRED", height=68)]),
-        ("Spam outside the window does not throttle a lane", [items(1, "EXPIRED", height=h) for h in (4, 69)]),
-        (
-            "Redundancy within the allowance does not throttle a lane",
-            [effective, items(1, "DUPLICATE", 2), items(1, "STALE", 4)],
-        ),
-        (
-            "A redundant range or accusation within the allowance does not throttle a lane",
-            [items(1, kind=9, lane=0), items(1, "STALE", 8), items(1, "DUPLICATE", 9)],
-        ),
-        ("Redundancy beyond the allowance throttles a lane", [effective, items(3, "STALE", 2)]),
-        ("A forged certificate is not exempt and throttles a lane", [effective, items(1, "BAD_SIGNATURE", 2)]),
-        (
-            "Displacement of encrypted bundles within the allowance does not throttle a lane",
-            [
-                items(2, kind=6, lane=0),
-                *(items(1, why, 6) for why in ("DECRYPTION_FULL", "GAS_FULL", "SEQUENCE_GAP")),
-            ],
-        ),
-        ("Displacement beyond the allowance throttles a lane", [effective, items(3, "DECRYPTION_FULL", 6)]),
-        ("A sequence gap of a plain bundle throttles a lane", [effective, items(1, "SEQUENCE_GAP")]),
-    ):
-        given = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32, "items": listed}
-        yield Case(name, "L9.1", given, "does not" not in name)
-    for name, height in (("Spam in the previous epoch does not throttle", 50), ("Spam in this epoch throttles", 51)):
-        given = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32, "epoch_start": 50}
-        yield Case(f"{name} a lane", "L9.1", given | {"items": [items(1, "EXPIRED", height=height)]}, height == 51)
-    for name, start, snapshot in (
-        ("A snapshot just below the window leaves the rule in force", 0, 4),
-        ("After a snapshot in the window, a voter throttles no lane and a leader all", 0, 5),
-        ("After a snapshot, a window that ends at the start of the epoch throttles no lane", 68, 70),
-    ):
-        given = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32, "epoch_start": start}
-        yield Case(name, "L9.1 L9.3", given | {"snapshot_height": snapshot, "items": [items(1, "EXPIRED")]})
+    yield case(
+        "Redundancy within the allowance does not throttle a lane",
+        effective,
+        items(1, "DUPLICATE", kind=2),
+        items(1, "STALE", kind=4),
+    )
+    yield case(
+        "A redundant range or accusation within the allowance does not throttle a lane",
+        items(1, kind=9, lane=0),
+        items(1, "STALE", kind=8),
+        items(1, "DUPLICATE", kind=9),
+    )
+    yield case("Redundancy beyond the allowance throttles a lane", effective, items(3, "STALE", kind=2))
+    yield case("A forged certificate is not exempt and throttles a lane", effective, items(1, "BAD_SIGNATURE", kind=2))
+    yield case(
+        "Displacement of encrypted bundles within the allowance does not throttle a lane",
+        items(2, kind=6, lane=0),
+        items(1, "DECRYPTION_FULL", kind=6),
+        items(1, "GAS_FULL", kind=6),
+        items(1, "SEQUENCE_GAP", kind=6),
+    )
+    yield case("Displacement beyond the allowance throttles a lane", effective, items(3, "DECRYPTION_FULL", kind=6))
+    yield case("A sequence gap of a plain bundle throttles a lane", effective, items(1, "SEQUENCE_GAP"))
+
+    yield case("Spam in the previous epoch does not throttle a lane", items(1, "EXPIRED", height=50), epoch_start=50)
+    yield case("Spam in this epoch throttles a lane", items(1, "EXPIRED", height=51), epoch_start=50)
+    yield snapshot_case("A snapshot just below the window leaves the rule in force", snapshot_height=4)
+    yield snapshot_case("After a snapshot in the window, a voter throttles no lane and a leader all", snapshot_height=5)
+    yield snapshot_case(
+        "After a snapshot, a window that ends at the start of the epoch throttles no lane",
+        epoch_start=68,
+        snapshot_height=70,
+    )
 
 
 HANDLERS = [

@@ -30,32 +30,60 @@ def _run_backoff(given: Json) -> Json:
 
 
 def _list_backoffs() -> Iterator[Case]:
-    rows: list[tuple[str, int, int, Json]] = [
-        ("The timeout of a large committee grows every 4 views", 13, 6, [(1, 3, 900), (1, 4, 900)]),
-        ("The timeout stays at its maximum however many views are unfinalized", 4, 2**40, [(1, 0, 10)]),
-        ("An unknown latency neither raises nor lowers the backoff", 4, 0, [(1, 2, 900), (3, 2, None)]),
-        (
-            "The backoff falls when the lower value just covers the median",
-            4,
-            0,
-            [(1, 2, 900), (2, 0, 601), (2, 0, 600)],
-        ),
-        (
-            "The backoff falls by one every 32 finalizations after a rise",
-            4,
-            0,
-            [(5, 0, 1_300), (1, 4, 1_300), *[(31, 0, 1_300), (1, 0, 1_300)] * 2],
-        ),
-        ("The backoff never falls below zero", 4, 0, [(32, 0, 900), (1, 2, 900)]),
-        ("The backoff never rises above 40", 4, 0, [(1, 100, 5_000), (35 * 32, 0, None), (32, 0, None)]),
-    ]
-    for name, validators, unfinalized, finalizations in rows:
-        yield Case(
-            name,
-            "T1.1 T6",
-            {"validators": validators, "unfinalized": unfinalized, "finalizations": finalizations},
-            "never" in name,
-        )
+    def finalize(*, count: int = 1, nullified: int = 0, latency_ms: int | None) -> Json:
+        return [count, nullified, latency_ms]
+
+    def case(
+        name: str, *finalizations: Json, validators: int = 4, unfinalized: int = 0, is_negative: bool = False
+    ) -> Case:
+        given = {"validators": validators, "unfinalized": unfinalized, "finalizations": finalizations}
+        return Case(name, "T1.1 T6", given, is_negative)
+
+    yield case(
+        "The timeout of a large committee grows every 4 views",
+        finalize(nullified=3, latency_ms=900),
+        finalize(nullified=4, latency_ms=900),
+        validators=13,
+        unfinalized=6,
+    )
+    yield case(
+        "The timeout stays at its maximum however many views are unfinalized",
+        finalize(latency_ms=10),
+        unfinalized=2**40,
+    )
+    yield case(
+        "An unknown latency neither raises nor lowers the backoff",
+        finalize(nullified=2, latency_ms=900),
+        finalize(count=3, nullified=2, latency_ms=None),
+    )
+    yield case(
+        "The backoff falls when the lower value just covers the median",
+        finalize(nullified=2, latency_ms=900),
+        finalize(count=2, latency_ms=601),
+        finalize(count=2, latency_ms=600),
+    )
+    yield case(
+        "The backoff falls by one every 32 finalizations after a rise",
+        finalize(count=5, latency_ms=1_300),
+        finalize(nullified=4, latency_ms=1_300),
+        finalize(count=31, latency_ms=1_300),
+        finalize(latency_ms=1_300),
+        finalize(count=31, latency_ms=1_300),
+        finalize(latency_ms=1_300),
+    )
+    yield case(
+        "The backoff never falls below zero",
+        finalize(count=32, latency_ms=900),
+        finalize(nullified=2, latency_ms=900),
+        is_negative=True,
+    )
+    yield case(
+        "The backoff never rises above 40",
+        finalize(nullified=100, latency_ms=5_000),
+        finalize(count=35 * 32, latency_ms=None),
+        finalize(count=32, latency_ms=None),
+        is_negative=True,
+    )
 
 
 def _run_penalties(given: Json) -> Json:
@@ -71,21 +99,40 @@ def _run_penalties(given: Json) -> Json:
 
 
 def _list_penalties() -> Iterator[Case]:
-    def offend(*heights: int) -> Json:
-        return [(height, None) for height in heights]
+    def report(*, height: int, peer: int | None) -> Json:
+        return [height, peer]
 
-    for name, reports in (
-        ("Penalties double from 64 up to 4,096 blocks", offend(0, 64, 192, 448, 960, 1_984, 4_032, 8_128)),
-        ("An offence during a penalty has no effect", offend(0, 63)),
-        ("A penalty is remembered until a period of its own length has passed", offend(0, 127)),
-        ("A penalty halves after a period of its own length", offend(0, 64, 320)),
-        ("A penalty is cleared after its last halving", offend(0, 64, 384)),
-        ("Reports of a weak quorum 63 blocks apart cause a penalty", [(0, 1), (63, 2)]),
-        ("Reports 64 blocks apart cause no penalty", [(0, 1), (64, 2)]),
-        ("Repeated reports of one peer cause no penalty", [(0, 1), (1, 1)]),
-        ("Reports of an offence during a penalty cause no later one", [(0, None), (60, 1), (60, 2), (64, 3)]),
-    ):
-        yield Case(name, "L8", {"validators": 4, "reports": reports}, " no " in name)
+    def late_at(*heights: int) -> list[Json]:
+        """Return the validator's own observations that the lane was late."""
+        return [report(height=height, peer=None) for height in heights]
+
+    def case(name: str, reports: list[Json], *, is_negative: bool = False) -> Case:
+        return Case(name, "L8", {"validators": 4, "reports": reports}, is_negative)
+
+    yield case("Penalties double from 64 up to 4,096 blocks", late_at(0, 64, 192, 448, 960, 1_984, 4_032, 8_128))
+    yield case("An offence during a penalty has no effect", late_at(0, 63), is_negative=True)
+    yield case("A penalty is remembered until a period of its own length has passed", late_at(0, 127))
+    yield case("A penalty halves after a period of its own length", late_at(0, 64, 320))
+    yield case("A penalty is cleared after its last halving", late_at(0, 64, 384))
+    yield case(
+        "Reports of a weak quorum 63 blocks apart cause a penalty",
+        [report(height=0, peer=1), report(height=63, peer=2)],
+    )
+    yield case(
+        "Reports 64 blocks apart cause no penalty",
+        [report(height=0, peer=1), report(height=64, peer=2)],
+        is_negative=True,
+    )
+    yield case(
+        "Repeated reports of one peer cause no penalty",
+        [report(height=0, peer=1), report(height=1, peer=1)],
+        is_negative=True,
+    )
+    yield case(
+        "Reports of an offence during a penalty cause no later one",
+        [*late_at(0), report(height=60, peer=1), report(height=60, peer=2), report(height=64, peer=3)],
+        is_negative=True,
+    )
 
 
 def _run_batching(given: Json) -> Json:
@@ -116,8 +163,10 @@ def _run_batching(given: Json) -> Json:
 
 
 def _list_batching() -> Iterator[Case]:
-    def case(name: str, rules: str, *steps: Json, validators: int = 4, **parameters: int) -> Case:
-        return Case(name, rules, {"validators": validators, "parameters": parameters, "steps": steps}, "No " in name)
+    def case(
+        name: str, rules: str, *steps: Json, validators: int = 4, is_negative: bool = False, **parameters: int
+    ) -> Case:
+        return Case(name, rules, {"validators": validators, "parameters": parameters, "steps": steps}, is_negative)
 
     small = {"items": [10]}
     yield case(
@@ -144,6 +193,7 @@ def _list_batching() -> Iterator[Case]:
         "D3.3",
         {"items": [10], "is_unconfirmed": True},
         {},
+        is_negative=True,
     )
     yield case(
         "No queue of items exceeds its bound while the window is full",
@@ -151,6 +201,7 @@ def _list_batching() -> Iterator[Case]:
         small,
         {"items": [65_000] * 72},
         {"time": 1_000},
+        is_negative=True,
         lane_window=1,
     )
     yield case(
@@ -173,12 +224,22 @@ def _list_batching() -> Iterator[Case]:
         lane_window=1,
     )
     # The payload's framing takes 13 bytes, and the share of each of 128 lanes is 512 KiB.
-    for spare, outcome in (
-        (0, "No batch is created while undelivered ones fill half"),
-        (1, "A batch is created if undelivered ones fill a byte less than half"),
-    ):
+    outcomes_by_spare_bytes = {
+        0: "No batch is created while undelivered ones fill half",
+        1: "A batch is created if undelivered ones fill a byte less than half",
+    }
+    for spare, outcome in outcomes_by_spare_bytes.items():
         large = {"items": [65_276] * 3 + [65_279 - spare]}
-        yield case(f"{outcome} of the share", "L2.3", large, small, {"time": 100}, {"delivered": 1}, validators=128)
+        yield case(
+            f"{outcome} of the share",
+            "L2.3",
+            large,
+            small,
+            {"time": 100},
+            {"delivered": 1},
+            validators=128,
+            is_negative=spare == 0,
+        )
         yield case(
             f"{outcome} of the share after a restart",
             "L2.3",
@@ -186,6 +247,7 @@ def _list_batching() -> Iterator[Case]:
             {"restart": True, "time": 100},
             small,
             validators=128,
+            is_negative=spare == 0,
         )
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
-from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
+from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, PROPOSAL
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import Scenario, Suite
@@ -19,25 +19,34 @@ IDLE_MS = 20_000
 """No view times out within a case."""
 
 
-def make_report(scenario: Scenario, author: int, unreachable: Iterable[int], **changes: Any) -> LinkReport:
+def make_report(scenario: Scenario, author: int, *, unreachable: Iterable[int], **changes: Any) -> LinkReport:
     """Return the signed, current report of a validator in view 1 that holds no batches."""
-    report = LinkReport(0, author, encode_signers(unreachable), False, scenario.run.host.wall_ms, 1, (0, 0, 0, 0))
+    report = LinkReport(
+        epoch=0,
+        author=author,
+        unreachable_bitmap=encode_signers(unreachable),
+        needs_reports=False,
+        time_ms=scenario.run.host.wall_ms,
+        view=1,
+        positions=(0, 0, 0, 0),
+    )
     report = replace(report, **changes)
     return replace(report, signature=scenario.sign(author, SignatureKind.LINK_REPORT, report.view, report.digest))
 
 
-def report_missing(scenario: Scenario, author: int, *unreachable: int, **changes: Any) -> Scenario:
+def receive_report(scenario: Scenario, author: int, *, unreachable: Iterable[int], **changes: Any) -> None:
     """Deliver a peer's own report."""
-    return scenario.receive(author, make_report(scenario, author, unreachable, **changes))
+    scenario.receive(author, make_report(scenario, author, unreachable=unreachable, **changes))
 
 
-def make_forwarded(scenario: Scenario, header: BlockHeader, signer: int) -> ForwardedProposal:
-    """Return a forwarded proposal with the signature of `signer`."""
-    return ForwardedProposal(header, scenario.sign(signer, PROPOSAL, header.view, header.digest))
+def forward(scenario: Scenario, header: BlockHeader, *, signer: int, sender: int) -> None:
+    """Deliver a forwarded proposal."""
+    signature = scenario.sign(signer, PROPOSAL, header.view, header.digest)
+    scenario.receive(sender, ForwardedProposal(header, signature))
 
 
 def list_cases() -> list[Case]:
-    """Return all cases. In each, `a` leads view 1."""
+    """Return the cases of `link_steps`."""
     suite = Suite("consensus links")
     add_reports(suite)
     add_forwarding(suite)
@@ -48,114 +57,182 @@ def list_cases() -> list[Case]:
 
 def add_reports(suite: Suite) -> None:
     """Add the cases in which the validator lacks a link."""
-    s = suite.case("A missing link is reported each second, and its return once", "F7.1 F7.2 F7.3", idle_ms=IDLE_MS)
-    s.push(s.batch(s.b)).step({"disconnect": s.a})
-    s.expect_after(1_000, "link_report").expect_sent("unreachable", [s.a])
-    s.expect_after(1_000, "link_report")
-    s.connect(s.a).hello(s.a)
-    s.expect_after(1_000, "link_report").expect_sent("unreachable", [])
-    s.wait(3_000).expect()
+    scenario = suite.case(
+        "A missing link is reported each second, and its return once", "F7.1 F7.2 F7.3", idle_ms=IDLE_MS
+    )
+    scenario.push_batch(scenario.peer2)
+    scenario.step({"disconnect": scenario.peer1})
+    scenario.expect_after(1_000, "link_report")
+    scenario.expect_sent("unreachable", [scenario.peer1])
+    scenario.expect_after(1_000, "link_report")
+    scenario.connect_with_hello(scenario.peer1)
+    scenario.expect_after(1_000, "link_report")
+    scenario.expect_sent("unreachable", [])
+    scenario.expect_silence_for(3_000)
 
-    s = suite.negative("A link that returns within a second is not reported", "F7.4", idle_ms=IDLE_MS)
-    s.step({"disconnect": s.a}).wait(999).connect(s.a).hello(s.a).wait(3_000).expect()
+    scenario = suite.negative("A link that returns within a second is not reported", "F7.4", idle_ms=IDLE_MS)
+    scenario.step({"disconnect": scenario.peer1})
+    scenario.wait(999)
+    scenario.connect_with_hello(scenario.peer1)
+    scenario.expect_silence_for(3_000)
 
-    s = suite.case("A connection without a HELLO is no link", "F7.1", idle_ms=IDLE_MS)
-    s.connect(s.b).expect_after(1_000, "link_report").expect_sent("unreachable", [s.b])
+    scenario = suite.case("A connection without a HELLO is no link", "F7.1", idle_ms=IDLE_MS)
+    scenario.connect(scenario.peer2)
+    scenario.expect_after(1_000, "link_report")
+    scenario.expect_sent("unreachable", [scenario.peer2])
 
-    s = suite.case("A validator that has not heard a quorum asks for reports", "F7.1 F7.3", idle_ms=IDLE_MS)
-    s.boot(offline=(s.a, s.b)).expect_after(1_000, "link_report").expect_sent("needs_reports", True)
+    scenario = suite.case("A validator that has not heard a quorum asks for reports", "F7.1 F7.3", idle_ms=IDLE_MS)
+    scenario.boot(offline=[scenario.peer1, scenario.peer2])
+    scenario.expect_after(1_000, "link_report")
+    scenario.expect_sent("needs_reports", True)
 
-    s = suite.negative("A report that does not fit the committee is refused", "F7.5")
-    report_missing(s, s.a, 4).expect(banned=[s.a])
-    report_missing(s, s.b, s.c, positions=(0, 0, 0)).expect(banned=[s.b])
-    s.receive(s.c, make_report(s, 4, [s.a])).expect(banned=[s.c])
+    scenario = suite.negative("A report that does not fit the committee is refused", "F7.5")
+    receive_report(scenario, scenario.peer1, unreachable=[4])
+    scenario.expect(banned=[scenario.peer1])
+    receive_report(scenario, scenario.peer2, unreachable=[scenario.peer3], positions=(0, 0, 0))
+    scenario.expect(banned=[scenario.peer2])
+    scenario.receive(scenario.peer3, make_report(scenario, author=4, unreachable=[scenario.peer1]))
+    scenario.expect(banned=[scenario.peer3])
 
 
 def add_forwarding(suite: Suite) -> None:
     """Add the cases in which a peer lacks a link."""
-    s = suite.case("A peer that cannot reach the leader gets the proposal and its certificates", "F8.1 F8.2")
-    report_missing(s, s.b, s.a).expect()
-    s.propose(block := s.block(1)).expect("notarize forwarded_proposal")
-    s.vote([s.a, s.b], NOTARIZE, block).expect("finalize certificate")
-    s.vote([s.a, s.b], FINALIZE, block).expect("certificate")
+    scenario = suite.case("A peer that cannot reach the leader gets the proposal and its certificates", "F8.1 F8.2")
+    receive_report(scenario, scenario.peer2, unreachable=[scenario.peer1])
+    scenario.expect_silence()
+    block = scenario.propose_block(view=1)
+    scenario.expect("notarize forwarded_proposal")
+    scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
+    scenario.expect("finalize certificate")
+    scenario.vote([scenario.peer1, scenario.peer2], FINALIZE, block)
+    scenario.expect("certificate")
 
-    s = suite.case("A certificate is forwarded even if the unreachable validator has not signed it", "F8.2")
-    report_missing(s, s.b, s.c)
-    s.propose(block := s.block(1)).expect("notarize")
-    s.vote([s.a, s.b], NOTARIZE, block).expect("finalize certificate")
+    scenario = suite.case("A certificate is forwarded even if the unreachable validator has not signed it", "F8.2")
+    receive_report(scenario, scenario.peer2, unreachable=[scenario.peer3])
+    block = scenario.propose_block(view=1)
+    scenario.expect("notarize")
+    scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
+    scenario.expect("finalize certificate")
 
-    s = suite.case("A certificate is forwarded if its signer is unreachable for both validators", "F8.2")
-    report_missing(s.boot(offline=[s.c]), s.b, s.c)
-    s.certify(NULLIFY, 1).expect("certificate")
+    scenario = suite.case("A certificate is forwarded if its signer is unreachable for both validators", "F8.2")
+    scenario.boot(offline=[scenario.peer3])
+    receive_report(scenario, scenario.peer2, unreachable=[scenario.peer3])
+    scenario.nullify_views(1)
+    scenario.expect("certificate")
 
-    s = suite.case("A commitment certificate is forwarded", "F8.2")
-    quorum = samples.sign_quorum(SignatureKind.COMMITMENT, 1, samples.fill(1), sorted(s.others), genesis=s.genesis)
-    report_missing(s, s.b, s.c)
-    s.receive(s.a, CommitmentCertificate(0, 1, samples.fill(1), *quorum)).expect("commitment_certificate")
+    scenario = suite.case("A commitment certificate is forwarded", "F8.2")
+    height = 1
+    digest = samples.fill(1)
+    signers = sorted(scenario.others)
+    quorum = samples.sign_quorum(SignatureKind.COMMITMENT, height, digest, signers, genesis=scenario.genesis)
+    receive_report(scenario, scenario.peer2, unreachable=[scenario.peer3])
+    scenario.receive(scenario.peer1, CommitmentCertificate(0, height, digest, *quorum))
+    scenario.expect("commitment_certificate")
 
-    s = suite.negative("Nothing is forwarded because of a validator that is down", "F8.5")
-    report_missing(s.boot(offline=[s.c]), s.b, s.c)
-    s.propose(block := s.block(1)).expect("notarize")
-    s.vote([s.a, s.b], NOTARIZE, block).expect("finalize")
+    scenario = suite.negative("Nothing is forwarded because of a validator that is down", "F8.5")
+    scenario.boot(offline=[scenario.peer3])
+    receive_report(scenario, scenario.peer2, unreachable=[scenario.peer3])
+    block = scenario.propose_block(view=1)
+    scenario.expect("notarize")
+    scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
+    scenario.expect("finalize")
 
-    s = suite.case("A new report is answered with what its author has missed", "F8.3 F8.5", idle_ms=IDLE_MS)
-    s.commit().certify(NULLIFY, 2).propose(s.block(3))
-    report_missing(s, s.a, s.c).expect("certificate forwarded_proposal").expect_count("sent", 3)
-    report_missing(s.wait(1_000), s.a, s.c).expect()
+    scenario = suite.case("A new report is answered with what its author has missed", "F8.3 F8.5", idle_ms=IDLE_MS)
+    scenario.commit()
+    scenario.nullify_views(2)
+    scenario.propose_block(view=3)
+    receive_report(scenario, scenario.peer1, unreachable=[scenario.peer3])
+    scenario.expect("certificate forwarded_proposal")
+    scenario.expect_count("sent", 3)
+    scenario.wait(1_000)
+    receive_report(scenario, scenario.peer1, unreachable=[scenario.peer3])
+    scenario.expect_silence()
 
-    s = suite.negative("Forwarding ends with an empty report or with the connection", "F8.5", idle_ms=IDLE_MS)
-    report_missing(s, s.b, s.a)
-    report_missing(s, s.c, s.a)
-    report_missing(s.wait(1_000), s.b)
-    s.connect(s.c).hello(s.c).propose(s.block(1)).expect("notarize")
+    scenario = suite.negative("Forwarding ends with an empty report or with the connection", "F8.5", idle_ms=IDLE_MS)
+    receive_report(scenario, scenario.peer2, unreachable=[scenario.peer1])
+    receive_report(scenario, scenario.peer3, unreachable=[scenario.peer1])
+    scenario.wait(1_000)
+    receive_report(scenario, scenario.peer2, unreachable=[])
+    scenario.connect_with_hello(scenario.peer3)
+    scenario.propose_block(view=1)
+    scenario.expect("notarize")
 
-    s = suite.case("A peer that needs reports gets the signed ones of its unreachable validators", "F8.4")
-    report_missing(s, s.a, s.c)
-    s.receive(s.b, replace(make_report(s, s.b, [s.c]), signature=None))
-    report_missing(s, s.c, s.a, s.b, needs_reports=True).expect("link_report").expect_sent("author", s.a)
+    scenario = suite.case("A peer that needs reports gets the signed ones of its unreachable validators", "F8.4")
+    receive_report(scenario, scenario.peer1, unreachable=[scenario.peer3])
+    report = make_report(scenario, scenario.peer2, unreachable=[scenario.peer3])
+    scenario.receive(scenario.peer2, replace(report, signature=None))
+    receive_report(scenario, scenario.peer3, unreachable=[scenario.peer1, scenario.peer2], needs_reports=True)
+    scenario.expect("link_report")
+    scenario.expect_sent("author", scenario.peer1)
 
 
 def add_forwarded_proposals(suite: Suite) -> None:
     """Add the cases in which the validator receives a proposal from another peer than its leader."""
-    s = suite.case("A forwarded proposal gets a vote, and is forwarded further", "F8.6 F8.1")
-    report_missing(s.boot(offline=[s.a]), s.c, s.a)
-    forwarded = make_forwarded(s, s.block(1), s.a)
-    s.receive(s.b, forwarded).expect("notarize forwarded_proposal")
-    s.receive(s.c, forwarded).expect()
+    scenario = suite.case("A forwarded proposal gets a vote, and is forwarded further", "F8.6 F8.1")
+    scenario.boot(offline=[scenario.peer1])
+    receive_report(scenario, scenario.peer3, unreachable=[scenario.peer1])
+    block = scenario.make_block(view=1)
+    forward(scenario, block, signer=scenario.peer1, sender=scenario.peer2)
+    scenario.expect("notarize forwarded_proposal")
+    forward(scenario, block, signer=scenario.peer1, sender=scenario.peer3)
+    scenario.expect_silence()
 
-    s = suite.negative("A forwarder is not asked for batches while the leader is reachable", "L6", observe="fetches")
-    s.receive(s.b, make_forwarded(s, s.block(1, None, s.batch(s.c)), s.a))
-    s.expect_after(150, "fetch").expect_sent("to", s.a, s.c)
+    scenario = suite.negative(
+        "A forwarder is not asked for batches while the leader is reachable", "L6", observe="fetches"
+    )
+    block = scenario.make_block(view=1, tips=[scenario.make_batch(scenario.peer3)])
+    forward(scenario, block, signer=scenario.peer1, sender=scenario.peer2)
+    scenario.expect_after(150, "fetch")
+    scenario.expect_sent("to", scenario.peer1, scenario.peer3)
 
-    s = suite.case("A forwarded proposal waits for its certificates", "F8.6")
-    s.receive(s.c, make_forwarded(s, s.block(2), s.b)).expect()
-    s.certify(NULLIFY, 1).expect("notarize")
+    scenario = suite.case("A forwarded proposal waits for its certificates", "F8.6")
+    forward(scenario, scenario.make_block(view=2), signer=scenario.peer2, sender=scenario.peer3)
+    scenario.expect_silence()
+    scenario.nullify_views(1)
+    scenario.expect("notarize")
 
-    s = suite.negative("A forwarded proposal without the leader's signature is refused", "F8.7")
-    s.receive(s.b, make_forwarded(s, s.block(1), s.b)).expect(banned=[s.b])
+    scenario = suite.negative("A forwarded proposal without the leader's signature is refused", "F8.7")
+    forward(scenario, scenario.make_block(view=1), signer=scenario.peer2, sender=scenario.peer2)
+    scenario.expect(banned=[scenario.peer2])
 
-    s = suite.negative("A leader ignores a forwarded proposal for its own view", "F8.8", leads=1)
-    s.receive(s.b, make_forwarded(s, s.block(1), s.me)).expect()
+    scenario = suite.negative("A leader ignores a forwarded proposal for its own view", "F8.8", leads=1)
+    forward(scenario, scenario.make_block(view=1), signer=scenario.me, sender=scenario.peer2)
+    scenario.expect_silence()
 
 
 def add_confirmations(suite: Suite) -> None:
-    """Add the cases in which a validator with an old disk hears only `a` directly."""
+    """Add the cases in which a validator with an old disk hears only `peer1`, which forwards a report of `peer2`."""
 
-    def restart_late(scenario: Scenario) -> Scenario:
-        scenario.boot(offline=(scenario.b, scenario.c)).step({"wall_offset": 60_000}).restart()
-        return scenario.propose(scenario.block(1)).expect()
+    def restart_and_withhold_vote(scenario: Scenario) -> None:
+        scenario.restart_with_one_peer(age_ms=60_000)
+        scenario.propose_block(view=1)
+        scenario.expect_silence()
 
-    s = restart_late(suite.case("A forwarded report completes the quorum that a restarted validator needs", "F8.9"))
-    s.receive(s.a, make_report(s, s.b, [s.me])).expect("notarize")
+    def forward_report(scenario: Scenario, **changes: Any) -> None:
+        scenario.receive(scenario.peer1, make_report(scenario, scenario.peer2, unreachable=[scenario.me], **changes))
 
-    s = restart_late(suite.negative("A report from before the restart confirms nothing", "F8.9"))
-    s.receive(s.a, make_report(s, s.b, [s.me], time_ms=s.run.host.wall_ms - 1)).expect()
+    scenario = suite.case("A forwarded report completes the quorum that a restarted validator needs", "F8.9")
+    restart_and_withhold_vote(scenario)
+    forward_report(scenario)
+    scenario.expect("notarize")
 
-    s = restart_late(suite.negative("A report from a later view confirms nothing", "F8.9"))
-    s.receive(s.a, make_report(s, s.b, [s.me], view=2)).expect()
+    scenario = suite.negative("A report from before the restart confirms nothing", "F8.9")
+    restart_and_withhold_vote(scenario)
+    forward_report(scenario, time_ms=scenario.run.host.wall_ms - 1)
+    scenario.expect_silence()
 
-    s = restart_late(suite.negative("A report of a forgotten batch confirms nothing", "F8.9"))
-    s.receive(s.a, make_report(s, s.b, [s.me], positions=(1, 1, 1, 1))).expect()
+    scenario = suite.negative("A report from a later view confirms nothing", "F8.9")
+    restart_and_withhold_vote(scenario)
+    forward_report(scenario, view=2)
+    scenario.expect_silence()
 
-    s = restart_late(suite.negative("A forwarded report that has been altered is refused", "F8.10"))
-    s.receive(s.a, replace(make_report(s, s.b, [s.me], time_ms=0), time_ms=s.run.host.wall_ms)).expect(banned=[s.a])
+    scenario = suite.negative("A report of a forgotten batch confirms nothing", "F8.9")
+    restart_and_withhold_vote(scenario)
+    forward_report(scenario, positions=(1, 1, 1, 1))
+    scenario.expect_silence()
+
+    scenario = suite.negative("A forwarded report that has been altered is refused", "F8.10")
+    restart_and_withhold_vote(scenario)
+    old_report = make_report(scenario, scenario.peer2, unreachable=[scenario.me], time_ms=0)
+    scenario.receive(scenario.peer1, replace(old_report, time_ms=scenario.run.host.wall_ms))
+    scenario.expect(banned=[scenario.peer1])

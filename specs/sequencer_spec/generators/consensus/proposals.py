@@ -2,193 +2,340 @@
 
 from sequencer_spec.consensus.host import Record
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
-from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case, Json
 from sequencer_spec.generators.consensus.scenario import Suite
 from sequencer_spec.generators.obligations import containing, other_than
 from sequencer_spec.hashing import ZERO_DIGEST
 
 PROPOSES = "proposal notarize"
+"""What a leader sends when it proposes."""
 
 
 def list_cases() -> list[Case]:
     """Return the cases of `proposal_steps`."""
     suite = Suite()
-    for add_cases in (_add_parents, _add_cuts, _add_times, _add_support):
-        add_cases(suite)
+    _add_parents(suite)
+    _add_permissions(suite)
+    _add_tips(suite)
+    _add_limited_cuts(suite)
+    _add_pace(suite)
+    _add_idle_waits(suite)
+    _add_support(suite)
     return suite.list_cases()
 
 
 def _add_parents(suite: Suite) -> None:
-    s = suite.case("The leader extends the notarized block of the previous view", "P1.2 P3.1 P5.1", leads=2)
-    s.propose(block := s.block(1)).certify(NOTARIZE, block).expect_after(500, PROPOSES).expect_block(1)
+    """Add cases for the block that a leader extends. An idle leader proposes after 500 ms."""
+    scenario = suite.case("The leader extends the notarized block of the previous view", "P1.2 P3.1 P5.1", leads=2)
+    scenario.notarize_block(view=1)
+    scenario.expect_after(500, PROPOSES)
+    scenario.expect_block(parent_view=1)
 
-    s = suite.case("The leader extends the finalized block across nullified views", "P1.2 P3.1 P5.1")
-    s.commit().certify(NULLIFY, 2, 3).wait(500).expect_block(1)
+    scenario = suite.case("The leader extends the finalized block across nullified views", "P1.2 P3.1 P5.1")
+    scenario.commit()
+    scenario.nullify_views(2, 3)
+    scenario.wait(500)
+    scenario.expect_block(parent_view=1)
 
-    s = suite.case("A view that is both notarized and nullified supplies the parent", "P1.2", leads=3)
-    s.propose(block := s.block(1)).certify(NULLIFY, 1, 2).certify(NOTARIZE, block).wait(500).expect_block(1)
+    scenario = suite.case("A view that is both notarized and nullified supplies the parent", "P1.2", leads=3)
+    block = scenario.propose_block(view=1)
+    scenario.nullify_views(1, 2)
+    scenario.certify(NOTARIZE, block)
+    scenario.wait(500)
+    scenario.expect_block(parent_view=1)
 
-    s = suite.case("A long justification loses its oldest nullifications", "P3.1", max_justification_certificates=2)
-    s.commit().certify(NULLIFY, 2, 3).wait(500).expect_block(1)
+    scenario = suite.case(
+        "A long justification loses its oldest nullifications", "P3.1", max_justification_certificates=2
+    )
+    scenario.commit()
+    scenario.nullify_views(2, 3)
+    scenario.wait(500)
+    scenario.expect_block(parent_view=1)
 
-    s = suite.case("A leader that lacks a certificate requests it and then proposes", "P1.2", leads=3)
-    s.certify(NULLIFY, 2).expect("get_certificates").wait(100).certify(NULLIFY, 1).expect_after(400, PROPOSES)
+    scenario = suite.case("A leader that lacks a certificate requests it and then proposes", "P1.2", leads=3)
+    scenario.nullify_views(2)
+    scenario.expect("get_certificates")
+    scenario.wait(100)
+    scenario.nullify_views(1)
+    scenario.expect_after(400, PROPOSES)
 
-    s = suite.negative("A leader that cannot justify a parent nullifies and never proposes", "P6.1 P1.1", leads=3)
-    s.certify(NULLIFY, 2).expect_after(300, "nullify").certify(NULLIFY, 1).wait(500).expect()
+    scenario = suite.negative(
+        "A leader that cannot justify a parent nullifies and never proposes", "P6.1 P1.1", leads=3
+    )
+    scenario.nullify_views(2)
+    scenario.expect_after(300, "nullify")
+    scenario.nullify_views(1)
+    scenario.expect_silence_for(500)
 
-    s = suite.negative("A leader without the parent's header nullifies after one view timeout", "P6.1 V11.1", leads=2)
-    s.certify(NOTARIZE, s.block(1)).expect_after(300, "nullify")
+    scenario = suite.negative(
+        "A leader without the parent's header nullifies after one view timeout", "P6.1 V11.1", leads=2
+    )
+    scenario.certify(NOTARIZE, scenario.make_block(view=1))
+    scenario.expect_after(300, "nullify")
 
-    s = suite.negative("A leader does not propose again after a restart", "P1.1 P5.2 X4.1", leads=1)
-    s.wait(500).restart().push(s.batch(s.a)).expect().wait(1000).expect()
 
-    s = suite.negative("A leader does not propose again when more batches arrive", "P5.2 X4.1", leads=1)
-    s.push(s.batch(s.a)).expect(PROPOSES).push(s.batch(s.b)).expect().wait(1000).expect()
+def _add_permissions(suite: Suite) -> None:
+    """Add cases which show that only a view's leader proposes, and at most once."""
+    scenario = suite.negative("A leader does not propose again after a restart", "P1.1 P5.2 X4.1", leads=1)
+    scenario.wait(500)
+    scenario.restart()
+    scenario.push_batch(scenario.peer1)
+    scenario.expect_silence()
+    scenario.expect_silence_for(1000)
 
-    s = suite.negative("A leader with a logged nullify vote does not propose", "P1.1", leads=1)
-    s.boot([Record(NULLIFY, 0, 1, ZERO_DIGEST)]).wait(1000).expect()
+    scenario = suite.negative("A leader does not propose again when more batches arrive", "P5.2 X4.1", leads=1)
+    scenario.push_batch(scenario.peer1)
+    scenario.expect(PROPOSES)
+    scenario.push_batch(scenario.peer2)
+    scenario.expect_silence()
+    scenario.expect_silence_for(1000)
 
-    s = suite.negative("A validator does not propose in another leader's view", "E7.1")
-    s.push(s.batch(s.a)).wait(1000).expect()
+    scenario = suite.negative("A leader with a logged nullify vote does not propose", "P1.1", leads=1)
+    scenario.boot(log=[Record(NULLIFY, epoch=0, number=1, digest=ZERO_DIGEST)])
+    scenario.expect_silence_for(1000)
+
+    scenario = suite.negative("A validator does not propose in another leader's view", "E7.1")
+    scenario.push_batch(scenario.peer1)
+    scenario.expect_silence_for(1000)
 
     for view in (2, 3):
-        s = suite.case(
-            f"The weighted schedule decides who proposes in view {view}", "E7.1", leads=view, powers=(3, 1, 2, 2, 1)
-        )
-        s.certify(NULLIFY, *range(1, view)).expect_after(500, PROPOSES)
+        name = f"The weighted schedule decides who proposes in view {view}"
+        scenario = suite.case(name, "E7.1", leads=view, powers=(3, 1, 2, 2, 1))
+        scenario.nullify_views(*range(1, view))
+        scenario.expect_after(500, PROPOSES)
 
 
-def _add_cuts(suite: Suite) -> None:
-    s = suite.case("The cut has the highest held tip of each lane, up to max_lane_advance", "P2 X7.1", leads=2)
-    s.push(*(long := s.chain(s.a, 5)), other := s.batch(s.c)).certify(NULLIFY, 1).expect_block(0, long[3], other)
-    s.forbid("X7.1", sent=_proposal_with(containing(len(long))))
+def _add_tips(suite: Suite) -> None:
+    """Add cases for the tips that a leader takes from well-behaved lanes."""
+    scenario = suite.case("The cut has the highest held tip of each lane, up to max_lane_advance", "P2 X7.1", leads=2)
+    lane = scenario.push_lane(scenario.peer1, length=5)
+    other_batch = scenario.push_batch(scenario.peer3)
+    scenario.nullify_views(1)
+    scenario.expect_block(parent_view=0, tips=[lane[3], other_batch])
+    scenario.forbid("X7.1", sent=_proposal_with(containing(len(lane))))
 
-    s = suite.negative("A batch behind a gap is not proposed", "P2", leads=2)
-    s.push((lane := s.chain(s.a, 3))[0], lane[2]).announce(s.others, lane[2]).certify(NULLIFY, 1).expect_block(
-        0, lane[0]
-    )
+    scenario = suite.negative("A batch behind a gap is not proposed", "P2", leads=2)
+    lane = scenario.make_lane(scenario.peer1, length=3)
+    scenario.push(lane[0], lane[2])
+    scenario.announce(scenario.others, lane[2])
+    scenario.nullify_views(1)
+    scenario.expect_block(parent_view=0, tips=[lane[0]])
 
-    s = suite.case("An optimistic tip is proposed three views above the finalized one", "P2", leads=3)
-    s.push(batch := s.batch(s.a)).certify(NULLIFY, 1, 2).expect_block(0, batch)
+    scenario = suite.case("An optimistic tip is proposed three views above the finalized one", "P2", leads=3)
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.nullify_views(1, 2)
+    scenario.expect_block(parent_view=0, tips=[batch])
 
-    s = suite.negative(
+    scenario = suite.negative(
         "Four views above the finalized one, only one supported batch per lane is proposed", "P2 L9.3 L5.1"
     )
-    s.push(*(lane := s.chain(s.a, 2)), s.batch(s.b)).announce([s.a, s.b], lane[1])
-    s.certify(NULLIFY, 1, 2, 3).expect_block(0, lane[0])
+    lane = scenario.push_lane(scenario.peer1, length=2)
+    scenario.push_batch(scenario.peer2)
+    scenario.announce([scenario.peer1, scenario.peer2], lane[1])
+    scenario.nullify_views(1, 2, 3)
+    scenario.expect_block(parent_view=0, tips=[lane[0]])
 
-    s = suite.case("The leader's own batch needs no HAVEs", "P2")
-    s.submit(0).certify(NULLIFY, 1, 2, 3).expect_block(0, *s.own_batches)
+    scenario = suite.case("The leader's own batch needs no HAVEs", "P2")
+    scenario.submit(0)
+    scenario.nullify_views(1, 2, 3)
+    scenario.expect_block(parent_view=0, tips=scenario.own_batches)
 
-    s = suite.negative("A forked lane is not advanced", "L8.1", leads=2)
-    owner = s.boot_without_lane().a
-    peers = [peer for peer in s.others if peer != owner]
-    s.push(batch := s.batch(owner), s.batch(owner, item_count=1), other := s.batch(peers[0])).announce(peers, batch)
-    s.certify(NULLIFY, 1).expect_block(0, other)
 
-    s = suite.negative("A lane that a weak quorum reports as late gets no optimistic tip", "L8 P2", leads=2)
-    s.announce([s.b], late=sorted([s.a, s.c])).announce([s.c], late=[s.a]).push(s.batch(s.a), other := s.batch(s.c))
-    s.certify(NULLIFY, 1).expect_block(0, other)
+def _add_limited_cuts(suite: Suite) -> None:
+    """Add cases in which a lane has misbehaved, or the leader's delivery or certification lags."""
+    scenario = suite.negative("A forked lane is not advanced", "L8.1", leads=2)
+    scenario.boot_without_lane()
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.push(scenario.make_fork(scenario.peer1))
+    other_batch = scenario.push_batch(scenario.peer2)
+    scenario.announce([scenario.peer2, scenario.peer3], batch)
+    scenario.nullify_views(1)
+    scenario.expect_block(parent_view=0, tips=[other_batch])
 
-    s = suite.negative("A throttled lane is advanced by one batch", "L9.1", leads=3, max_delivery_lag=1)
-    s.push(*(spam := s.chain(s.a, 3, payload=encode([b""]))), *(clean := s.chain(s.b, 2)))
-    s.commit(spam[0]).commit().expect_block(2, spam[1], clean[1])
+    scenario = suite.negative("A lane that a weak quorum reports as late gets no optimistic tip", "L8 P2", leads=2)
+    scenario.announce([scenario.peer2], late=sorted([scenario.peer1, scenario.peer3]))
+    scenario.announce([scenario.peer3], late=[scenario.peer1])
+    scenario.push_batch(scenario.peer1)
+    other_batch = scenario.push_batch(scenario.peer3)
+    scenario.nullify_views(1)
+    scenario.expect_block(parent_view=0, tips=[other_batch])
 
-    s = suite.negative("A leader whose delivery lags proposes its parent's cut", "O1.1", leads=3, max_delivery_lag=1)
-    s.commit(s.batch(s.a)).commit().push(s.batch(s.b)).expect_after(500, PROPOSES).expect_block(2)
-    s.forbid("O1.1", sent=_proposal_with(other_than([tip.position for tip in s.head.cut])))
+    scenario = suite.negative("A throttled lane is advanced by one batch", "L9.1", leads=3, max_delivery_lag=1)
+    spam_lane = scenario.make_spam_lane(scenario.peer1, length=3)
+    clean_lane = scenario.make_lane(scenario.peer2, length=2)
+    scenario.push(*spam_lane, *clean_lane)
+    scenario.commit(spam_lane[0])
+    scenario.commit()
+    scenario.expect_block(parent_view=2, tips=[spam_lane[1], clean_lane[1]])
 
-    s = suite.case(
+    scenario = suite.negative(
+        "A leader whose delivery lags proposes its parent's cut", "O1.1", leads=3, max_delivery_lag=1
+    )
+    scenario.commit(scenario.make_batch(scenario.peer1))
+    scenario.commit()
+    scenario.push_batch(scenario.peer2)
+    scenario.expect_after(500, PROPOSES)
+    scenario.expect_block(parent_view=2, tips=[])
+    scenario.forbid("O1.1", sent=_proposal_with(other_than([tip.position for tip in scenario.head.cut])))
+
+    scenario = suite.case(
         "A leader whose delivery lags by exactly the limit proposes batches", "O1.1", leads=2, max_delivery_lag=1
     )
-    s.commit(s.batch(s.a)).push(s.batch(s.b)).step({"time": 499}).expect(PROPOSES)
+    scenario.commit(scenario.make_batch(scenario.peer1))
+    scenario.push_batch(scenario.peer2)
+    scenario.wait(499)
+    scenario.expect(PROPOSES)
 
     name = "A leader with too many uncertified signed heights proposes its parent's cut"
-    s = suite.negative(name, "E2.5", leads=2, max_uncertified_commitments=1)
-    s.commit(time_ms=s.root.time_ms + 200).push(s.batch(s.b)).expect_after(500, PROPOSES).expect_block(1)
+    scenario = suite.negative(name, "E2.5", leads=2, max_uncertified_commitments=1)
+    scenario.commit_signed_height()
+    scenario.push_batch(scenario.peer2)
+    scenario.expect_after(500, PROPOSES)
+    scenario.expect_block(parent_view=1, tips=[])
 
 
-def _add_times(suite: Suite) -> None:
-    s = suite.case("An idle leader proposes an empty block with the wall clock's time", "P4 P5.1 P5.3", leads=1)
-    s.step({"wall_offset": 7_000}).expect_after(500, PROPOSES)
+def _add_pace(suite: Suite) -> None:
+    """Add cases for the timestamp of a proposal, and for the least time since its parent's."""
+    scenario = suite.case("An idle leader proposes an empty block with the wall clock's time", "P4 P5.1 P5.3", leads=1)
+    scenario.step({"wall_offset": 7_000})
+    scenario.expect_after(500, PROPOSES)
 
-    s = suite.case("A leader whose clock is behind adds 1 ms to the parent's time", "P5.3 G5.4", leads=1)
-    s.step({"wall_offset": -7_000}).expect_after(500, PROPOSES)
+    scenario = suite.case("A leader whose clock is behind adds 1 ms to the parent's time", "P5.3 G5.4", leads=1)
+    scenario.step({"wall_offset": -7_000})
+    scenario.expect_after(500, PROPOSES)
 
-    s = suite.case("A batch is proposed at once after an empty parent", "P4", leads=2)
-    s.commit().push(s.batch(s.a)).expect(PROPOSES)
+    scenario = suite.case("A batch is proposed at once after an empty parent", "P4", leads=2)
+    scenario.commit()
+    scenario.push_batch(scenario.peer1)
+    scenario.expect(PROPOSES)
 
-    for count, pace_ms in ((1, 50), (2, 100), (4, 150)):
-        s = suite.case(f"The pace is {pace_ms} ms after a parent that advanced a lane by {count}", "P4", leads=2)
-        s.push(*(lane := s.chain(s.a, count + 1))).wait(20).propose(block := s.block(1, None, lane[-2]))
-        s.wait(10).certify(NOTARIZE, block).expect_after(pace_ms - 10, PROPOSES).expect_block(1, lane[-1])
+    pace_ms_by_advance = {1: 50, 2: 100, 4: 150}
+    for advance, pace_ms in pace_ms_by_advance.items():
+        scenario = suite.case(
+            f"The pace is {pace_ms} ms after a parent that advanced a lane by {advance}", "P4", leads=2
+        )
+        lane = scenario.push_lane(scenario.peer1, length=advance + 1)
+        scenario.wait(20)
+        block = scenario.propose_block(view=1, tips=[lane[-2]])
+        scenario.wait(10)
+        scenario.certify(NOTARIZE, block)
+        scenario.expect_after(pace_ms - 10, PROPOSES)
+        scenario.expect_block(parent_view=1, tips=[lane[-1]])
 
-    s = suite.case("An interactive network proposes its first block at once", "P4", leads=2, is_development=True)
-    s.certify(NULLIFY, 1).expect(PROPOSES).expect_block(0)
+    scenario = suite.case("An interactive network proposes its first block at once", "P4", leads=2, is_development=True)
+    scenario.nullify_views(1)
+    scenario.expect(PROPOSES)
+    scenario.expect_block(parent_view=0)
 
-    s = suite.case(
+    scenario = suite.case(
         "An interactive network ends the pace when a lone batch is final", "P4", leads=2, is_development=True
     )
-    s.push(*(lane := s.chain(s.a, 2))).propose(block := s.block(1, None, lane[0])).certify(NOTARIZE, block)
-    s.wait(10).certify(FINALIZE, block).expect(PROPOSES).expect_block(1, lane[1])
+    lane = scenario.push_lane(scenario.peer1, length=2)
+    block = scenario.notarize_block(view=1, tips=[lane[0]])
+    scenario.wait(10)
+    scenario.certify(FINALIZE, block)
+    scenario.expect(PROPOSES)
+    scenario.expect_block(parent_view=1, tips=[lane[1]])
 
-    for name, count, is_development in (
-        ("An interactive network keeps the pace after two final batches", 2, True),
-        ("A public network keeps the pace after a lone final batch", 1, False),
-    ):
-        s = suite.negative(name, "P4", leads=2, is_development=is_development)
-        s.push(*(lane := s.chain(s.a, count + 1))).commit(lane[-2]).expect_after(50 * count, PROPOSES)
+    scenario = suite.negative(
+        "An interactive network keeps the pace after two final batches", "P4", leads=2, is_development=True
+    )
+    lane = scenario.push_lane(scenario.peer1, length=3)
+    scenario.commit(lane[1])
+    scenario.expect_after(100, PROPOSES)
 
-    s = suite.case("A leader that lacks a weakly held batch proposes after one view timeout", "P4", leads=1)
-    s.announce([s.a, s.b], s.batch(s.a)).expect_after(300, PROPOSES).expect_block(0)
+    scenario = suite.negative("A public network keeps the pace after a lone final batch", "P4", leads=2)
+    lane = scenario.push_lane(scenario.peer1, length=2)
+    scenario.commit(lane[0])
+    scenario.expect_after(50, PROPOSES)
 
-    s = suite.negative("One HAVE does not shorten the idle wait", "P4", leads=1)
-    s.announce([s.a], s.batch(s.a)).propose(s.block(2)).expect_after(500, PROPOSES)
 
-    s = suite.case("A weakly held batch does not delay the proposal beyond idle_ms", "P4", leads=1, idle_ms=100)
-    s.announce([s.a, s.b], s.batch(s.a)).expect_after(100, PROPOSES)
+def _add_idle_waits(suite: Suite) -> None:
+    """Add cases for what makes a leader propose before or after `idle_ms`."""
+    scenario = suite.case("A leader that lacks a weakly held batch proposes after one view timeout", "P4", leads=1)
+    scenario.announce([scenario.peer1, scenario.peer2], scenario.make_batch(scenario.peer1))
+    scenario.expect_after(300, PROPOSES)
+    scenario.expect_block(parent_view=0, tips=[])
 
-    s = suite.negative("A short idle_ms does not shorten the pace", "P4", leads=2, idle_ms=20)
-    s.push(*(lane := s.chain(s.a, 2))).commit(lane[0]).expect_after(50, PROPOSES)
+    scenario = suite.negative("One HAVE does not shorten the idle wait", "P4", leads=1)
+    scenario.announce([scenario.peer1], scenario.make_batch(scenario.peer1))
+    scenario.propose_block(view=2)
+    scenario.expect_after(500, PROPOSES)
+
+    scenario = suite.case("A weakly held batch does not delay the proposal beyond idle_ms", "P4", leads=1, idle_ms=100)
+    scenario.announce([scenario.peer1, scenario.peer2], scenario.make_batch(scenario.peer1))
+    scenario.expect_after(100, PROPOSES)
+
+    scenario = suite.negative("A short idle_ms does not shorten the pace", "P4", leads=2, idle_ms=20)
+    lane = scenario.push_lane(scenario.peer1, length=2)
+    scenario.commit(lane[0])
+    scenario.expect_after(50, PROPOSES)
 
     name = "A weakly held batch does not shorten the idle wait while commitments are uncertified"
-    s = suite.negative(name, "P4", leads=2, max_uncertified_commitments=1)
-    s.commit(time_ms=s.root.time_ms + 200).announce([s.a, s.b], s.batch(s.a)).expect_after(500, PROPOSES)
+    scenario = suite.negative(name, "P4", leads=2, max_uncertified_commitments=1)
+    scenario.commit_signed_height()
+    scenario.announce([scenario.peer1, scenario.peer2], scenario.make_batch(scenario.peer1))
+    scenario.expect_after(500, PROPOSES)
 
-    s = suite.case("An interactive leader proposes a batch at once after a restart", "P4", leads=2, is_development=True)
-    s.commit(time_ms=s.root.time_ms + 200).restart().push(s.batch(s.a)).expect(PROPOSES)
+    scenario = suite.case(
+        "An interactive leader proposes a batch at once after a restart", "P4", leads=2, is_development=True
+    )
+    scenario.commit_signed_height()
+    scenario.restart()
+    scenario.push_batch(scenario.peer1)
+    scenario.expect(PROPOSES)
 
 
 def _add_support(suite: Suite) -> None:
-    s = suite.case("HAVEs for different positions support the lower one", "L5.1 P2")
-    s.push(*(lane := s.chain(s.a, 3))).announce([s.a], lane[1]).announce([s.b], lane[0]).certify(
-        NULLIFY, 1, 2, 3
-    ).expect_block(0, lane[0])
+    """Add cases for the HAVEs that a tip needs in view 4 or in a late lane."""
+    scenario = suite.case("HAVEs for different positions support the lower one", "L5.1 P2")
+    lane = scenario.push_lane(scenario.peer1, length=3)
+    scenario.announce([scenario.peer1], lane[1])
+    scenario.announce([scenario.peer2], lane[0])
+    scenario.nullify_views(1, 2, 3)
+    scenario.expect_block(parent_view=0, tips=[lane[0]])
 
-    s = suite.negative("Two HAVEs of one peer and a HAVE for a fork do not support a tip", "L5.1 P2")
-    lane = s.chain(s.a, 2)
-    s.announce([s.a], lane[0]).announce([s.a], lane[1]).announce([s.b], s.batch(s.a, item_count=1)).push(*lane)
-    s.certify(NULLIFY, 1, 2, 3).wait(300).expect_block(0)
+    scenario = suite.negative("Two HAVEs of one peer and a HAVE for a fork do not support a tip", "L5.1 P2")
+    lane = scenario.make_lane(scenario.peer1, length=2)
+    scenario.announce([scenario.peer1], lane[0])
+    scenario.announce([scenario.peer1], lane[1])
+    scenario.announce([scenario.peer2], scenario.make_fork(scenario.peer1))
+    scenario.push(*lane)
+    scenario.nullify_views(1, 2, 3)
+    scenario.wait(300)
+    scenario.expect_block(parent_view=0, tips=[])
 
-    s = suite.case("HAVEs that arrive before their batch support it", "L5 P2")
-    s.certify(NULLIFY, 1, 2, 3).announce([s.a, s.b], batch := s.batch(s.a)).push(batch).expect_block(0, batch)
+    scenario = suite.case("HAVEs that arrive before their batch support it", "L5 P2")
+    scenario.nullify_views(1, 2, 3)
+    batch = scenario.make_batch(scenario.peer1)
+    scenario.announce([scenario.peer1, scenario.peer2], batch)
+    scenario.push(batch)
+    scenario.expect_block(parent_view=0, tips=[batch])
 
-    s = suite.negative("A lane whose supported tip is below the parent's does not move back", "P2 X7.1")
-    s.push(*(lane := s.chain(s.a, 3))).announce(s.others, lane[0]).propose(parent := s.block(1, None, lane[1]))
-    s.certify(NOTARIZE, parent).certify(NULLIFY, 2, 3).wait(500).expect_block(1)
-    s.forbid("X7.1", sent=_proposal_with(containing(1)))
+    scenario = suite.negative("A lane whose supported tip is below the parent's does not move back", "P2 X7.1")
+    lane = scenario.push_lane(scenario.peer1, length=3)
+    scenario.announce(scenario.others, lane[0])
+    scenario.notarize_block(view=1, tips=[lane[1]])
+    scenario.nullify_views(2, 3)
+    scenario.wait(500)
+    scenario.expect_block(parent_view=1, tips=[])
+    scenario.forbid("X7.1", sent=_proposal_with(containing(1)))
 
-    s = suite.negative("A lane that delayed the validator's own vote gets no optimistic tip", "L8 P2", leads=2)
-    s.propose(s.block(1, None, batch := s.batch(s.b))).wait(150).push(batch).certify(NULLIFY, 1).expect_after(
-        500, PROPOSES
-    ).expect_block(0)
+    scenario = suite.negative("A lane that delayed the validator's own vote gets no optimistic tip", "L8 P2", leads=2)
+    batch = scenario.make_batch(scenario.peer2)
+    scenario.propose_block(view=1, tips=[batch])
+    scenario.wait(150)
+    scenario.push(batch)
+    scenario.nullify_views(1)
+    scenario.expect_after(500, PROPOSES)
+    scenario.expect_block(parent_view=0, tips=[])
 
-    s = suite.case("A late lane gets optimistic tips again after 64 finalized blocks", "L8 P2")
-    s.announce([s.b, s.c], late=[s.a]).commit_many(64).certify(NULLIFY, 86, 87).push(
-        batch := s.batch(s.a)
-    ).expect_block(85, batch)
+    scenario = suite.case("A late lane gets optimistic tips again after 64 finalized blocks", "L8 P2")
+    scenario.announce([scenario.peer2, scenario.peer3], late=[scenario.peer1])
+    scenario.commit_without_proposals(count=64)
+    scenario.nullify_views(86, 87)
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.expect_block(parent_view=85, tips=[batch])
 
 
 def _proposal_with(positions: Json) -> Json:

@@ -8,11 +8,11 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from sequencer_spec import peer_messages as messages
-from sequencer_spec.consensus.host import Record
-from sequencer_spec.consensus.voting import FINALIZE, NULLIFY, PROPOSAL
+from sequencer_spec.consensus.host import HAVE_RECORD, Record
+from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Json, to_hex
@@ -26,6 +26,10 @@ from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal, Ti
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
+
+FORGED_SIGNATURE = bytes(64)
+HAVE_DELAY_MS = 12
+"""How long the first HAVE waits, which is a sixteenth of the default `have_interval_ms` (L4)."""
 
 
 def make_genesis(
@@ -46,6 +50,12 @@ def make_genesis(
     return add_l1(genesis) if has_l1 else genesis
 
 
+def make_have_record(batch: Batch) -> Record:
+    """Return the entry of the vote log which says that this batch was announced at its position (L4)."""
+    header = batch.header
+    return Record(HAVE_RECORD, header.epoch, number=header.lane << 48 | header.position, digest=batch.digest)
+
+
 def _get_view_and_digest(subject: BlockHeader | int) -> tuple[int, bytes]:
     """Return what a vote on a block, or on a view without a block, signs."""
     if isinstance(subject, int):
@@ -54,7 +64,12 @@ def _get_view_and_digest(subject: BlockHeader | int) -> tuple[int, bytes]:
 
 
 class Scenario(ObligationRecorder):
-    """One case. `me` is the validator under test, and `a`, `b` and `c` are the first other leaders from view 1 on."""
+    """The steps of one case, which the model performs as they are added.
+
+    `me` is the validator under test, and `others` are its peers in the order in which they first lead. The first three
+    are also called `peer1`, `peer2` and `peer3`. By default, they lead the views 1, 2 and 3, and `me` leads view 4.
+    `root` is the genesis header, and `head` the last block that `commit` has finalized.
+    """
 
     def __init__(
         self, leads: int = 4, powers: Sequence[int] = (1, 1, 1, 1), observe: str = "consensus", **parameters: Any
@@ -67,7 +82,7 @@ class Scenario(ObligationRecorder):
         self.leader = self.genesis.committee.get_leader
         self.me = self.leader(leads)
         self.others = [peer for peer in dict.fromkeys(map(self.leader, range(1, 64))) if peer != self.me]
-        self.a, self.b, self.c = self.others[:3]
+        self.peer1, self.peer2, self.peer3 = self.others[:3]
         self.input: Json = {
             "genesis": to_hex(encode(self.genesis)),
             "validator": self.me,
@@ -84,7 +99,7 @@ class Scenario(ObligationRecorder):
         batches: Iterable[Batch] = (),
         offline: Iterable[int] = (),
         blocks: Iterable[FinalizedBlock] = (),
-    ) -> Scenario:
+    ) -> None:
         """Set the state from which the validator starts, before the first step."""
         records = [record._asdict() | {"number": str(record.number), "digest": to_hex(record.digest)} for record in log]
         state = {
@@ -96,9 +111,15 @@ class Scenario(ObligationRecorder):
         self.input |= {name: value for name, value in state.items() if value}
         self.run = Run(self.input)
         self.result = self.run.start
-        return self
 
-    def boot_without_lane(self, batches: Iterable[Batch] = ()) -> Scenario:
+    def boot_with_lane(self, *, length: int, offline: Iterable[int] = ()) -> list[Batch]:
+        """Start with stored and logged batches of the validator's own lane, and return them."""
+        lane = self.make_lane(self.me, length=length)
+        log = [Record(SignatureKind.BATCH_HEADER, 0, batch.header.position, batch.digest) for batch in lane]
+        self.boot(log=log, batches=lane, offline=offline)
+        return lane
+
+    def boot_without_lane(self, batches: Iterable[Batch] = ()) -> None:
         """Start with peers that send no HELLO, so that the validator may not create a batch (D3).
 
         A leader that holds evidence would otherwise add an accusation to its block (K3), which the model does not do.
@@ -106,7 +127,6 @@ class Scenario(ObligationRecorder):
         self.boot(batches=batches, offline=self.others)
         for peer in self.others:
             self.connect(peer)
-        return self
 
     # Objects
 
@@ -114,7 +134,9 @@ class Scenario(ObligationRecorder):
         """Return a validator's signature."""
         return samples.sign_digest(signer, kind, number, digest, epoch, self.genesis)
 
-    def block(self, view: int, parent: BlockHeader | None = None, *tips: Batch, **changes: Any) -> BlockHeader:
+    def make_block(
+        self, *, view: int, parent: BlockHeader | None = None, tips: Sequence[Batch] = (), **changes: Any
+    ) -> BlockHeader:
         """Return a child of `parent`, or of the last committed block, that advances the lanes to `tips`."""
         parent = parent or self.head
         new = {batch.header.lane: Tip(batch.header.position, batch.digest) for batch in tips}
@@ -131,7 +153,13 @@ class Scenario(ObligationRecorder):
         )
         return replace(header, **changes)
 
-    def batch(self, lane: int, parent: Batch | None = None, payload: bytes = encode(()), **changes: Any) -> Batch:
+    def make_rival_block(self) -> BlockHeader:
+        """Return a valid block of view 1 that differs from the default one in its timestamp."""
+        return self.make_block(view=1, time_ms=self.root.time_ms + 2)
+
+    def make_batch(
+        self, lane: int, *, parent: Batch | None = None, payload: bytes = encode(()), **changes: Any
+    ) -> Batch:
         """Return a signed batch, which is empty by default."""
         position = parent.header.position + 1 if parent else 1
         digest = parent.digest if parent else ZERO_DIGEST
@@ -148,14 +176,26 @@ class Scenario(ObligationRecorder):
         signature = self.sign(lane, SignatureKind.BATCH_HEADER, header.position, header.digest, header.epoch)
         return Batch(header, signature, payload)
 
-    def chain(self, lane: int, length: int, **changes: Any) -> list[Batch]:
-        """Return a lane's first batches. `changes` to the first one give a fork."""
-        batches = [self.batch(lane, **changes)]
+    def make_fork(self, lane: int, *, parent: Batch | None = None) -> Batch:
+        """Return a signed batch that conflicts with the default one at its position."""
+        return self.make_batch(lane, parent=parent, item_count=1)
+
+    def make_lane(self, lane: int, *, length: int, **changes: Any) -> list[Batch]:
+        """Return a lane's first batches. `changes` apply to the first one."""
+        batches = [self.make_batch(lane, **changes)]
         while len(batches) < length:
-            batches.append(self.batch(lane, batches[-1]))
+            batches.append(self.make_batch(lane, parent=batches[-1]))
         return batches
 
-    def certificate(
+    def make_forked_lane(self, lane: int, *, length: int) -> list[Batch]:
+        """Return batches that conflict with those of `make_lane` at every position."""
+        return self.make_lane(lane, length=length, item_count=1)
+
+    def make_spam_lane(self, lane: int, *, length: int) -> list[Batch]:
+        """Return batches of which the first has an undecodable item, so that its execution throttles the lane (L9)."""
+        return self.make_lane(lane, length=length, payload=encode([b""]))
+
+    def make_certificate(
         self, kind: VoteKind, subject: BlockHeader | int, signers: Sequence[int] = (), epoch: int = 0
     ) -> Certificate:
         """Return a certificate for a block or a view, by default signed by all peers."""
@@ -193,16 +233,15 @@ class Scenario(ObligationRecorder):
 
     # Steps
 
-    def step(self, step: Json) -> Scenario:
+    def step(self, step: Json) -> None:
         """Add a step and perform it."""
         step = step | self.served
         self.served = {}
         self.steps.append(step)
         self._last_result += 1
         self.result = self.run.step(step)
-        return self
 
-    def receive(self, peer: int, message: Any, comment: str = "") -> Scenario:
+    def receive(self, peer: int, message: Any, comment: str = "") -> None:
         """Deliver a message."""
         comment = name_certificate(message) if isinstance(message, Certificate) else comment or type(message).__name__
         text = write_message(message)
@@ -210,155 +249,220 @@ class Scenario(ObligationRecorder):
         if isinstance(message, Batch) and message.payload == bytes(len(message.payload)):
             zeros = len(message.payload)
             step |= {"message": text[: len(text) - 2 * zeros], "zeros": zeros}
-        return self.step(step)
+        self.step(step)
 
-    def respond(self, *batches: Batch) -> Scenario:
-        """Deliver a response with batches of one lane."""
-        return self.receive(self.a, messages.Batches(batches[0].header.lane, batches))
+    def respond(self, *batches: Batch, sender: int | None = None) -> None:
+        """Deliver a response with batches of one lane, by default from `peer1`."""
+        sender = self.peer1 if sender is None else sender
+        self.receive(sender, messages.Batches(batches[0].header.lane, batches))
 
-    def serve(self, holders: Sequence[int], header: BlockHeader) -> Scenario:
+    def respond_with_headers(self, *headers: BlockHeader) -> None:
+        """Deliver a response with block headers from `peer1`."""
+        self.receive(self.peer1, messages.BlockHeaders(headers))
+
+    def serve(self, holders: Sequence[int], header: BlockHeader) -> None:
         """Let the peers answer requests for a header during the next step."""
         self.served = {"holders": sorted(holders), "header": to_hex(encode(header))}
-        return self
 
     def propose(
         self, header: BlockHeader, *justification: Certificate, sender: int | None = None, signer: int | None = None
-    ) -> Scenario:
+    ) -> None:
         """Deliver a proposal, which the leader signs and sends by default."""
         sender = self.leader(header.view) if sender is None else sender
-        signature = self.sign(sender if signer is None else signer, PROPOSAL, header.view, header.digest, header.epoch)
-        comment = (
-            f"proposal {header.view} on view {header.parent_view}, positions {[tip.position for tip in header.cut]}"
-        )
-        return self.receive(sender, Proposal(header, justification, signature), comment)
+        signer = sender if signer is None else signer
+        signature = self.sign(signer, PROPOSAL, header.view, header.digest, header.epoch)
+        positions = [tip.position for tip in header.cut]
+        comment = f"proposal {header.view} on view {header.parent_view}, positions {positions}"
+        self.receive(sender, Proposal(header, justification, signature), comment)
 
-    def vote(self, peers: Sequence[int], kind: VoteKind, subject: BlockHeader | int, **changes: Any) -> Scenario:
-        """Deliver a vote from each of the peers."""
+    def propose_block(self, *, view: int, **fields: Any) -> BlockHeader:
+        """Deliver the leader's proposal of a new block, and return the block. The fields are those of `make_block`."""
+        header = self.make_block(view=view, **fields)
+        self.propose(header)
+        return header
+
+    def notarize_block(self, *, view: int, **fields: Any) -> BlockHeader:
+        """Deliver the proposal of a new block and its notarization, and return the block."""
+        header = self.propose_block(view=view, **fields)
+        self.certify(NOTARIZE, header)
+        return header
+
+    def vote(self, peers: Sequence[int], kind: VoteKind, subject: BlockHeader | int, **changes: Any) -> None:
+        """Deliver a vote for a block or a view from each of the peers."""
         for peer in peers:
             vote = self.make_vote(peer, kind, subject, **changes)
             self.receive(peer, vote, f"{kind.name.lower()} {vote.view}")
-        return self
 
-    def certify(self, kind: VoteKind, *subjects: BlockHeader | int) -> Scenario:
-        """Deliver a certificate of all peers for each block or view."""
-        for subject in subjects:
-            self.receive(self.a, self.certificate(kind, subject))
-        return self
+    def certify(
+        self, kind: VoteKind, subject: BlockHeader | int, *, signers: Sequence[int] = (), sender: int | None = None
+    ) -> None:
+        """Deliver a certificate for a block or a view. By default, all peers sign it and `peer1` sends it."""
+        sender = self.peer1 if sender is None else sender
+        self.receive(sender, self.make_certificate(kind, subject, signers))
 
-    def commit(self, *tips: Batch, **changes: Any) -> Scenario:
-        """Deliver a proposal for the current view and its finalization."""
-        self.head = self.block(self.result["view"], None, *tips, **changes)
-        return self.propose(self.head).certify(FINALIZE, self.head)
+    def nullify_views(self, *views: int) -> None:
+        """Deliver the nullification of each view."""
+        for view in views:
+            self.certify(NULLIFY, view)
 
-    def commit_many(self, count: int, *tips: Batch) -> Scenario:
+    def commit(self, *tips: Batch, **changes: Any) -> None:
+        """Deliver a proposal for the current view that advances the lanes to `tips`, and its finalization."""
+        self.head = self.propose_block(view=self.result["view"], tips=tips, **changes)
+        self.certify(FINALIZE, self.head)
+
+    def commit_signed_height(self) -> None:
+        """Commit an empty block that starts the next commitment interval (E2), so that it survives a restart."""
+        interval_ms = self.genesis.parameters.commitment_interval_ms
+        self.commit(time_ms=(self.head.time_ms // interval_ms + 1) * interval_ms)
+
+    def commit_without_proposals(self, *tips: Batch, count: int = 1) -> None:
         """Finalize up to 64 blocks of other leaders at once. The first one advances the lanes to `tips`."""
-        headers: list[BlockHeader] = []
+        headers = []
         views = (view for view in itertools.count(self.result["view"]) if self.leader(view) != self.me)
         for view in itertools.islice(views, count):
-            self.head = self.block(view, None, *tips)
-            headers.insert(0, self.head)
-        return self.certify(FINALIZE, self.head).receive(self.a, messages.BlockHeaders(tuple(headers)))
+            self.head = self.make_block(view=view, tips=tips)
+            headers.append(self.head)
+        self.certify(FINALIZE, self.head)
+        self.respond_with_headers(*reversed(headers))
 
-    def fail_view(self, *voters: int) -> Scenario:
-        """Wait for the validator's nullify vote, and complete the nullification with the votes of two peers."""
-        view = self.result["view"]
-        while (NULLIFY, view) not in self.run.validator.signed:
-            self.wait(min(self.run.host.deadlines) - self.run.host.now_ms)
-        return self.vote(voters or self.others[:2], NULLIFY, view)
+    def fail_views(self, *, count: int, voters: Sequence[int] = ()) -> None:
+        """In each of the next views, wait for the validator's nullify vote and add those of two peers."""
+        for _ in range(count):
+            view = self.result["view"]
+            while (NULLIFY, view) not in self.run.validator.signed:
+                self.wait(min(self.run.host.deadlines) - self.run.host.now_ms)
+            self.vote(voters or self.others[:2], NULLIFY, view)
 
-    def push(self, *batches: Batch) -> Scenario:
+    def push(self, *batches: Batch) -> None:
         """Deliver batches from their owners."""
         for batch in batches:
             self.receive(batch.header.lane, batch, f"batch {batch.header.position} of lane {batch.header.lane}")
-        return self
 
-    def announce(self, peers: Sequence[int], *tips: Batch, **options: Any) -> Scenario:
+    def push_batch(self, lane: int, **changes: Any) -> Batch:
+        """Deliver a lane's first batch from its owner, and return it."""
+        batch = self.make_batch(lane, **changes)
+        self.push(batch)
+        return batch
+
+    def push_lane(self, lane: int, *, length: int) -> list[Batch]:
+        """Deliver a lane's first batches from their owner, and return them."""
+        batches = self.make_lane(lane, length=length)
+        self.push(*batches)
+        return batches
+
+    def announce(self, peers: Sequence[int], *tips: Batch, **options: Any) -> None:
         """Deliver a HAVE from each of the peers."""
         positions = [(batch.header.lane, batch.header.position) for batch in tips]
         for peer in peers:
             self.receive(peer, self.make_have(*tips, **options), f"HAVE {positions}")
-        return self
 
-    def hello(self, peer: int, **changes: Any) -> Scenario:
+    def hello(self, peer: int, **changes: Any) -> None:
         """Deliver a HELLO."""
-        return self.receive(peer, replace(make_first_hello(self.genesis), **changes))
+        self.receive(peer, replace(make_first_hello(self.genesis), **changes))
 
-    def connect(self, peer: int) -> Scenario:
+    def connect(self, peer: int) -> None:
         """Open a new connection."""
-        return self.step({"connect": peer})
+        self.step({"connect": peer})
 
-    def submit(self, *sequences: int) -> Scenario:
+    def connect_with_hello(self, peer: int, **changes: Any) -> None:
+        """Open a new connection, and deliver the peer's HELLO."""
+        self.connect(peer)
+        self.hello(peer, **changes)
+
+    def submit(self, *sequences: int) -> None:
         """Submit Alice's bundles with these sequence numbers."""
         bundles = [samples.make_bundle(network_id=self.genesis.network_id, sequence=number) for number in sequences]
-        return self.step({"submit": [to_hex(encode(samples.sign_bundle(bundle))) for bundle in bundles]})
+        self.step({"submit": [to_hex(encode(samples.sign_bundle(bundle))) for bundle in bundles]})
 
-    def restart(self) -> Scenario:
+    def restart(self) -> None:
         """Restart at a point where implementations cannot differ in what they have stored."""
         validator = self.run.validator
         disk = self.run.disk
         for certificate in validator.list_certificates(0, validator.view.number):
             assert certificate in disk.certificates.values()
         assert validator.finalized_view == validator.chain[max(validator.certifier.signed_heights, default=0)].view
-        return self.step({"restart": True})
+        self.step({"restart": True})
 
-    def wait(self, duration_ms: int) -> Scenario:
+    def restart_with_one_peer(self, *, age_ms: int) -> None:
+        """Start with only `peer1` connected, and restart when the wall clock says that the genesis has this age."""
+        self.boot(offline=[self.peer2, self.peer3])
+        self.step({"wall_offset": age_ms})
+        self.restart()
+
+    def wait(self, duration_ms: int) -> None:
         """Let time pass."""
-        return self.step({"time": self.run.host.now_ms + duration_ms})
+        self.step({"time": self.run.host.now_ms + duration_ms})
 
     # Expectations
 
-    def expect(self, types: str = "", **fields: Any) -> Scenario:
-        """Check that the last step sent exactly these types of message, and has these fields in its result."""
+    def expect(self, types: str = "", **fields: Any) -> None:
+        """Check that the last step sent exactly these types of message, and has these fields in its result.
+
+        The types are separated by spaces. A field that must be absent is None, which is the default for `banned`.
+        """
         sent_types = {message["type"] for message in self.result.get("sent", ())}
         assert sent_types == set(types.split()), (self.steps[-1:], self.result)
         assert all(self.result.get(name) == value for name, value in ({"banned": None} | fields).items()), self.result
-        return self
 
-    def expect_after(self, duration_ms: int, types: str, **fields: Any) -> Scenario:
+    def expect_silence(self) -> None:
+        """Check that the last step sent no observed message and banned nobody."""
+        self.expect()
+
+    def expect_silence_for(self, duration_ms: int) -> None:
+        """Let time pass, and check that the validator stays silent."""
+        self.wait(duration_ms)
+        self.expect_silence()
+
+    def expect_after(self, duration_ms: int, types: str, **fields: Any) -> None:
         """Step to just before a deadline and then to the deadline, and check that the messages are sent only there."""
         self.wait(duration_ms - 1)
         assert not any(message["type"] in types.split() for message in self.result.get("sent", ())), self.result
-        return self.wait(1).expect(types, **fields)
+        self.wait(1)
+        self.expect(types, **fields)
 
-    def expect_count(self, name: str, count: int) -> Scenario:
+    def expect_count(self, name: str, count: int) -> None:
         """Check the length of a list in the last result."""
         assert len(self.result.get(name, ())) == count, self.result
-        return self
 
-    def expect_sent(self, name: str, *values: Json) -> Scenario:
+    def expect_sent(self, name: str, *values: Json) -> None:
         """Check the values of one field in all messages of the last step that have it, in any order."""
         sent_values = [message[name] for message in self.result.get("sent", ()) if name in message]
         assert sorted(sent_values) == sorted(values), self.result
-        return self
 
-    def expect_block(self, parent_view: int, *tips: Batch) -> Scenario:
-        """Check the parent of the validator's newest proposal, and the tips that it advances."""
+    def expect_block(self, *, parent_view: int, tips: Sequence[Batch] = ()) -> None:
+        """Check the parent of the validator's newest proposal, and that it advances exactly these tips."""
         header = self.own_block
-        expected = self.block(header.view, self.run.validator.headers[header.parent_digest], *tips)
+        expected = self.make_block(view=header.view, parent=self.run.validator.headers[header.parent_digest], tips=tips)
         assert (header.parent_view, header.cut) == (parent_view, expected.cut), header
-        return self
+
+
+class _Entry(NamedTuple):
+    name: str
+    rules: str
+    scenario: Scenario
+    is_negative: bool
 
 
 class Suite:
     """Collects scenarios as cases."""
 
     def __init__(self, observe: str = "consensus") -> None:
-        self.observe = observe
-        self.entries: list[tuple[str, str, Scenario, bool]] = []
+        self._observe = observe
+        self._entries: list[_Entry] = []
 
-    def case(self, name: str, rules: str, is_negative: bool = False, **options: Any) -> Scenario:
+    def case(self, name: str, rules: str, *, is_negative: bool = False, **options: Any) -> Scenario:
         """Start a case. The options are those of `Scenario`."""
-        scenario = Scenario(**{"observe": self.observe} | options)
-        self.entries.append((name, rules, scenario, is_negative))
+        scenario = Scenario(**{"observe": self._observe} | options)
+        self._entries.append(_Entry(name, rules, scenario, is_negative))
         return scenario
 
     def negative(self, name: str, rules: str, **options: Any) -> Scenario:
         """Start a case whose point is that something is refused or ignored."""
-        return self.case(name, rules, True, **options)
+        return self.case(name, rules, is_negative=True, **options)
 
     def list_cases(self) -> list[Case]:
         """Return the finished cases."""
         return [
-            Case(name, rules, scenario.input | {"steps": scenario.steps}, negative, scenario.obligations)
-            for name, rules, scenario, negative in self.entries
+            Case(name, rules, scenario.input | {"steps": scenario.steps}, is_negative, scenario.obligations)
+            for name, rules, scenario, is_negative in self._entries
         ]

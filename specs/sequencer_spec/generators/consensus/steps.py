@@ -126,8 +126,18 @@ def read_message(text: str, zeros: int = 0) -> Any:
 
 def make_first_hello(genesis: Genesis) -> messages.Hello:
     """Return the HELLO of a validator that starts for the first time."""
-    have = messages.Have((), (0,) * len(genesis.validators), ())
-    return messages.Hello(genesis.hash, EPOCH, 1, 0, 0, genesis.header.digest, (), (), have)
+    have = messages.Have(entries=(), delivered=(0,) * len(genesis.validators), late=())
+    return messages.Hello(
+        genesis_hash=genesis.hash,
+        epoch=EPOCH,
+        view=1,
+        finalized_height=0,
+        finalized_view=0,
+        finalized_digest=genesis.header.digest,
+        certificates=(),
+        votes=(),
+        have=have,
+    )
 
 
 def execute_malformed_items(block: FinalizedBlock) -> ExecutionResult:
@@ -139,6 +149,23 @@ def execute_malformed_items(block: FinalizedBlock) -> ExecutionResult:
     items = [(batch.header.lane, item) for batch in block.batches for item in decode_payload(batch.payload)]
     assert not any(item for _, item in items)
     return ExecutionResult(block.header.digest, False, [ExecutedItem(lane, False, "MALFORMED") for lane, _ in items])
+
+
+def _is_relevant(name: str, finalized_view: int) -> bool:
+    """Return whether a result keeps this element of `durable`. It omits certificates up to the finalized view."""
+    _, _, view = name.partition(" ")
+    return not view or int(view) > finalized_view
+
+
+def _get_sort_key(report: Json) -> tuple[str, str, int, int, str]:
+    """Return the key that orders the elements of `sent`."""
+    return report["type"], str(report.get("to")), report.get("view", 0), report.get("lane", 0), report.get("kind", "")
+
+
+def _report_block(block: FinalizedBlock) -> Json:
+    """Return an element of `delivered`."""
+    batches = [name_batch(batch) for batch in block.batches]
+    return {"height": block.header.height, "digest": to_hex(block.header.digest), "batches": batches}
 
 
 class Run:
@@ -214,21 +241,13 @@ class Run:
         batches = list(self.disk.batches.values())
         for message in self.sent:
             if "durable" in message:
-                is_relevant = {
-                    name: name.isalpha() or int(name.split()[1]) > finalized_view for name in message["durable"]
-                }
-                message["durable"] = [name for name in is_relevant if is_relevant[name]]
-        self.sent.sort(
-            key=lambda m: (m["type"], str(m.get("to")), m.get("view", 0), m.get("lane", 0), m.get("kind", ""))
-        )
+                message["durable"] = [name for name in message["durable"] if _is_relevant(name, finalized_view)]
+        self.sent.sort(key=_get_sort_key)
         optional = {
             "banned": sorted(self.banned),
             "alarm": self.disk.has_alarm,
             "observer": self.disk.is_observer,
-            "delivered": [
-                {"height": b.header.height, "digest": to_hex(b.header.digest), "batches": [*map(name_batch, b.batches)]}
-                for b in self.disk.blocks[self.blocks_before :]
-            ],
+            "delivered": [_report_block(block) for block in self.disk.blocks[self.blocks_before :]],
             "stored": "lanes" in self.given["observe"] and sorted(map(name_batch, batches[self.batches_before :])),
             "sent": self.sent,
         }
@@ -311,7 +330,8 @@ class Run:
         match message:
             case Batch(header, signature):
                 durable = self.list_record(SignatureKind.BATCH_HEADER, header.position, message.digest)
-                durable += ["batch"] * (message.digest in self.disk.batches)
+                if message.digest in self.disk.batches:
+                    durable.append("batch")
                 return {
                     "type": "batch",
                     "to": to,
@@ -325,7 +345,7 @@ class Run:
                 self.reported_positions = positions
                 if new or late or positions != before:
                     tips = sorted([lane, position, to_hex(digest)] for lane, position, digest in new)
-                    durable = ["batch"] * all(digest in self.disk.batches for _, _, digest in new)
+                    durable = ["batch"] if all(digest in self.disk.batches for _, _, digest in new) else []
                     return {
                         "type": "have",
                         "to": to,
@@ -347,7 +367,8 @@ class Run:
         if not isinstance(message, CommitmentVote) or not self.is_first("commitment_vote", message.height):
             return None
         durable = self.list_record(SignatureKind.COMMITMENT, message.height, message.digest)
-        durable += ["block"] * (len(self.disk.blocks) >= message.height)
+        if len(self.disk.blocks) >= message.height:
+            durable.append("block")
         return {"type": "commitment_vote", "to": to, "height": message.height, "durable": durable}
 
     def report_fetch(self, to: Json, message: object) -> Json:
@@ -382,20 +403,19 @@ class Run:
 
     def list_record(self, kind: int, number: int, digest: bytes) -> list[str]:
         """Return ["record"] if the vote log has the record."""
-        return ["record"] * (Record(kind, EPOCH, number, digest) in self.disk.log)
+        return ["record"] if Record(kind, EPOCH, number, digest) in self.disk.log else []
 
     def list_durable(self, kind: int, view: int, digest: bytes) -> list[str]:
         """Return the durable part of the data that a proposal or vote requires."""
-        has_header = kind in (SignatureKind.PROPOSAL, VoteKind.NOTARIZE) and digest in self.disk.headers
+        durable = self.list_record(kind, view, digest)
+        if kind in (SignatureKind.PROPOSAL, VoteKind.NOTARIZE) and digest in self.disk.headers:
+            durable.append("header")
         certificates = sorted(
             self.disk.certificates.values(), key=lambda certificate: (certificate.view, certificate.kind)
         )
-        below = [
-            name_certificate(certificate)
-            for certificate in certificates
-            if certificate.view < view + (kind == VoteKind.FINALIZE)
-        ]
-        return self.list_record(kind, view, digest) + ["header"] * has_header + below
+        last_view = view if kind == VoteKind.FINALIZE else view - 1
+        durable += [name_certificate(certificate) for certificate in certificates if certificate.view <= last_view]
+        return durable
 
 
 def report_links(to: Json, message: object) -> Json:

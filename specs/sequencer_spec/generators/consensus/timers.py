@@ -2,188 +2,282 @@
 
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
-from sequencer_spec.generators.consensus.scenario import Scenario, Suite
+from sequencer_spec.generators.consensus.scenario import (
+    FORGED_SIGNATURE,
+    Scenario,
+    Suite,
+)
 from sequencer_spec.types.block import FinalizedBlock
 
 
 def list_cases() -> list[Case]:
     """Return the cases of `timer_steps`."""
     suite = Suite()
-    for add_cases in (_add_deadlines, _add_growth, _add_inactivity, _add_backoff, _add_starts, _add_activity):
-        add_cases(suite)
+    _add_deadlines(suite)
+    _add_growth(suite)
+    _add_inactivity(suite)
+    _add_backoff(suite)
+    _add_starts(suite)
+    _add_lower_timeouts(suite)
+    _add_activity(suite)
     return suite.list_cases()
 
 
 def _add_deadlines(suite: Suite) -> None:
-    s = suite.case("An idle view is nullified after idle_ms and three view timeouts", "T2 V11.1 V11.2 F3.1")
-    s.expect_after(1400, "nullify")
+    """Add cases for when a validator sends and resends its nullify vote."""
+    scenario = suite.case("An idle view is nullified after idle_ms and three view timeouts", "T2 V11.1 V11.2 F3.1")
+    scenario.expect_after(1400, "nullify")
 
-    s = suite.case("The timeouts follow the genesis", "T1.1 T2", view_timeout_base_ms=100, idle_ms=70)
-    s.expect_after(370, "nullify")
+    scenario = suite.case("The timeouts follow the genesis", "T1.1 T2", view_timeout_base_ms=100, idle_ms=70)
+    scenario.expect_after(370, "nullify")
 
-    s = suite.case("A supported tip starts the proposal timeout", "T2")
-    s.push(batch := s.batch(s.b)).wait(100).announce([s.b, s.c], batch).expect_after(900, "nullify")
+    scenario = suite.case("A supported tip starts the proposal timeout", "T2")
+    batch = scenario.push_batch(scenario.peer2)
+    scenario.wait(100)
+    scenario.announce([scenario.peer2, scenario.peer3], batch)
+    scenario.expect_after(900, "nullify")
 
-    s = suite.negative("A tip that is not supported does not start the timers", "T2")
-    s.push(batch := s.batch(s.b)).announce([s.b], batch).expect_after(1400, "nullify")
+    scenario = suite.negative("A tip that is not supported does not start the timers", "T2")
+    batch = scenario.push_batch(scenario.peer2)
+    scenario.announce([scenario.peer2], batch)
+    scenario.expect_after(1400, "nullify")
 
-    s = suite.case("A proposal starts the certificate timeout of five view timeouts", "T3 V11.1")
-    s.wait(100).propose(s.block(1)).expect_after(1500, "nullify")
+    scenario = suite.case("A proposal starts the certificate timeout of five view timeouts", "T3 V11.1")
+    scenario.wait(100)
+    scenario.propose_block(view=1)
+    scenario.expect_after(1500, "nullify")
 
-    s = suite.negative("A late proposal does not move the start of the timers", "T3")
-    s.wait(1399).propose(s.block(1)).expect("notarize").expect_after(601, "nullify")
+    scenario = suite.negative("A late proposal does not move the start of the timers", "T3")
+    scenario.wait(1399)
+    scenario.propose_block(view=1)
+    scenario.expect("notarize")
+    scenario.expect_after(601, "nullify")
 
-    s = suite.case("A pending proposal also cancels the proposal timeout", "T2 T3")
-    s.propose(s.block(1, None, s.batch(s.b))).expect_after(1500, "nullify")
+    scenario = suite.case("A pending proposal also cancels the proposal timeout", "T2 T3")
+    scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer2)])
+    scenario.expect_after(1500, "nullify")
 
-    s = suite.case("The timers of an early proposal start on entry into its view", "T3")
-    s.propose(s.block(2)).wait(200).certify(NULLIFY, 1).expect_after(1500, "nullify")
+    scenario = suite.case("The timers of an early proposal start on entry into its view", "T3")
+    scenario.propose_block(view=2)
+    scenario.wait(200)
+    scenario.nullify_views(1)
+    scenario.expect_after(1500, "nullify")
 
-    s = suite.case("A nullify vote is resent every five view timeouts", "V11.3 T4 F3.1")
-    s.certify(NULLIFY, 1).wait(1400).expect_after(1500, "nullify").expect_after(1500, "nullify")
+    scenario = suite.case("A nullify vote is resent every five view timeouts", "V11.3 T4 F3.1")
+    scenario.nullify_views(1)
+    scenario.wait(1400)
+    scenario.expect_after(1500, "nullify")
+    scenario.expect_after(1500, "nullify")
 
-    s = suite.negative("A nullify vote is not resent after its view has ended", "V11.3")
-    s.wait(1400).wait(1000).certify(NULLIFY, 1).wait(1000).expect("certificate")
+    scenario = suite.negative("A nullify vote is not resent after its view has ended", "V11.3")
+    scenario.wait(1400)
+    scenario.wait(1000)
+    scenario.nullify_views(1)
+    scenario.wait(1000)
+    scenario.expect("certificate")
 
-    s = suite.negative("A jump of the wall clock does not fire a timer", "G5.4")
-    s.step({"wall_offset": 3_600_000}).expect().expect_after(1400, "nullify")
+    scenario = suite.negative("A jump of the wall clock does not fire a timer", "G5.4")
+    scenario.step({"wall_offset": 3_600_000})
+    scenario.expect_silence()
+    scenario.expect_after(1400, "nullify")
+
+
+def _notarize_then_finalize(scenario: Scenario, *, view: int, delay_ms: int) -> None:
+    """Deliver the notarization of a block that was not proposed, and after a delay its finalization."""
+    block = scenario.make_block(view=view)
+    scenario.certify(NOTARIZE, block)
+    scenario.wait(delay_ms)
+    scenario.certify(FINALIZE, block)
 
 
 def _add_growth(suite: Suite) -> None:
-    for size, view, timeout_ms in (
-        (4, 4, 300),
-        (4, 5, 450),
-        (4, 7, 675),
-        (4, 9, 1012),
-        (4, 21, 2000),
-        (7, 5, 300),
-        (7, 6, 450),
-    ):
-        name = f"With {size} validators and no finalization, the timeout of view {view} is {timeout_ms} ms"
-        s = suite.case(name, "T1.1", leads=view + 1, powers=(1,) * size)
-        s.certify(NULLIFY, view - 1).expect_after(timeout_ms // 2, "certificate")
-        s.expect_after(500 + 3 * timeout_ms - timeout_ms // 2, "nullify").expect_after(5 * timeout_ms, "nullify")
+    """Add cases in which the timeout grows with the distance from the finalized view."""
 
-    s = suite.case("A finalization that lowers the timeout restarts the timers", "T1.2", leads=2)
-    s.certify(NOTARIZE, block := s.block(4)).wait(400).certify(FINALIZE, block).expect_after(1400, "nullify")
+    def add_timeout(*, validators: int, view: int, timeout_ms: int) -> None:
+        name = f"With {validators} validators and no finalization, the timeout of view {view} is {timeout_ms} ms"
+        scenario = suite.case(name, "T1.1", leads=view + 1, powers=(1,) * validators)
+        scenario.nullify_views(view - 1)
+        scenario.expect_after(timeout_ms // 2, "certificate")
+        scenario.expect_after(500 + 3 * timeout_ms - timeout_ms // 2, "nullify")
+        scenario.expect_after(5 * timeout_ms, "nullify")
 
-    s = suite.negative("A finalization that leaves the timeout unchanged does not restart the timers", "T1.2")
-    s.certify(NOTARIZE, block := s.block(1)).wait(400).certify(FINALIZE, block).expect_after(1000, "nullify")
+    add_timeout(validators=4, view=4, timeout_ms=300)
+    add_timeout(validators=4, view=5, timeout_ms=450)
+    add_timeout(validators=4, view=7, timeout_ms=675)
+    add_timeout(validators=4, view=9, timeout_ms=1012)
+    add_timeout(validators=4, view=21, timeout_ms=2000)
+    add_timeout(validators=7, view=5, timeout_ms=300)
+    add_timeout(validators=7, view=6, timeout_ms=450)
+
+    scenario = suite.case("A finalization that lowers the timeout restarts the timers", "T1.2", leads=2)
+    _notarize_then_finalize(scenario, view=4, delay_ms=400)
+    scenario.expect_after(1400, "nullify")
+
+    scenario = suite.negative("A finalization that leaves the timeout unchanged does not restart the timers", "T1.2")
+    _notarize_then_finalize(scenario, view=1, delay_ms=400)
+    scenario.expect_after(1000, "nullify")
 
 
 def _add_inactivity(suite: Suite) -> None:
-    s = suite.case("A leader that was silent for four views is skipped at once", "T5")
-    for _ in range(4):
-        s.fail_view(s.b, s.c)
-    s.expect("certificate nullify", view=5)
+    """Add cases for how long a leader must have been silent before its view is skipped."""
+    scenario = suite.case("A leader that was silent for four views is skipped at once", "T5")
+    scenario.fail_views(count=4, voters=[scenario.peer2, scenario.peer3])
+    scenario.expect("certificate nullify", view=5)
 
-    s = suite.negative("A leader that voted four views ago is not skipped", "T5")
-    s.vote([s.a], NOTARIZE, s.block(1))
-    for _ in range(4):
-        s.fail_view(s.b, s.c)
-    s.expect("certificate", view=5).expect_after(500 + 3 * 450, "nullify")
+    scenario = suite.negative("A leader that voted four views ago is not skipped", "T5")
+    scenario.vote([scenario.peer1], NOTARIZE, scenario.make_block(view=1))
+    scenario.fail_views(count=4, voters=[scenario.peer2, scenario.peer3])
+    scenario.expect("certificate", view=5)
+    scenario.expect_after(500 + 3 * 450, "nullify")
 
-    s = suite.negative("A leader that was silent since the start three views ago is not skipped", "T5", leads=3)
-    for _ in range(3):
-        s.fail_view(s.a, s.b)
-    s.expect("certificate", view=4).expect_after(1400, "nullify")
+    scenario = suite.negative("A leader that was silent since the start three views ago is not skipped", "T5", leads=3)
+    scenario.fail_views(count=3, voters=[scenario.peer1, scenario.peer2])
+    scenario.expect("certificate", view=4)
+    scenario.expect_after(1400, "nullify")
+
+
+def _commit_slowly(scenario: Scenario, *, latency_ms: int) -> None:
+    """Deliver a proposal for the current view, and after this latency its finalization."""
+    scenario.head = scenario.propose_block(view=scenario.result["view"])
+    scenario.wait(latency_ms)
+    scenario.certify(FINALIZE, scenario.head)
 
 
 def _add_backoff(suite: Suite) -> None:
-    def finalize_after(s: Scenario, latency_ms: int) -> None:
-        s.head = s.block(s.result["view"])
-        s.propose(s.head).wait(latency_ms).certify(FINALIZE, s.head)
+    """Add cases in which a slow finalization keeps the timeout high. A certificate is sent after half of it (F1)."""
 
-    for failed, latency_ms, timeout_ms in ((2, 601, 450), (2, 600, 300), (1, 700, 300)):
-        name = f"After {failed} nullified views and a latency of {latency_ms} ms, the timeout is {timeout_ms} ms"
-        s = suite.case(name.replace("1 nullified views", "one nullified view"), "T6 T1.1", timeout_ms == 300, leads=1)
-        for _ in range(failed):
-            s.fail_view()
-        finalize_after(s, latency_ms)
-        s.expect_after(500 + 3 * timeout_ms, "nullify")
+    def add_timeout(*, failed_views: int, latency_ms: int, timeout_ms: int) -> None:
+        failures = "one nullified view" if failed_views == 1 else f"{failed_views} nullified views"
+        name = f"After {failures} and a latency of {latency_ms} ms, the timeout is {timeout_ms} ms"
+        scenario = suite.case(name, "T6 T1.1", is_negative=timeout_ms == 300, leads=1)
+        scenario.fail_views(count=failed_views)
+        _commit_slowly(scenario, latency_ms=latency_ms)
+        scenario.expect_after(500 + 3 * timeout_ms, "nullify")
 
-    s = suite.case("The backoff falls once the median latency is covered", "T6", leads=2)
-    s.fail_view().fail_view()
-    for latency_ms, timeout_ms in ((700, 450), (10, 450)):
-        finalize_after(s, latency_ms)
-        s.expect_after(timeout_ms // 2, "certificate")
-    finalize_after(s, 10)
-    s.wait(500).expect("proposal notarize").expect_after(1500, "nullify")
+    add_timeout(failed_views=2, latency_ms=601, timeout_ms=450)
+    add_timeout(failed_views=2, latency_ms=600, timeout_ms=300)
+    add_timeout(failed_views=1, latency_ms=700, timeout_ms=300)
 
-    s = suite.case("A latency runs from the notarization if no proposal arrived", "T6", leads=1)
-    s.fail_view().fail_view().certify(NOTARIZE, block := s.block(3)).wait(601).certify(FINALIZE, block)
-    s.certify(NULLIFY, 5).expect_after(225, "certificate")
+    scenario = suite.case("The backoff falls once the median latency is covered", "T6", leads=2)
+    scenario.fail_views(count=2)
+    for latency_ms in (700, 10):
+        _commit_slowly(scenario, latency_ms=latency_ms)
+        scenario.expect_after(225, "certificate")
+    _commit_slowly(scenario, latency_ms=10)
+    scenario.wait(500)
+    scenario.expect("proposal notarize")
+    scenario.expect_after(1500, "nullify")
 
-    s = suite.negative("A latency is unknown if a later view ended first", "T6", leads=1)
-    s.fail_view().fail_view().certify(NOTARIZE, block := s.block(3)).certify(NULLIFY, 4).wait(601).certify(
-        FINALIZE, block
-    )
-    s.certify(NULLIFY, 5).expect_after(150, "certificate")
+    scenario = suite.case("A latency runs from the notarization if no proposal arrived", "T6", leads=1)
+    scenario.fail_views(count=2)
+    _notarize_then_finalize(scenario, view=3, delay_ms=601)
+    scenario.nullify_views(5)
+    scenario.expect_after(225, "certificate")
 
-    s = suite.negative("A nullify vote counts towards one finalization only", "T6", leads=1)
-    s.fail_view().wait(1400).commit().fail_view()
-    finalize_after(s, 700)
-    s.certify(NULLIFY, 5).expect_after(150, "certificate")
+    scenario = suite.negative("A latency is unknown if a later view ended first", "T6", leads=1)
+    scenario.fail_views(count=2)
+    block = scenario.make_block(view=3)
+    scenario.certify(NOTARIZE, block)
+    scenario.nullify_views(4)
+    scenario.wait(601)
+    scenario.certify(FINALIZE, block)
+    scenario.nullify_views(5)
+    scenario.expect_after(150, "certificate")
+
+    scenario = suite.negative("A nullify vote counts towards one finalization only", "T6", leads=1)
+    scenario.fail_views(count=1)
+    scenario.wait(1400)
+    scenario.commit()
+    scenario.fail_views(count=1)
+    _commit_slowly(scenario, latency_ms=700)
+    scenario.nullify_views(5)
+    scenario.expect_after(150, "certificate")
 
 
 def _add_starts(suite: Suite) -> None:
-    s = suite.case("The leader's own proposal starts its certificate timeout", "T3", leads=1)
-    s.push(s.batch(s.a)).expect_after(1500, "nullify")
+    """Add cases for what starts the timers before `idle_ms` has passed."""
+    scenario = suite.case("The leader's own proposal starts its certificate timeout", "T3", leads=1)
+    scenario.push_batch(scenario.peer1)
+    scenario.expect_after(1500, "nullify")
 
-    s = suite.negative("A supported tip that the notarized parent includes does not start the timers", "T2")
-    s.push(batch := s.batch(s.b)).announce(s.others, batch).propose(block := s.block(1, None, batch))
-    s.certify(NOTARIZE, block).expect_after(1400, "nullify")
+    scenario = suite.negative("A supported tip that the notarized parent includes does not start the timers", "T2")
+    batch = scenario.push_batch(scenario.peer2)
+    scenario.announce(scenario.others, batch)
+    scenario.notarize_block(view=1, tips=[batch])
+    scenario.expect_after(1400, "nullify")
 
-    s = suite.negative(
-        "A supported tip does not start the timers while commitments are uncertified",
-        "T2",
-        max_uncertified_commitments=1,
+    name = "A supported tip does not start the timers while commitments are uncertified"
+    scenario = suite.negative(name, "T2", max_uncertified_commitments=1)
+    scenario.commit_signed_height()
+    batch = scenario.push_batch(scenario.peer2)
+    scenario.announce(scenario.others, batch)
+    scenario.expect_after(1400, "nullify")
+
+    scenario = suite.negative("A delivered batch whose finalization was lost does not start the timers", "T2 R1")
+    batch = scenario.make_batch(scenario.peer2)
+    header = scenario.make_block(view=1, tips=[batch])
+    scenario.boot(blocks=[FinalizedBlock(header, finalization=None, batches=(batch,))])
+    scenario.expect_after(1400, "nullify")
+
+
+def _add_lower_timeouts(suite: Suite) -> None:
+    """Add cases in which the finalization of view 4 lowers the timeout of view 5 from 450 to 300 ms."""
+    scenario = suite.case("A lower timeout restarts a certificate timeout that is running", "T1.2", leads=2)
+    scenario.propose_block(view=5, parent=scenario.make_block(view=4))
+    _notarize_then_finalize(scenario, view=4, delay_ms=400)
+    scenario.expect_after(1500, "nullify")
+
+    scenario = suite.case("A lower timeout brings the forwarding of the entry certificate forward", "T1.2", leads=2)
+    _notarize_then_finalize(scenario, view=4, delay_ms=10)
+    scenario.expect_after(150, "certificate")
+
+    scenario = suite.negative(
+        "A lower timeout does not postpone the forwarding of the entry certificate", "T1.2", leads=2
     )
-    s.commit(time_ms=s.root.time_ms + 200).push(batch := s.batch(s.b)).announce(s.others, batch).expect_after(
-        1400, "nullify"
-    )
+    _notarize_then_finalize(scenario, view=4, delay_ms=200)
+    scenario.expect_after(25, "certificate")
 
-    s = suite.negative("A delivered batch whose finalization was lost does not start the timers", "T2 R1")
-    batch = s.batch(s.b)
-    s.boot(blocks=[FinalizedBlock(s.block(1, None, batch), None, (batch,))]).expect_after(1400, "nullify")
+    scenario = suite.case("A lower timeout brings a resend forward", "T1.2", leads=2)
+    _notarize_then_finalize(scenario, view=4, delay_ms=1_900)
+    scenario.expect_after(1_500, "nullify")
 
-    def shorten_after(s: Scenario, delay_ms: int) -> Scenario:
-        """Lower the timeout of view 5 from 450 to 300 ms."""
-        return s.certify(NOTARIZE, block := s.block(4)).wait(delay_ms).certify(FINALIZE, block)
-
-    s = suite.case("A lower timeout restarts a certificate timeout that is running", "T1.2", leads=2)
-    shorten_after(s.propose(s.block(5, s.block(4))), 400).expect_after(1500, "nullify")
-
-    for outcome, delay_ms, remaining_ms, message in (
-        ("brings the forwarding of the entry certificate forward", 10, 150, "certificate"),
-        ("does not postpone the forwarding of the entry certificate", 200, 25, "certificate"),
-        ("brings a resend forward", 1_900, 1_500, "nullify"),
-        ("does not postpone a resend", 4_000, 100, "nullify"),
-    ):
-        s = suite.case(f"A lower timeout {outcome}", "T1.2", "not" in outcome, leads=2)
-        shorten_after(s, delay_ms).expect_after(remaining_ms, message)
+    scenario = suite.negative("A lower timeout does not postpone a resend", "T1.2", leads=2)
+    _notarize_then_finalize(scenario, view=4, delay_ms=4_000)
+    scenario.expect_after(100, "nullify")
 
 
 def _add_activity(suite: Suite) -> None:
-    def skip(s: Scenario, *views: int) -> Scenario:
-        """Deliver nullifications that neither the validator nor the leader of the views 1, 8 and 15 has signed."""
+    """Add cases for what shows that a leader is active. Among seven validators, `peer1` leads views 1, 8 and 15."""
+    powers = (1,) * 7
+
+    def nullify_without_peer1(scenario: Scenario, *views: int) -> None:
         for view in views:
-            s.receive(s.b, s.certificate(NULLIFY, view, s.others[1:]))
-        return s
+            scenario.certify(NULLIFY, view, signers=scenario.others[1:], sender=scenario.peer2)
 
-    seven = (1,) * 7
-    s = suite.negative("A leader whose only message was a proposal is not skipped", "T5", powers=seven)
-    skip(s.propose(s.block(1)), *range(1, 8)).expect(view=8)
+    scenario = suite.negative("A leader whose only message was a proposal is not skipped", "T5", powers=powers)
+    scenario.propose_block(view=1)
+    nullify_without_peer1(scenario, *range(1, 8))
+    scenario.expect(view=8)
 
-    s = suite.case("A leader whose only message was a forged vote is skipped", "T5", powers=seven)
-    skip(s.vote([s.a], NOTARIZE, s.block(1), signature=bytes(64)), *range(1, 8)).expect("nullify")
+    scenario = suite.case("A leader whose only message was a forged vote is skipped", "T5", powers=powers)
+    scenario.vote([scenario.peer1], NOTARIZE, scenario.make_block(view=1), signature=FORGED_SIGNATURE)
+    nullify_without_peer1(scenario, *range(1, 8))
+    scenario.expect("nullify")
 
-    s = suite.negative("An inactive leader whose proposal has arrived is not skipped", "T5", powers=seven)
-    skip(s.propose(s.block(15)), *range(1, 8), 14).expect(view=15)
+    scenario = suite.negative("An inactive leader whose proposal has arrived is not skipped", "T5", powers=powers)
+    scenario.propose_block(view=15)
+    nullify_without_peer1(scenario, *range(1, 8), 14)
+    scenario.expect(view=15)
 
-    s = suite.negative("A certificate keeps a leader active for longer than its earlier vote", "T5", powers=seven)
-    skip(s.vote([s.a], NOTARIZE, s.block(1)), *range(1, 7)).certify(NULLIFY, 7)
-    skip(s, 14).expect(view=15)
+    scenario = suite.negative(
+        "A certificate keeps a leader active for longer than its earlier vote", "T5", powers=powers
+    )
+    scenario.vote([scenario.peer1], NOTARIZE, scenario.make_block(view=1))
+    nullify_without_peer1(scenario, *range(1, 7))
+    scenario.nullify_views(7)
+    nullify_without_peer1(scenario, 14)
+    scenario.expect(view=15)
 
-    s = suite.negative("A validator that was silent does not skip its own view", "T5", leads=1)
-    s.certify(NULLIFY, 1, 2, 3, 4).expect(view=5)
+    scenario = suite.negative("A validator that was silent does not skip its own view", "T5", leads=1)
+    scenario.nullify_views(1, 2, 3, 4)
+    scenario.expect(view=5)

@@ -1,398 +1,680 @@
 """Cases for notarize, nullify and finalize votes (V1-V12), and for the vote log (R1, D3)."""
 
-from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.host import Record
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
-from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
-from sequencer_spec.generators.consensus.scenario import Scenario, Suite
+from sequencer_spec.generators.consensus.scenario import (
+    FORGED_SIGNATURE,
+    Scenario,
+    Suite,
+)
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.batch import Batch
-from sequencer_spec.types.block import FinalizedBlock
+from sequencer_spec.types.block import FLAG_LAGGING, FLAG_RESERVED, FinalizedBlock
 
 
 def list_cases() -> list[Case]:
     """Return the cases of `vote_steps`."""
     suite = Suite()
-    for add_cases in (
-        _add_first_votes,
-        _add_parents,
-        _add_contents,
-        _add_inclusion,
-        _add_second_votes,
-        _add_restarts,
-        _add_boundaries,
-        _add_overdue_boundaries,
-    ):
-        add_cases(suite)
+    _add_first_votes(suite)
+    _add_parents(suite)
+    _add_cuts(suite)
+    _add_timestamps(suite)
+    _add_throttled_lanes(suite)
+    _add_inclusion(suite)
+    _add_second_votes(suite)
+    _add_restarts(suite)
+    _add_forgotten_signatures(suite)
+    _add_boundaries(suite)
+    _add_observers(suite)
+    _add_overdue_boundaries(suite)
     return suite.list_cases()
 
 
 def _add_first_votes(suite: Suite) -> None:
+    """Add an ordinary view, and cases for the view, the sender and the form of a proposal."""
     rules = "ordering#votes.1 V10.1 V10.2 V12.1 V12.2 C3.1 G2.1 G5.1 G5.2 I9.2 ordering#durability-and-restart.1"
-    s = suite.case("A valid proposal is notarized, finalized and delivered", rules)
-    s.propose(block := s.block(1)).expect("notarize")
-    s.vote([s.a], NOTARIZE, block).expect(view=1).vote([s.b], NOTARIZE, block).expect("finalize", view=2)
-    s.vote([s.a], FINALIZE, block).expect(finalized_view=0).vote([s.b], FINALIZE, block).expect(finalized_view=1)
+    scenario = suite.case("A valid proposal is notarized, finalized and delivered", rules)
+    block = scenario.propose_block(view=1)
+    scenario.expect("notarize")
+    scenario.vote([scenario.peer1], NOTARIZE, block)
+    scenario.expect(view=1)
+    scenario.vote([scenario.peer2], NOTARIZE, block)
+    scenario.expect("finalize", view=2)
+    scenario.vote([scenario.peer1], FINALIZE, block)
+    scenario.expect(finalized_view=0)
+    scenario.vote([scenario.peer2], FINALIZE, block)
+    scenario.expect(finalized_view=1)
 
-    s = suite.case("A proposal for a later view gets its vote on entry into that view", "V1.1")
-    s.propose(s.block(2)).expect().certify(NULLIFY, 1).expect("notarize")
+    scenario = suite.case("A proposal for a later view gets its vote on entry into that view", "V1.1")
+    scenario.propose_block(view=2)
+    scenario.expect_silence()
+    scenario.nullify_views(1)
+    scenario.expect("notarize")
 
-    s = suite.negative("A proposal for an earlier view gets no vote", "V1.1 I10.1")
-    s.certify(NULLIFY, 1).propose(s.block(1)).expect()
+    scenario = suite.negative("A proposal for an earlier view gets no vote", "V1.1 I10.1")
+    scenario.nullify_views(1)
+    scenario.propose_block(view=1)
+    scenario.expect_silence()
 
-    s = suite.negative("A proposal for the finalized view gets no vote", "V1.2 C4.2")
-    s.certify(FINALIZE, block := s.block(1)).propose(block).expect()
+    scenario = suite.negative("A proposal for the finalized view gets no vote", "V1.2 C4.2")
+    block = scenario.make_block(view=1)
+    scenario.certify(FINALIZE, block)
+    scenario.propose(block)
+    scenario.expect_silence()
 
-    s = suite.negative("A proposal of another epoch is ignored", "V1.1 E6.1")
-    s.propose(s.block(1, epoch=1)).expect()
+    scenario = suite.negative("A proposal of another epoch is ignored", "V1.1 E6.1")
+    scenario.propose_block(view=1, epoch=1)
+    scenario.expect_silence()
 
-    s = suite.negative("A second proposal in a view gets no vote", "V1.3 V2.4 X1.1")
-    s.propose(s.block(1)).expect("notarize").propose(s.block(1, time_ms=s.root.time_ms + 2)).expect()
+    scenario = suite.negative("A second proposal in a view gets no vote", "V1.3 V2.4 X1.1")
+    scenario.propose_block(view=1)
+    scenario.expect("notarize")
+    scenario.propose(scenario.make_rival_block())
+    scenario.expect_silence()
 
-    s = suite.negative("A second proposal does not replace a pending first one", "V2.4")
-    s.propose(s.block(1, None, batch := s.batch(s.b))).expect().propose(s.block(1)).expect()
-    s.push(batch).expect("notarize")
+    scenario = suite.negative("A second proposal does not replace a pending first one", "V2.4")
+    batch = scenario.make_batch(scenario.peer2)
+    scenario.propose_block(view=1, tips=[batch])
+    scenario.expect_silence()
+    scenario.propose_block(view=1)
+    scenario.expect_silence()
+    scenario.push(batch)
+    scenario.expect("notarize")
 
-    s = suite.negative("A proposal from a validator that does not lead the view bans it", "V2.1 E7.1")
-    s.propose(s.block(1), sender=s.b).expect(banned=[s.b]).propose(s.block(1)).expect("notarize")
+    scenario = suite.negative("A proposal from a validator that does not lead the view bans it", "V2.1 E7.1")
+    scenario.propose(scenario.make_block(view=1), sender=scenario.peer2)
+    scenario.expect(banned=[scenario.peer2])
+    scenario.propose_block(view=1)
+    scenario.expect("notarize")
 
-    s = suite.negative("A proposal that another validator signed bans the leader that sent it", "V2.1")
-    s.propose(s.block(1), signer=s.b).expect(banned=[s.a])
+    scenario = suite.negative("A proposal that another validator signed bans the leader that sent it", "V2.1")
+    scenario.propose(scenario.make_block(view=1), signer=scenario.peer2)
+    scenario.expect(banned=[scenario.peer1])
 
-    s = suite.negative("A cut with too few tips bans the leader", "V2.3")
-    s.propose(s.block(1, cut=s.root.cut[:3])).expect(banned=[s.a])
+    scenario = suite.negative("A cut with too few tips bans the leader", "V2.3")
+    scenario.propose_block(view=1, cut=scenario.root.cut[:3])
+    scenario.expect(banned=[scenario.peer1])
 
-    s = suite.negative("A block with the reserved flag is nullified", "V9.1 V10.3 V11.1 V11.2")
-    s.propose(s.block(1, flags=1)).expect("nullify")
+    scenario = suite.negative("A block with the reserved flag is nullified", "V9.1 V10.3 V11.1 V11.2")
+    scenario.propose_block(view=1, flags=FLAG_RESERVED)
+    scenario.expect("nullify")
 
-    s = suite.case("A block with the lagging flag is valid", "V9")
-    s.propose(s.block(1, flags=8)).expect("notarize")
+    scenario = suite.case("A block with the lagging flag is valid", "V9")
+    scenario.propose_block(view=1, flags=FLAG_LAGGING)
+    scenario.expect("notarize")
 
 
 def _add_parents(suite: Suite) -> None:
-    s = suite.negative("The vote waits for the parent's notarization", "V3.1")
-    s.propose(parent := s.block(1)).certify(NULLIFY, 1).propose(s.block(2, parent)).expect()
-    s.certify(NOTARIZE, parent).expect("notarize")
+    """Add cases for the certificates and the header that justify a block's parent."""
+    scenario = suite.negative("The vote waits for the parent's notarization", "V3.1")
+    parent = scenario.propose_block(view=1)
+    scenario.nullify_views(1)
+    scenario.propose_block(view=2, parent=parent)
+    scenario.expect_silence()
+    scenario.certify(NOTARIZE, parent)
+    scenario.expect("notarize")
 
-    s = suite.negative("The vote waits for the nullification of every skipped view", "V3.1 I6.1")
-    s.certify(NULLIFY, 2).propose(s.block(3)).expect().certify(NULLIFY, 1).expect("notarize")
+    scenario = suite.negative("The vote waits for the nullification of every skipped view", "V3.1 I6.1")
+    scenario.nullify_views(2)
+    scenario.propose_block(view=3)
+    scenario.expect_silence()
+    scenario.nullify_views(1)
+    scenario.expect("notarize")
 
-    s = suite.negative("A notarization does not allow a block to skip its view", "V3.1 I6.1")
-    s.certify(NOTARIZE, s.block(1)).propose(s.block(2)).expect().certify(NULLIFY, 1).expect("notarize")
+    scenario = suite.negative("A notarization does not allow a block to skip its view", "V3.1 I6.1")
+    scenario.certify(NOTARIZE, scenario.make_block(view=1))
+    scenario.propose_block(view=2, parent=scenario.root)
+    scenario.expect_silence()
+    scenario.nullify_views(1)
+    scenario.expect("notarize")
 
-    s = suite.negative("A block that skips the finalized view is nullified", "V3.1 V10.3")
-    s.commit().propose(s.block(2, s.root)).expect("nullify")
+    scenario = suite.negative("A block that skips the finalized view is nullified", "V3.1 V10.3")
+    scenario.commit()
+    scenario.propose_block(view=2, parent=scenario.root)
+    scenario.expect("nullify")
 
-    s = suite.negative("A block on another block of the finalized view is nullified", "V3.1")
-    s.commit().propose(s.block(2, parent_digest=fill(1))).expect("nullify")
+    scenario = suite.negative("A block on another block of the finalized view is nullified", "V3.1")
+    scenario.commit()
+    scenario.propose_block(view=2, parent_digest=fill(1))
+    scenario.expect("nullify")
 
-    s = suite.negative("A block whose parent is not from an earlier view is nullified", "V3.1")
-    s.propose(s.block(1, parent_view=1)).expect("nullify")
+    scenario = suite.negative("A block whose parent is not from an earlier view is nullified", "V3.1")
+    scenario.propose_block(view=1, parent_view=1)
+    scenario.expect("nullify")
 
-    s = suite.negative("The vote waits for the parent's header", "V4.1")
-    s.certify(NOTARIZE, parent := s.block(1)).propose(s.block(2, parent)).expect()
-    s.propose(parent).expect("notarize")
+    scenario = suite.negative("The vote waits for the parent's header", "V4.1")
+    parent = scenario.make_block(view=1)
+    scenario.certify(NOTARIZE, parent)
+    scenario.propose_block(view=2, parent=parent)
+    scenario.expect_silence()
+    scenario.propose(parent)
+    scenario.expect("notarize")
 
     for height in (0, 2):
-        s = suite.negative(f"A child of the genesis with height {height} is nullified", "V4.2")
-        s.propose(s.block(1, height=height)).expect("nullify")
+        scenario = suite.negative(f"A child of the genesis with height {height} is nullified", "V4.2")
+        scenario.propose_block(view=1, height=height)
+        scenario.expect("nullify")
 
 
-def _add_contents(suite: Suite) -> None:
-    s = suite.case("A block may advance a lane by max_lane_advance", "V5.3 V6.1", max_lane_advance=2)
-    s.push(*(lane := s.chain(s.b, 2))).propose(s.block(1, None, lane[1])).expect("notarize")
+def _add_cuts(suite: Suite) -> None:
+    """Add cases for how a block may advance the lanes, and for the availability of its batches."""
+    scenario = suite.case("A block may advance a lane by max_lane_advance", "V5.3 V6.1", max_lane_advance=2)
+    lane = scenario.push_lane(scenario.peer2, length=2)
+    scenario.propose_block(view=1, tips=[lane[1]])
+    scenario.expect("notarize")
 
-    s = suite.negative("A block that advances a lane too far is nullified", "V5.3 V10.3", max_lane_advance=2)
-    s.push(*(lane := s.chain(s.b, 3))).propose(s.block(1, None, lane[2])).expect("nullify")
+    scenario = suite.negative("A block that advances a lane too far is nullified", "V5.3 V10.3", max_lane_advance=2)
+    lane = scenario.push_lane(scenario.peer2, length=3)
+    scenario.propose_block(view=1, tips=[lane[2]])
+    scenario.expect("nullify")
 
-    s = suite.negative("A block that moves a lane back is nullified", "V5.1 I10.2")
-    s.push(*(lane := s.chain(s.b, 2))).commit(lane[1]).propose(s.block(2, None, lane[0])).expect("nullify")
+    scenario = suite.negative("A block that moves a lane back is nullified", "V5.1 I10.2")
+    lane = scenario.push_lane(scenario.peer2, length=2)
+    scenario.commit(lane[1])
+    scenario.propose_block(view=2, tips=[lane[0]])
+    scenario.expect("nullify")
 
-    s = suite.negative("A block that replaces a tip at the same position is nullified", "V5.2")
-    s.push(batch := s.batch(s.b)).commit(batch).propose(s.block(2, None, s.batch(s.b, item_count=1))).expect("nullify")
+    scenario = suite.negative("A block that replaces a tip at the same position is nullified", "V5.2")
+    batch = scenario.push_batch(scenario.peer2)
+    scenario.commit(batch)
+    scenario.propose_block(view=2, tips=[scenario.make_fork(scenario.peer2)])
+    scenario.expect("nullify")
 
-    s = suite.negative("The vote waits for every new batch of every lane", "V6.1 I8.1")
-    lane = s.chain(s.b, 2)
-    other = s.batch(s.c)
-    s.propose(s.block(1, None, lane[1], other)).expect().push(other, lane[1]).expect().push(lane[0]).expect("notarize")
+    scenario = suite.negative("The vote waits for every new batch of every lane", "V6.1 I8.1")
+    lane = scenario.make_lane(scenario.peer2, length=2)
+    other_batch = scenario.make_batch(scenario.peer3)
+    scenario.propose_block(view=1, tips=[lane[1], other_batch])
+    scenario.expect_silence()
+    scenario.push(other_batch, lane[1])
+    scenario.expect_silence()
+    scenario.push(lane[0])
+    scenario.expect("notarize")
 
-    s = suite.case("HAVEs of a weak quorum replace the batches, and one HAVE does not", "V6.1 G1.1")
-    s.propose(s.block(1, None, batch := s.batch(s.b)))
-    s.announce([s.a], batch).expect().announce([s.b], batch).expect("notarize")
+    scenario = suite.case("HAVEs of a weak quorum replace the batches, and one HAVE does not", "V6.1 G1.1")
+    batch = scenario.make_batch(scenario.peer2)
+    scenario.propose_block(view=1, tips=[batch])
+    scenario.announce([scenario.peer1], batch)
+    scenario.expect_silence()
+    scenario.announce([scenario.peer2], batch)
+    scenario.expect("notarize")
 
-    s = suite.negative("HAVEs for a descendant that cannot be linked to the tip do not count", "L5.1 V6.1")
-    s.announce(s.others, (lane := s.chain(s.b, 2))[1]).propose(s.block(1, None, lane[0])).expect()
+    scenario = suite.negative("HAVEs for a descendant that cannot be linked to the tip do not count", "L5.1 V6.1")
+    lane = scenario.make_lane(scenario.peer2, length=2)
+    scenario.announce(scenario.others, lane[1])
+    scenario.propose_block(view=1, tips=[lane[0]])
+    scenario.expect_silence()
 
-    s = suite.negative("A block with its parent's timestamp is nullified", "V7.1")
-    s.propose(s.block(1, time_ms=s.root.time_ms)).expect("nullify")
 
-    s = suite.case("A timestamp exactly max_clock_drift_ms ahead gets its vote at once", "V7.2")
-    s.propose(s.block(1, time_ms=s.root.time_ms + 500)).expect("notarize")
+def _add_timestamps(suite: Suite) -> None:
+    """Add cases for a block's time, which may be 500 ms ahead of the validator's clock."""
+    scenario = suite.negative("A block with its parent's timestamp is nullified", "V7.1")
+    scenario.propose_block(view=1, time_ms=scenario.root.time_ms)
+    scenario.expect("nullify")
 
-    s = suite.negative("A timestamp further ahead delays the vote", "V7.2 I10.3")
-    s.propose(s.block(1, time_ms=s.root.time_ms + 700)).expect().expect_after(200, "notarize")
+    scenario = suite.case("A timestamp exactly max_clock_drift_ms ahead gets its vote at once", "V7.2")
+    scenario.propose_block(view=1, time_ms=scenario.root.time_ms + 500)
+    scenario.expect("notarize")
 
-    s = suite.case("The parent's timestamp plus 1 ms is accepted when the clock is set back", "V7.2")
-    s.step({"wall_offset": -60_000}).propose(s.block(1)).expect("notarize")
+    scenario = suite.negative("A timestamp further ahead delays the vote", "V7.2 I10.3")
+    scenario.propose_block(view=1, time_ms=scenario.root.time_ms + 700)
+    scenario.expect_silence()
+    scenario.expect_after(200, "notarize")
 
-    def order_spam(s: Scenario) -> list[Batch]:
-        lane = s.chain(s.a, 3, payload=encode([b""]))
-        s.push(*lane).commit(lane[0]).commit()
-        return lane
+    scenario = suite.case("The parent's timestamp plus 1 ms is accepted when the clock is set back", "V7.2")
+    scenario.step({"wall_offset": -60_000})
+    scenario.propose_block(view=1)
+    scenario.expect("notarize")
 
-    s = suite.negative("A block that advances a throttled lane by two is nullified", "L9.1 V10.3", max_delivery_lag=1)
-    tip = order_spam(s)[2]
-    s.propose(s.block(3, None, tip)).expect("nullify")
 
-    s = suite.negative("A lane stays throttled after a restart", "L9.1 R1", max_delivery_lag=1)
-    s.push(*(lane := s.chain(s.a, 3, payload=encode([b""])))).commit(lane[0]).commit(time_ms=s.root.time_ms + 200)
-    s.restart().propose(s.block(3, None, lane[2])).expect("nullify")
+def _order_spam(scenario: Scenario) -> list[Batch]:
+    """Push three batches of a lane, commit the first, which is spam, and return them all."""
+    lane = scenario.make_spam_lane(scenario.peer1, length=3)
+    scenario.push(*lane)
+    scenario.commit(lane[0])
+    return lane
 
-    s = suite.case("A block may advance a throttled lane by one", "L9.1", max_delivery_lag=1)
-    tip = order_spam(s)[1]
-    s.propose(s.block(3, None, tip)).expect("notarize")
 
-    s = suite.negative("A vote for two batches of a lane waits for the spam window", "L9.2", max_delivery_lag=1)
-    s.commit(missing := s.batch(s.a)).commit().push(*(lane := s.chain(s.b, 2)))
-    s.propose(s.block(3, None, lane[1])).wait(150).expect()
-    s.receive(s.b, messages.Batches(s.a, (missing,))).expect("notarize")
+def _add_throttled_lanes(suite: Suite) -> None:
+    """Add cases in which block 1 is in the spam window of the proposal for view 3."""
+    name = "A block that advances a throttled lane by two is nullified"
+    scenario = suite.negative(name, "L9.1 V10.3", max_delivery_lag=1)
+    lane = _order_spam(scenario)
+    scenario.commit()
+    scenario.propose_block(view=3, tips=[lane[2]])
+    scenario.expect("nullify")
+
+    scenario = suite.negative("A lane stays throttled after a restart", "L9.1 R1", max_delivery_lag=1)
+    lane = _order_spam(scenario)
+    scenario.commit_signed_height()
+    scenario.restart()
+    scenario.propose_block(view=3, tips=[lane[2]])
+    scenario.expect("nullify")
+
+    scenario = suite.case("A block may advance a throttled lane by one", "L9.1", max_delivery_lag=1)
+    lane = _order_spam(scenario)
+    scenario.commit()
+    scenario.propose_block(view=3, tips=[lane[1]])
+    scenario.expect("notarize")
+
+    scenario = suite.negative("A vote for two batches of a lane waits for the spam window", "L9.2", max_delivery_lag=1)
+    missing = scenario.make_batch(scenario.peer1)
+    scenario.commit(missing)
+    scenario.commit()
+    lane = scenario.push_lane(scenario.peer2, length=2)
+    scenario.propose_block(view=3, tips=[lane[1]])
+    scenario.expect_silence_for(150)
+    scenario.respond(missing, sender=scenario.peer2)
+    scenario.expect("notarize")
+
+
+def _omit_twice(scenario: Scenario, *, announcers: list[int] | None = None) -> Batch:
+    """Return a batch that the blocks of views 1 and 2 have omitted. By default, all peers have announced it."""
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.announce(announcers or scenario.others, batch)
+    scenario.commit()
+    scenario.commit()
+    return batch
 
 
 def _add_inclusion(suite: Suite) -> None:
-    def omit_twice(s: Scenario, holders: list[int]) -> Batch:
-        s.push(batch := s.batch(s.a)).announce(holders, batch).commit().commit()
-        return batch
+    """Add cases for the rule that a block must advance an overdue lane, and for its exceptions."""
+    scenario = suite.negative("A block that omits an overdue lane gets no vote", "V8.1", inclusion_views=1)
+    _omit_twice(scenario)
+    scenario.propose_block(view=3)
+    scenario.expect_silence()
 
-    s = suite.negative("A block that omits an overdue lane gets no vote", "V8.1", inclusion_views=1)
-    omit_twice(s, s.others)
-    s.propose(s.block(3)).expect()
+    scenario = suite.case("A block that advances the overdue lane gets the vote", "V8.1", inclusion_views=1)
+    batch = _omit_twice(scenario)
+    scenario.propose_block(view=3, tips=[batch])
+    scenario.expect("notarize")
 
-    s = suite.case("A block that advances the overdue lane gets the vote", "V8.1", inclusion_views=1)
-    batch = omit_twice(s, s.others)
-    s.propose(s.block(3, None, batch)).expect("notarize")
+    scenario = suite.case("A lane is not overdue if the leader has not announced it", "V8.1", inclusion_views=1)
+    _omit_twice(scenario, announcers=[scenario.peer1, scenario.peer2])
+    scenario.propose_block(view=3)
+    scenario.expect("notarize")
 
-    s = suite.case("A lane is not overdue if the leader has not announced it", "V8.1", inclusion_views=1)
-    omit_twice(s, [s.a, s.b])
-    s.propose(s.block(3)).expect("notarize")
+    scenario = suite.case("A lane is not overdue before inclusion_views have passed", "V8.1", inclusion_views=2)
+    _omit_twice(scenario)
+    scenario.propose_block(view=3)
+    scenario.expect("notarize")
 
-    s = suite.case("A lane is not overdue before inclusion_views have passed", "V8.1", inclusion_views=2)
-    omit_twice(s, s.others)
-    s.propose(s.block(3)).expect("notarize")
+    scenario = suite.case("A lane is never overdue if inclusion_views is 0", "V8.2", inclusion_views=0)
+    _omit_twice(scenario)
+    scenario.propose_block(view=3)
+    scenario.expect("notarize")
 
-    s = suite.case("A lane is never overdue if inclusion_views is 0", "V8.2", inclusion_views=0)
-    omit_twice(s, s.others)
-    s.propose(s.block(3)).expect("notarize")
+    scenario = suite.case(
+        "An overdue lane may be omitted four views above the finalized one", "V8.2", inclusion_views=1
+    )
+    _omit_twice(scenario)
+    scenario.nullify_views(3, 4, 5)
+    scenario.propose_block(view=6)
+    scenario.expect("notarize")
 
-    s = suite.case("An overdue lane may be omitted four views above the finalized one", "V8.2", inclusion_views=1)
-    omit_twice(s, s.others)
-    s.certify(NULLIFY, 3, 4, 5).propose(s.block(6)).expect("notarize")
+    scenario = suite.case("A withheld vote in a view that fails suspends the rule", "V8.3 V8.2", inclusion_views=1)
+    _omit_twice(scenario)
+    scenario.propose_block(view=3)
+    scenario.expect_silence()
+    scenario.nullify_views(3, 4)
+    scenario.propose_block(view=5)
+    scenario.expect("notarize")
 
-    s = suite.case("A withheld vote in a view that fails suspends the rule", "V8.3 V8.2", inclusion_views=1)
-    omit_twice(s, s.others)
-    s.propose(s.block(3)).expect().certify(NULLIFY, 3, 4).propose(s.block(5)).expect("notarize")
-
-    for delay_ms, outcome, vote in ((300, "does not suspend", ""), (301, "suspends", "notarize")):
+    for delay_ms in (300, 301):
+        is_suspended = delay_ms > 300
+        outcome = "suspends" if is_suspended else "does not suspend"
         name = f"A withheld vote in a view that ends {delay_ms} ms after the proposal {outcome} the rule"
-        s = suite.case(name, "V8.3", not vote, inclusion_views=1)
-        omit_twice(s, s.others)
-        s.propose(block := s.block(3)).wait(delay_ms).certify(FINALIZE, block).certify(NULLIFY, 4)
-        s.propose(s.block(5, block)).expect(vote)
+        scenario = suite.case(name, "V8.3", is_negative=not is_suspended, inclusion_views=1)
+        _omit_twice(scenario)
+        block = scenario.propose_block(view=3)
+        scenario.wait(delay_ms)
+        scenario.certify(FINALIZE, block)
+        scenario.nullify_views(4)
+        scenario.propose_block(view=5, parent=block)
+        scenario.expect("notarize" if is_suspended else "")
 
 
 def _add_second_votes(suite: Suite) -> None:
-    s = suite.case("The validator follows the leader's nullify vote", "V11.1 V11.2")
-    s.vote([s.a], NULLIFY, 1).expect("nullify")
+    """Add cases for nullify and finalize votes, which exclude each other."""
+    scenario = suite.case("The validator follows the leader's nullify vote", "V11.1 V11.2")
+    scenario.vote([scenario.peer1], NULLIFY, 1)
+    scenario.expect("nullify")
 
-    s = suite.negative("The validator does not follow the nullify votes of others", "V11.1")
-    s.vote([s.b, s.c], NULLIFY, 1).expect()
+    scenario = suite.negative("The validator does not follow the nullify votes of others", "V11.1")
+    scenario.vote([scenario.peer2, scenario.peer3], NULLIFY, 1)
+    scenario.expect_silence()
 
-    s = suite.negative("A forged nullify vote bans the leader and is not followed", "V11.1 C1.2")
-    s.vote([s.a], NULLIFY, 1, signature=bytes(64)).expect(banned=[s.a])
+    scenario = suite.negative("A forged nullify vote bans the leader and is not followed", "V11.1 C1.2")
+    scenario.vote([scenario.peer1], NULLIFY, 1, signature=FORGED_SIGNATURE)
+    scenario.expect(banned=[scenario.peer1])
 
-    s = suite.negative("A proposal after the nullify vote gets no vote", "V11.4 V1.3")
-    s.wait(1400).expect("nullify").propose(s.block(1)).expect()
+    scenario = suite.negative("A proposal after the nullify vote gets no vote", "V11.4 V1.3")
+    scenario.wait(1400)
+    scenario.expect("nullify")
+    scenario.propose_block(view=1)
+    scenario.expect_silence()
 
-    s = suite.negative("A notarization after the nullify vote gets no finalize vote", "V11.4 V12.1 X3.1 I4.1 I9.1")
-    s.propose(block := s.block(1)).wait(1500).expect("nullify").certify(NOTARIZE, block).expect(view=2)
+    scenario = suite.negative(
+        "A notarization after the nullify vote gets no finalize vote", "V11.4 V12.1 X3.1 I4.1 I9.1"
+    )
+    block = scenario.propose_block(view=1)
+    scenario.wait(1500)
+    scenario.expect("nullify")
+    scenario.certify(NOTARIZE, block)
+    scenario.expect(view=2)
 
-    s = suite.case("The finalize vote needs neither a notarize vote nor the header", "V12.1 V12.2")
-    s.certify(NOTARIZE, s.block(1)).expect("finalize")
+    scenario = suite.case("The finalize vote needs neither a notarize vote nor the header", "V12.1 V12.2")
+    scenario.certify(NOTARIZE, scenario.make_block(view=1))
+    scenario.expect("finalize")
 
-    s = suite.case("The finalize vote is for the notarized block, not for the one voted for", "V12.1")
-    s.propose(s.block(1)).certify(NOTARIZE, s.block(1, time_ms=s.root.time_ms + 2)).expect("finalize")
+    scenario = suite.case("The finalize vote is for the notarized block, not for the one voted for", "V12.1")
+    scenario.propose_block(view=1)
+    scenario.certify(NOTARIZE, scenario.make_rival_block())
+    scenario.expect("finalize")
 
-    s = suite.case("A notarization of a later view gets a finalize vote", "V12.1 C3.1 R3.1")
-    s.certify(NOTARIZE, s.block(6)).expect("finalize", view=7)
+    scenario = suite.case("A notarization of a later view gets a finalize vote", "V12.1 C3.1 R3.1")
+    scenario.certify(NOTARIZE, scenario.make_block(view=6))
+    scenario.expect("finalize", view=7)
 
-    s = suite.negative("A notarization of a view that the validator has left gets no finalize vote", "V12.1 V12.3")
-    s.certify(NULLIFY, 2).certify(NOTARIZE, s.block(1)).expect(view=3)
+    scenario = suite.negative(
+        "A notarization of a view that the validator has left gets no finalize vote", "V12.1 V12.3"
+    )
+    scenario.nullify_views(2)
+    scenario.certify(NOTARIZE, scenario.make_block(view=1))
+    scenario.expect(view=3)
 
-    s = suite.negative("A notarization of a nullified view gets no finalize vote", "V12.1")
-    s.certify(NULLIFY, 1).certify(NOTARIZE, s.block(1)).expect(view=2)
+    scenario = suite.negative("A notarization of a nullified view gets no finalize vote", "V12.1")
+    scenario.nullify_views(1)
+    scenario.certify(NOTARIZE, scenario.make_block(view=1))
+    scenario.expect(view=2)
 
-    s = suite.negative("A notarization of the finalized view gets no finalize vote", "V12.1 C4.2")
-    s.commit().certify(NOTARIZE, s.head).expect()
+    scenario = suite.negative("A notarization of the finalized view gets no finalize vote", "V12.1 C4.2")
+    scenario.commit()
+    scenario.certify(NOTARIZE, scenario.head)
+    scenario.expect_silence()
 
 
 def _add_restarts(suite: Suite) -> None:
-    s = suite.negative("After a restart, another proposal for the view gets no vote", "V1.3 X1.1 I9.1")
-    s.propose(s.block(1)).restart().propose(s.block(1, time_ms=s.root.time_ms + 2)).expect()
+    """Add cases in which the vote log binds a validator that has restarted."""
+    scenario = suite.negative("After a restart, another proposal for the view gets no vote", "V1.3 X1.1 I9.1")
+    scenario.propose_block(view=1)
+    scenario.restart()
+    scenario.propose(scenario.make_rival_block())
+    scenario.expect_silence()
 
-    s = suite.negative("After a restart, a logged nullify vote still forbids both other votes", "V11.4 X3.1")
-    s.wait(1400).restart().propose(block := s.block(1)).expect().certify(NOTARIZE, block).expect(view=2)
+    scenario = suite.negative("After a restart, a logged nullify vote still forbids both other votes", "V11.4 X3.1")
+    scenario.wait(1400)
+    scenario.restart()
+    block = scenario.propose_block(view=1)
+    scenario.expect_silence()
+    scenario.certify(NOTARIZE, block)
+    scenario.expect(view=2)
 
-    s = suite.case("A logged notarize vote counts towards the quorum after a restart", "R1")
-    s.propose(block := s.block(1)).restart().vote([s.a, s.b], NOTARIZE, block).expect("finalize", view=2)
+    scenario = suite.case("A logged notarize vote counts towards the quorum after a restart", "R1")
+    block = scenario.propose_block(view=1)
+    scenario.restart()
+    scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
+    scenario.expect("finalize", view=2)
 
-    s = suite.case("A logged notarization and header let the validator vote after a restart", "R1 V12.3")
-    s.propose(parent := s.block(1)).certify(NOTARIZE, parent).restart().expect(view=2)
-    s.propose(s.block(2, parent)).expect("notarize")
+    scenario = suite.case("A logged notarization and header let the validator vote after a restart", "R1 V12.3")
+    parent = scenario.notarize_block(view=1)
+    scenario.restart()
+    scenario.expect(view=2)
+    scenario.propose_block(view=2, parent=parent)
+    scenario.expect("notarize")
 
-    s = suite.negative("Nothing is signed below the highest logged view", "R1.1 C3.2")
-    s.boot([Record(NULLIFY, 0, 3, ZERO_DIGEST)]).expect(view=3)
-    s.propose(block := s.block(1)).expect().certify(NOTARIZE, block).expect(view=3)
+    scenario = suite.negative("Nothing is signed below the highest logged view", "R1.1 C3.2")
+    scenario.boot(log=[Record(NULLIFY, epoch=0, number=3, digest=ZERO_DIGEST)])
+    scenario.expect(view=3)
+    block = scenario.propose_block(view=1)
+    scenario.expect_silence()
+    scenario.certify(NOTARIZE, block)
+    scenario.expect(view=3)
 
-    for order, views in (("first", (5, 2, 3)), ("middle", (2, 5, 3)), ("last", (2, 3, 5))):
-        s = suite.negative(
-            f"The highest of several logged views is the floor, if it is logged {order}", "R1.1", leads=8
-        )
-        s.boot([Record(NULLIFY, 0, view, ZERO_DIGEST) for view in views]).expect(view=5)
-        s.certify(NOTARIZE, s.block(3)).expect(view=5)
+    for place, views in {"first": [5, 2, 3], "middle": [2, 5, 3], "last": [2, 3, 5]}.items():
+        name = f"The highest of several logged views is the floor, if it is logged {place}"
+        scenario = suite.negative(name, "R1.1", leads=8)
+        scenario.boot(log=[Record(NULLIFY, epoch=0, number=view, digest=ZERO_DIGEST) for view in views])
+        scenario.expect(view=5)
+        scenario.certify(NOTARIZE, scenario.make_block(view=3))
+        scenario.expect(view=5)
 
-    s = suite.negative("A logged finalize vote is resent instead of a nullify vote", "R1.2 V11.5 X3.1")
-    s.boot([Record(FINALIZE, 0, 1, s.block(1).digest)]).expect_after(1400, "finalize").expect_after(1500, "finalize")
+    scenario = suite.negative("A logged finalize vote is resent instead of a nullify vote", "R1.2 V11.5 X3.1")
+    scenario.boot(log=[Record(FINALIZE, epoch=0, number=1, digest=scenario.make_block(view=1).digest)])
+    scenario.expect_after(1400, "finalize")
+    scenario.expect_after(1500, "finalize")
 
-    s = suite.negative("A logged finalize vote forbids one for another block", "X2.1 V12.1")
-    s.boot([Record(FINALIZE, 0, 1, fill(1))]).certify(NOTARIZE, s.block(1)).expect(view=2)
+    scenario = suite.negative("A logged finalize vote forbids one for another block", "X2.1 V12.1")
+    scenario.boot(log=[Record(FINALIZE, epoch=0, number=1, digest=fill(1))])
+    scenario.certify(NOTARIZE, scenario.make_block(view=1))
+    scenario.expect(view=2)
 
-    s = suite.negative("Records of another epoch are ignored", "R1")
-    s.boot([Record(NULLIFY, 1, 1, ZERO_DIGEST), Record(NOTARIZE, 1, 9, fill(1))]).expect(view=1)
-    s.propose(s.block(1)).expect("notarize")
+    scenario = suite.negative("Records of another epoch are ignored", "R1")
+    log = [Record(NULLIFY, epoch=1, number=1, digest=ZERO_DIGEST), Record(NOTARIZE, epoch=1, number=9, digest=fill(1))]
+    scenario.boot(log=log)
+    scenario.expect(view=1)
+    scenario.propose_block(view=1)
+    scenario.expect("notarize")
 
-    s = suite.case("The validator resumes after its newest stored finalization", "R1 C4.2")
-    s.commit(time_ms=s.root.time_ms + 200).restart().expect(view=2, finalized_view=1)
-    s.propose(s.block(2)).expect("notarize")
+    scenario = suite.case("The validator resumes after its newest stored finalization", "R1 C4.2")
+    scenario.commit_signed_height()
+    scenario.restart()
+    scenario.expect(view=2, finalized_view=1)
+    scenario.propose_block(view=2)
+    scenario.expect("notarize")
 
-    s = suite.negative("A certificate with an own vote that is not logged ends signing", "D3.1")
-    s.receive(s.a, s.certificate(NULLIFY, 1, [s.a, s.b, s.me])).expect(observer=True).propose(s.block(2)).expect()
 
-    s = suite.negative("A certificate with an own vote for another digest than the logged one ends signing", "D3.1")
-    other = s.certificate(NOTARIZE, s.block(1, time_ms=s.root.time_ms + 2), [s.a, s.b, s.me])
-    s.propose(s.block(1)).expect("notarize").receive(s.a, other).expect(observer=True)
+def _list_own_quorum(scenario: Scenario) -> list[int]:
+    """Return a quorum that includes the validator under test."""
+    return [scenario.peer1, scenario.peer2, scenario.me]
 
-    def restart_after(s: Scenario, age_ms: int) -> Scenario:
-        return s.boot(offline=[s.b, s.c]).step({"wall_offset": age_ms}).restart()
 
-    s = suite.case("A validator whose newest block is 10 s old votes at once after a restart", "D3.4")
-    restart_after(s, 10_000).propose(s.block(1)).expect("notarize")
+def _add_forgotten_signatures(suite: Suite) -> None:
+    """Add cases in which the vote log is incomplete, or is so old that it might be."""
+    scenario = suite.negative("A certificate with an own vote that is not logged ends signing", "D3.1")
+    scenario.certify(NULLIFY, 1, signers=_list_own_quorum(scenario))
+    scenario.expect(observer=True)
+    scenario.propose_block(view=2)
+    scenario.expect_silence()
 
-    s = suite.negative("A validator that restarts with an old block votes only after a quorum of HELLOs", "D3.4")
-    restart_after(s, 10_001).propose(s.block(1)).expect().connect(s.b).hello(s.b).expect("notarize")
+    scenario = suite.negative(
+        "A certificate with an own vote for another digest than the logged one ends signing", "D3.1"
+    )
+    scenario.propose_block(view=1)
+    scenario.expect("notarize")
+    scenario.certify(NOTARIZE, scenario.make_rival_block(), signers=_list_own_quorum(scenario))
+    scenario.expect(observer=True)
 
-    s = suite.negative("A leader that restarts with an old block neither proposes nor nullifies", "D3.4", leads=1)
-    restart_after(s, 10_001).wait(3_000).expect()
+    scenario = suite.case("A validator whose newest block is 10 s old votes at once after a restart", "D3.4")
+    scenario.restart_with_one_peer(age_ms=10_000)
+    scenario.propose_block(view=1)
+    scenario.expect("notarize")
 
-    s = suite.negative("A finalized batch of the own lane that is not logged ends signing", "D3.1")
-    s.commit(s.batch(s.me)).expect(observer=True).propose(s.block(2)).expect()
+    scenario = suite.negative("A validator that restarts with an old block votes only after a quorum of HELLOs", "D3.4")
+    scenario.restart_with_one_peer(age_ms=10_001)
+    scenario.propose_block(view=1)
+    scenario.expect_silence()
+    scenario.connect_with_hello(scenario.peer2)
+    scenario.expect("notarize")
 
-    s = suite.negative("A finalized block of an own view that is not logged ends signing", "D3.1", leads=1)
-    s.certify(FINALIZE, block := s.block(1)).receive(s.a, messages.BlockHeaders((block,))).expect(observer=True)
-    s.propose(s.block(2, block)).expect()
+    scenario = suite.negative(
+        "A leader that restarts with an old block neither proposes nor nullifies", "D3.4", leads=1
+    )
+    scenario.restart_with_one_peer(age_ms=10_001)
+    scenario.expect_silence_for(3_000)
+
+    scenario = suite.negative("A finalized batch of the own lane that is not logged ends signing", "D3.1")
+    scenario.commit(scenario.make_batch(scenario.me))
+    scenario.expect(observer=True)
+    scenario.propose_block(view=2)
+    scenario.expect_silence()
+
+    scenario = suite.negative("A finalized block of an own view that is not logged ends signing", "D3.1", leads=1)
+    block = scenario.make_block(view=1)
+    scenario.certify(FINALIZE, block)
+    scenario.respond_with_headers(block)
+    scenario.expect(observer=True)
+    scenario.propose_block(view=2, parent=block)
+    scenario.expect_silence()
 
 
 def _add_boundaries(suite: Suite) -> None:
-    s = suite.negative("A proposal that another validator relays bans it", "V2")
-    s.propose(s.block(1), sender=s.b, signer=s.a).expect(banned=[s.b])
+    """Add cases that narrowly meet or miss a condition of a vote."""
+    scenario = suite.negative("A proposal that another validator relays bans it", "V2")
+    scenario.propose(scenario.make_block(view=1), sender=scenario.peer2, signer=scenario.peer1)
+    scenario.expect(banned=[scenario.peer2])
 
-    s = suite.negative("A notarization of another block of the parent's view does not justify it", "V3.1")
-    s.propose(parent := s.block(1)).certify(NOTARIZE, s.block(1, flags=8)).propose(s.block(2, parent)).expect()
+    scenario = suite.negative("A notarization of another block of the parent's view does not justify it", "V3.1")
+    parent = scenario.propose_block(view=1)
+    scenario.certify(NOTARIZE, scenario.make_block(view=1, flags=FLAG_LAGGING))
+    scenario.propose_block(view=2, parent=parent)
+    scenario.expect_silence()
 
-    s = suite.negative("The vote waits for a skipped view that the validator never entered", "V3.1")
-    s.certify(NULLIFY, 1, 4, 2).propose(s.block(5)).expect().certify(NULLIFY, 3).expect("notarize")
+    scenario = suite.negative("The vote waits for a skipped view that the validator never entered", "V3.1")
+    scenario.nullify_views(1, 4, 2)
+    scenario.propose_block(view=5)
+    scenario.expect_silence()
+    scenario.nullify_views(3)
+    scenario.expect("notarize")
 
-    for count, vote in ((1, "notarize"), (5, "nullify")):
-        name = f"An advance by {count} gets a {vote} vote without waiting for the spam window"
-        s = suite.case(name, "L9.2 V5.3", count > 1, max_delivery_lag=1)
-        s.commit(s.batch(s.a)).commit().push(*(lane := s.chain(s.b, count))).propose(s.block(3, None, lane[-1])).expect(
-            vote
-        )
+    for vote, advance in {"notarize": 1, "nullify": 5}.items():
+        name = f"An advance by {advance} gets a {vote} vote without waiting for the spam window"
+        scenario = suite.case(name, "L9.2 V5.3", is_negative=vote == "nullify", max_delivery_lag=1)
+        scenario.commit(scenario.make_batch(scenario.peer1))
+        scenario.commit()
+        lane = scenario.push_lane(scenario.peer2, length=advance)
+        scenario.propose_block(view=3, tips=[lane[-1]])
+        scenario.expect(vote)
 
-    s = suite.negative(
-        "A lane is throttled as soon as its spam enters the window",
-        "L9.1",
-        max_delivery_lag=1,
-        leads=5,
-        powers=(1,) * 5,
-    )
-    s.push(*(lane := s.chain(s.a, 3, payload=encode([b""])))).commit().commit(lane[0]).commit()
-    s.propose(s.block(4, None, lane[2])).expect("nullify")
+    name = "A lane is throttled as soon as its spam enters the window"
+    scenario = suite.negative(name, "L9.1", max_delivery_lag=1, leads=5, powers=(1,) * 5)
+    lane = scenario.make_spam_lane(scenario.peer1, length=3)
+    scenario.push(*lane)
+    scenario.commit()
+    scenario.commit(lane[0])
+    scenario.commit()
+    scenario.propose_block(view=4, tips=[lane[2]])
+    scenario.expect("nullify")
 
-    s = suite.case("A weak quorum for the proposed tip allows the vote after one for a higher tip", "V6.1")
-    s.announce([s.a, s.b], (lane := s.chain(s.b, 2))[1]).propose(s.block(1, None, lane[0])).announce([s.a], lane[0])
-    s.push(s.batch(s.c)).expect().announce([s.b], lane[0]).expect("notarize")
+    scenario = suite.case("A weak quorum for the proposed tip allows the vote after one for a higher tip", "V6.1")
+    lane = scenario.make_lane(scenario.peer2, length=2)
+    scenario.announce([scenario.peer1, scenario.peer2], lane[1])
+    scenario.propose_block(view=1, tips=[lane[0]])
+    scenario.announce([scenario.peer1], lane[0])
+    scenario.push_batch(scenario.peer3)
+    scenario.expect_silence()
+    scenario.announce([scenario.peer2], lane[0])
+    scenario.expect("notarize")
 
-    s = suite.negative(
+    scenario = suite.negative(
         "A forged nullify vote of the leader is discarded, so that a valid one is followed", "C1.2 V11.1"
     )
-    s.vote([s.a], NULLIFY, 1, signature=bytes(64)).connect(s.a).hello(s.a).vote([s.a], NULLIFY, 1).expect("nullify")
+    scenario.vote([scenario.peer1], NULLIFY, 1, signature=FORGED_SIGNATURE)
+    scenario.connect_with_hello(scenario.peer1)
+    scenario.vote([scenario.peer1], NULLIFY, 1)
+    scenario.expect("nullify")
 
-    s = suite.negative(
-        "An observer follows no nullify vote and creates no batch, also after a restart",
-        "D3.1 D3.2",
-        observe="consensus lanes",
-    )
-    s.commit(time_ms=s.root.time_ms + 200).receive(s.a, s.certificate(NULLIFY, 2, [s.a, s.b, s.me]))
-    s.vote([s.c], NULLIFY, 3).expect().submit(0).expect(stored=None)
-    s.commit(time_ms=s.root.time_ms + 400).restart().submit(1).expect(observer=True, stored=None)
-    s.push(batch := s.batch(s.a)).commit_many(1, batch).expect_count("delivered", 1)
-    s.commit_many(1, s.batch(s.me)).expect("get_batches", observer=True)
 
-    s = suite.case("A delivered batch whose finalization was lost is still available for a vote", "V6.1 R1")
-    lane = s.chain(s.b, 2)
-    s.boot(batches=lane, blocks=[FinalizedBlock(s.block(2, None, lane[0]), None, (lane[0],))])
-    s.propose(s.block(1, None, lane[1])).expect("notarize")
+def _add_observers(suite: Suite) -> None:
+    """Add cases for what an observer still does, and for what does not make a validator an observer."""
+    name = "An observer follows no nullify vote and creates no batch, also after a restart"
+    scenario = suite.negative(name, "D3.1 D3.2", observe="consensus lanes")
+    scenario.commit_signed_height()
+    scenario.certify(NULLIFY, 2, signers=_list_own_quorum(scenario))
+    scenario.vote([scenario.peer3], NULLIFY, 3)
+    scenario.expect_silence()
+    scenario.submit(0)
+    scenario.expect(stored=None)
+    scenario.commit_signed_height()
+    scenario.restart()
+    scenario.submit(1)
+    scenario.expect(observer=True, stored=None)
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.commit_without_proposals(batch)
+    scenario.expect_count("delivered", 1)
+    scenario.commit_without_proposals(scenario.make_batch(scenario.me))
+    scenario.expect("get_batches", observer=True)
 
-    s = suite.negative("A notarization with an own vote that is not logged gets no finalize vote", "D3.1 V12.1")
-    s.vote([s.a, s.b], FINALIZE, block := s.block(1)).receive(s.a, s.certificate(NOTARIZE, block, [s.a, s.b, s.me]))
-    s.expect(observer=True, finalized_view=0)
+    scenario = suite.case("A delivered batch whose finalization was lost is still available for a vote", "V6.1 R1")
+    lane = scenario.make_lane(scenario.peer2, length=2)
+    delivered = FinalizedBlock(scenario.make_block(view=2, tips=[lane[0]]), finalization=None, batches=(lane[0],))
+    scenario.boot(batches=lane, blocks=[delivered])
+    scenario.propose_block(view=1, tips=[lane[1]])
+    scenario.expect("notarize")
 
-    s = suite.case("An own vote in a certificate of the finalized view does not end signing", "D3.1")
-    s.commit(time_ms=s.root.time_ms + 200).restart().receive(
-        s.a, s.certificate(NOTARIZE, s.head, [s.a, s.b, s.me])
-    ).expect(observer=None)
+    scenario = suite.negative("A notarization with an own vote that is not logged gets no finalize vote", "D3.1 V12.1")
+    block = scenario.make_block(view=1)
+    scenario.vote([scenario.peer1, scenario.peer2], FINALIZE, block)
+    scenario.certify(NOTARIZE, block, signers=_list_own_quorum(scenario))
+    scenario.expect(observer=True, finalized_view=0)
 
-    s = suite.case("The finalization of two own proposals does not end signing", "D3.1", leads=1)
-    s.wait(500).certify(NOTARIZE, s.own_block).certify(NULLIFY, 2, 3, 4).wait(500).certify(FINALIZE, s.own_block)
-    s.expect(observer=None).expect_count("delivered", 2)
+    scenario = suite.case("An own vote in a certificate of the finalized view does not end signing", "D3.1")
+    scenario.commit_signed_height()
+    scenario.restart()
+    scenario.certify(NOTARIZE, scenario.head, signers=_list_own_quorum(scenario))
+    scenario.expect(observer=None)
+
+    scenario = suite.case("The finalization of two own proposals does not end signing", "D3.1", leads=1)
+    scenario.wait(500)
+    scenario.certify(NOTARIZE, scenario.own_block)
+    scenario.nullify_views(2, 3, 4)
+    scenario.wait(500)
+    scenario.certify(FINALIZE, scenario.own_block)
+    scenario.expect(observer=None)
+    scenario.expect_count("delivered", 2)
 
 
 def _add_overdue_boundaries(suite: Suite) -> None:
-    s = suite.case("Advancing an overdue lane by one of its two batches gets the vote", "V8.1", inclusion_views=1)
-    s.push(*(lane := s.chain(s.a, 2))).announce(s.others, lane[1]).commit().commit().propose(
-        s.block(3, None, lane[0])
-    ).expect("notarize")
-
-    s = suite.case("A lane whose old tip the parent includes is not overdue for a new one", "V8.1", inclusion_views=1)
-    s.push(*(lane := s.chain(s.a, 2))).announce(s.others, lane[0]).commit().commit(lane[0]).announce(s.others, lane[1])
-    s.propose(s.block(3)).expect("notarize")
-
-    s = suite.case("A lane is not overdue if the leader has announced only a lower tip", "V8.1", inclusion_views=1)
-    s.push(*(lane := s.chain(s.a, 2))).announce([s.a, s.b], lane[1]).announce([s.c], lane[0]).commit().commit()
-    s.propose(s.block(3)).expect("notarize")
-
-    s = suite.case(
-        "An overdue lane may be omitted while commitments are uncertified",
-        "V8.2",
-        inclusion_views=1,
-        max_uncertified_commitments=1,
+    """Add cases in which a block gets the vote although it omits an announced batch."""
+    scenario = suite.case(
+        "Advancing an overdue lane by one of its two batches gets the vote", "V8.1", inclusion_views=1
     )
-    s.push(batch := s.batch(s.a)).announce(s.others, batch).commit().commit(time_ms=s.root.time_ms + 200)
-    s.propose(s.block(3)).expect("notarize")
+    lane = scenario.push_lane(scenario.peer1, length=2)
+    scenario.announce(scenario.others, lane[1])
+    scenario.commit()
+    scenario.commit()
+    scenario.propose_block(view=3, tips=[lane[0]])
+    scenario.expect("notarize")
 
-    s = suite.case("The suspension of the rule ends after 64 views per validator", "V8.3", inclusion_views=1)
-    s.push(batch := s.batch(s.a)).announce(s.others, batch).commit().commit().propose(s.block(3)).certify(
-        NULLIFY, 256
-    ).commit()
-    s.propose(block := s.block(258)).expect("notarize").certify(FINALIZE, block).propose(s.block(259, block)).expect()
+    scenario = suite.case(
+        "A lane whose old tip the parent includes is not overdue for a new one", "V8.1", inclusion_views=1
+    )
+    lane = scenario.push_lane(scenario.peer1, length=2)
+    scenario.announce(scenario.others, lane[0])
+    scenario.commit()
+    scenario.commit(lane[0])
+    scenario.announce(scenario.others, lane[1])
+    scenario.propose_block(view=3)
+    scenario.expect("notarize")
+
+    scenario = suite.case(
+        "A lane is not overdue if the leader has announced only a lower tip", "V8.1", inclusion_views=1
+    )
+    lane = scenario.push_lane(scenario.peer1, length=2)
+    scenario.announce([scenario.peer1, scenario.peer2], lane[1])
+    scenario.announce([scenario.peer3], lane[0])
+    scenario.commit()
+    scenario.commit()
+    scenario.propose_block(view=3)
+    scenario.expect("notarize")
+
+    name = "An overdue lane may be omitted while commitments are uncertified"
+    scenario = suite.case(name, "V8.2", inclusion_views=1, max_uncertified_commitments=1)
+    batch = scenario.push_batch(scenario.peer1)
+    scenario.announce(scenario.others, batch)
+    scenario.commit()
+    scenario.commit_signed_height()
+    scenario.propose_block(view=3)
+    scenario.expect("notarize")
+
+    scenario = suite.case("The suspension of the rule ends after 64 views per validator", "V8.3", inclusion_views=1)
+    _omit_twice(scenario)
+    scenario.propose_block(view=3)
+    scenario.nullify_views(256)
+    scenario.commit()
+    block = scenario.propose_block(view=258)
+    scenario.expect("notarize")
+    scenario.certify(FINALIZE, block)
+    scenario.propose_block(view=259, parent=block)
+    scenario.expect_silence()
