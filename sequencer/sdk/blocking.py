@@ -167,6 +167,7 @@ class SyncClient(BlockingProxy[Client]):
     call = _blocking(Client.call)
     request = _blocking(Client.request)
     get_status = _blocking(Client.get_status)
+    describe_problems = _blocking(Client.describe_problems)
     get_account = _blocking(Client.get_account)
     get_dev_accounts = _blocking(Client.get_dev_accounts)
     query = _blocking(Client.query)
