@@ -61,7 +61,8 @@ def test_correct_validators_agree_and_hold_evidence_while_six_behaviours_fire() 
 
 def test_two_colluding_validators_in_four_fork_the_chain() -> None:
     byzantine = dict.fromkeys(("val2", "val3"), "equivocating_leader,echoing_voter")
-    with Devnet(byzantine=byzantine, rollups="alpha", time="virtual", seed=1) as devnet:
+    # The first of the two to lead can already fork the chain, so the other one need not equivocate.
+    with Devnet(byzantine=byzantine, rollups="alpha", time="virtual", seed=1, strict=False) as devnet:
         # A validator may exit soon after it notices the fork, so its log is more reliable than its status.
         logs = [devnet.get_home(name) / "events.jsonl" for name in ("val0", "val1")]
         signs = ("a quorum certified a different commitment", "does not descend from the head", "certifies two blocks")

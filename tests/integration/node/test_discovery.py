@@ -77,6 +77,11 @@ class Internet(Homes):
                 while len(self.read_book(name).entries) < size:
                     await pass_virtual_time(1)
 
+    async def wait_until_shared(self, name: str, other: str) -> None:
+        """Wait until a node has probed another one's address, and therefore passes it on."""
+        peer_id = compute_peer_ids(self.loaded[other].keys)["open"]
+        await wait_until(lambda: (entry := self.read_book(name).entries.get(peer_id)) and entry.was_reached)
+
     async def wait_for_problems(self, name: str, *codes: str) -> dict[str, str]:
         """Wait until a node has exactly these health problems, and return their descriptions."""
         with trio.move_on_after(MAX_SECONDS):
@@ -214,7 +219,9 @@ async def test_F9_payment_commits_although_the_seed_supplies_blocks_and_forwards
     network = Internet(tmp_path, world, validators=1)
     await network.start()
     await network.join("relay", "val0")
+    await network.wait_until_shared("val0", "relay")
     await network.join("seed", "val0", has_gossip=False)
+    await network.wait_until_shared("seed", "relay")
     await network.join("full", "seed")
     await network.wait_for_books(3, "full")
     network.block("val0", "full")

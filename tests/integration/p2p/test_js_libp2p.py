@@ -97,5 +97,6 @@ async def test_js_peer_and_the_node_verify_each_others_peer_records() -> None:
         target = node.network.get_listen_addresses()["open"] + suffix
         arguments = [get_exchange_protocol_id(NETWORK_ID), target, "/ip4/127.0.0.1/tcp/9"]
         result = await trio.run_process(["node", str(JS_DIRECTORY / "records.mjs"), *arguments], capture_stdout=True)
-    # The node would not have answered a greeting with an invalid record.
-    assert result.stdout.decode().split() == [config.advertised_address + suffix]
+    node_address, returned_address = result.stdout.decode().split()
+    assert node_address == config.advertised_address + suffix
+    assert returned_address.startswith("/ip4/127.0.0.1/tcp/9/p2p/")  # The node has verified and stored that record.
