@@ -92,7 +92,7 @@ HANDLERS = [
         """Cut the inbox entries of one L1 block into ranges (B3, B4).
         Input: {genesis_hash, epoch (decimal), first_index (decimal), previous_hash, entries}. Each element of entries
         stands for `count` copies of `bytes`, padded with zeros on the right to `length`.
-        Output: {ranges: [{count, inbox_hash (after the inbox_range), signing_bytes}]}.""",
+        Output: {ranges: [{count, inbox_hash (after the range), signing_bytes}]}.""",
         _run,
         _list_cases,
     )
