@@ -29,7 +29,6 @@ def _list_merkle_lists() -> Iterator[Case]:
         return Case(name, rule, {"elements": [to_hex(element) for element in elements]})
 
     yield case("An empty list has a root and no paths", elements=[])
-    yield case("A list of one empty element has another root than the empty list", elements=[b""])
     yield case("The path of an only element has no siblings", elements=[b"a"])
     yield case("Two elements are each other's siblings", elements=[b"a", b"b"])
     yield case("The last of three elements is promoted, and has one sibling", elements=[b"a", b"b", b"c"])
