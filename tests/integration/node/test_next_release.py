@@ -151,6 +151,7 @@ def test_U4_network_with_every_role_and_an_l1_keeps_its_balances_through_new_par
     Path("a/relayer.key").write_text(derive_key(6).hex())
     change_setting(Path("a"), "l1.relayer_key_file", "relayer.key")
     change_setting(Path("a"), "l1.turn_seconds", "0")
+    change_setting(Path("far-0"), "executor.pays_for_bundles", "true")
     for name in "ab":
         change_setting(Path(name), "l1.poll_seconds", "0.5")
     network = Network(terminal, monkeypatch, *"ab", "far-0", "full", "archive")
