@@ -60,8 +60,8 @@ class HealthMonitor(Collector):
         `observe` returns the replica's statistics and the highest height that is executed and stored.
 
         Each of the further `checks` returns the problems that it finds, with their descriptions. `get_warnings` returns
-        descriptions by code. A warning leaves the node healthy, because every other node has the same one and a load
-        balancer would drop them all. `get_clock_skew_ms` returns the system clock minus block time, if it is known.
+        descriptions by code. A warning leaves the node healthy, because it can still serve, and a load balancer would
+        drop all nodes that share it. `get_clock_skew_ms` returns the system clock minus block time, if it is known.
         `is_in_mesh` tells whether the connection to a peer can carry votes.
         """
         self._is_in_mesh = is_in_mesh
@@ -98,7 +98,7 @@ class HealthMonitor(Collector):
     def get_warnings(self) -> dict[str, str]:
         """Return a description of each current warning by its code."""
         warnings = dict(self._get_other_warnings())
-        # This is no problem, because any peer can claim it.
+        # Any peer can claim that the key is in use, so the claim must not make this node unhealthy.
         if peers := [name for name, reason in self._get_dial_errors().items() if reason == KEY_IN_USE]:
             warnings["key_in_use"] = f"cannot connect to {', '.join(peers)}: {KEY_IN_USE}"
         skew_ms = self.get_clock_skew_ms()

@@ -26,7 +26,8 @@ SOURCES = _PACKAGED_SOURCES if _PACKAGED_SOURCES.is_dir() else Path(__file__).pa
 
 def get_cache_directory() -> Path:
     """Return the directory that caches the compiled engine and the compiled prover."""
-    # Unlike `Path.home`, this does not raise for a user who has no home.
+    # Unlike `Path.home`, this does not raise for a user who has no home. The path is then "/~", and not a relative
+    # one, from which the process would load a library in its working directory.
     home = Path("/", os.path.expanduser("~"))
     return Path(os.environ.get("XDG_CACHE_HOME") or home / ".cache", "shared-sequencer-node")
 
