@@ -328,7 +328,10 @@ def _from_leg(leg: Leg, genesis: Genesis) -> LegObject:
         get_rollup_name(genesis, leg.rollup),
         leg.signer,
         [_from_condition(condition) for condition in leg.conditions],
-        [OperationObject(call.name, list(map(_from_argument, call.arguments))) for call in leg.operations],
+        [
+            OperationObject(operation.name, list(map(_from_argument, operation.arguments)))
+            for operation in leg.operations
+        ],
         None if leg.access is None else access,
         entries=leg.entries,
     )

@@ -231,7 +231,11 @@ class SendQueue:
         if batch is None or len(batch) != len(response.codes):
             raise DecodeError("response", "must have the id of an open request and one code per item")
         del node.requests[response.id]
-        reasons = {r.position: r.reason for r in response.rejections if r.reason != Reason.DUPLICATE}
+        reasons = {
+            rejection.position: rejection.reason
+            for rejection in response.rejections
+            if rejection.reason != Reason.DUPLICATE
+        }
         retried = []
         rejected = []
         for position, (transaction, code) in enumerate(zip(batch, response.codes, strict=True)):
@@ -258,7 +262,7 @@ class SendQueue:
             node.backoff.reset()
             node.overloaded_since = math.inf
         if retried:
-            taken_bytes = sum(len(sent.item) for sent in batch) - sum(len(again.item) for again in retried)
+            taken_bytes = sum(len(sent.item) for sent in batch) - sum(len(transaction.item) for transaction in retried)
             self._on_overloaded(node, taken_bytes, response.retry_after_ms, now)
         else:
             node.target_bytes = min(2 * node.target_bytes, MAX_TARGET_BYTES)

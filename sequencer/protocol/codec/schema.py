@@ -37,7 +37,9 @@ def compile_check(info: Type) -> Check | None:
         case StrType(max_length=int(limit)):
             return partial(_check_text, limit)
         case StructType() | NamedTupleType():
-            fields = [(f.name, f.encode_name, check) for f in info.fields if (check := compile_check(f.type))]
+            fields = [
+                (field.name, field.encode_name, check) for field in info.fields if (check := compile_check(field.type))
+            ]
             validate = getattr(info.cls, "validate", None)
             if fields or validate:
                 return _make_object_check(fields, validate)
@@ -106,7 +108,14 @@ def translate_error(error: ValidationError, info: Type, data: bytes, path: str) 
     for index in map(int, re.findall(r"\d+", "".join(location))):
         unpacker.read_array_header()
         members = info.types if isinstance(info, UnionType) else (info,)
-        info = next((m for m in members if isinstance(m, StructType | NamedTupleType | TupleType | VarTupleType)), info)
+        info = next(
+            (
+                member
+                for member in members
+                if isinstance(member, StructType | NamedTupleType | TupleType | VarTupleType)
+            ),
+            info,
+        )
         position = index
         if isinstance(info, StructType) and info.tag is not None:
             if index == 0:

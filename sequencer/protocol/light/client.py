@@ -57,7 +57,7 @@ class ForkError(SequencerError):
             for signature in _list_signatures(second)
             if signature.signer in earlier
         )
-        self.evidence: tuple[Equivocation, ...] = tuple(committee for committee in found if committee is not None)
+        self.evidence: tuple[Equivocation, ...] = tuple(proof for proof in found if proof is not None)
 
 
 class EpochArchive(Protocol):

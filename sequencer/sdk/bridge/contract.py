@@ -174,7 +174,7 @@ class SettlementContract:
         block = header.number
         names = ("anchoredHeight", "inboxCount", "consumedCount", "totalPaid", "isFrozen")
         epochs = await self.count_anchored(block)
-        height, count, consumed, paid, frozen = [await self.read(f"{n}()(uint64)", block=block) for n in names]
+        height, count, consumed, paid, frozen = [await self.read(f"{name}()(uint64)", block=block) for name in names]
         _, deposited = await self.read("inboxAt(uint64)(bytes32,uint64)", count, block=block)
         if frozen or count == consumed:
             deadline = None

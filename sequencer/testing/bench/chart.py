@@ -63,7 +63,9 @@ class _Axes:
 def draw_chart(steps: Sequence[BenchReport], unit: str, setup: str) -> str:
     """Return the SVG of a sweep. Lines join the sustained steps, and other steps are hollow."""
     loads = sorted((step.load for step in steps if step.load.final), key=lambda load: load.rate)
-    series = {p: [load.get_latency_ms(p) or 0 for load in loads] for p in COLOUR_BY_PERCENTILE}
+    series = {
+        percentile: [load.get_latency_ms(percentile) or 0 for load in loads] for percentile in COLOUR_BY_PERCENTILE
+    }
     axes = _Axes([load.final_per_s for load in loads], series[50] + series[99])
     subtitle = f"{setup}, fsync, V = {statistics.median(step.verify_us for step in steps):.0f} µs"
     parts = axes.draw(f"{unit}: latency to a verified certificate", subtitle, f"{unit} final per second", "ms")

@@ -93,7 +93,7 @@ class ForgingServer(Behaviour):
         last = blocks[-1]
         corrupted = self.rng.choice(
             (
-                replace(last, batches=last.batches[1:] or tuple(block for other in blocks for block in other.batches)),
+                replace(last, batches=last.batches[1:] or tuple(batch for other in blocks for batch in other.batches)),
                 replace(last, finalization=None),
                 replace(last, header=replace(last.header, time_ms=last.header.time_ms + 1)),
                 replace(last, batches=tuple(self._corrupt_batch(batch) for batch in last.batches)),

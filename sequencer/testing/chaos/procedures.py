@@ -170,7 +170,9 @@ class Operator:
         def list_members() -> list[str]:
             found = self._devnet.call(candidates[0], "seq_getNextCommittee")
             following = decode(bytes.fromhex(found["validators"][2:]), Validators, "validators")
-            staying = self._read_committee(candidates[0]).items() & {(each.name, each.public_key) for each in following}
+            staying = self._read_committee(candidates[0]).items() & {
+                (member.name, member.public_key) for member in following
+            }
             return [node for node in candidates if (node, self._read_newest_key(node)) in staying]
 
         self._require(lambda: bool(list_members()), "no validator had its newest key in two committees")

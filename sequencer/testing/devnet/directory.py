@@ -468,7 +468,7 @@ def parse_behaviours(entries: Sequence[str], genesis: Genesis) -> dict[str, dict
             raise LocalError(f"--misbehave {entry}: unknown node; choose from {', '.join([*validators, *executors])}")
         role = "validator" if name in validators else "executor"
         # The behaviours of executors had hyphens in version 0.4.0.
-        behaviours = [each if ":" in each else each.replace("-", "_") for each in listed.split(",")]
+        behaviours = [behaviour if ":" in behaviour else behaviour.replace("-", "_") for behaviour in listed.split(",")]
         try:
             for behaviour in behaviours:
                 find_behaviour(behaviour, role=role)

@@ -182,9 +182,11 @@ class EncryptingClients(Observer):
         label = compute_label(encrypted, 0)
         entries = encrypted.legs[0].entries
         if defect == "bad_padding":
-            return tuple(pvss.encrypt(bytes(512), label, recipient, rng.randbytes(32)) for recipient in recipients)
+            return tuple(
+                pvss.encrypt(bytes(512), label, recipient_set, rng.randbytes(32)) for recipient_set in recipients
+            )
         if defect == "wrong_key":
-            return tuple(self._deal_random(label, recipient) for recipient in recipients)
+            return tuple(self._deal_random(label, recipient_set) for recipient_set in recipients)
         if defect == "copied":  # This would reveal another client's bundle if the label did not bind the ciphertext.
             for victim in reversed(self.submissions.values()):
                 if victim.has_valid_proof and compute_label(victim.bundle, 0) != label:

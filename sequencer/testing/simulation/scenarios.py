@@ -97,7 +97,7 @@ class ScenarioHarness:
 
     def has_logged(self, node: int, kind: RecordKind, number: int) -> bool:
         """Return whether the node's vote log has a durable record of this kind for the view `number`."""
-        return any(r.kind is kind and r.number == number for r in self.nodes[node].store.durable.votes)
+        return any(record.kind is kind and record.number == number for record in self.nodes[node].store.durable.votes)
 
     def crash(self, node: int) -> None:
         """Kill a node and its connections."""
@@ -271,7 +271,9 @@ def restart_with_finalize(harness: ScenarioHarness) -> bool:
 
     harness.advance(0.1)
     harness.intercept(intercept)
-    ready = harness.advance_until(lambda: all(harness.has_logged(n, RecordKind.FINALIZE, 1) for n in finalizers), 10)
+    ready = harness.advance_until(
+        lambda: all(harness.has_logged(node, RecordKind.FINALIZE, 1) for node in finalizers), 10
+    )
     for node in range(4):
         harness.crash(node)
     harness.intercept(None)
@@ -660,7 +662,9 @@ def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
     is_accepted = harness.advance_until(lambda: harness.has_logged(0, RecordKind.OWN_BATCH, 1), 1)
     owner.config = replace(owner.config, is_lane_enabled=False)  # Keep the item out of the next epoch's batches.
     restart()
-    has_moved = harness.advance_until(lambda: any(b.header.epoch for b in owner.store.durable.blocks.values()), 20)
+    has_moved = harness.advance_until(
+        lambda: any(block.header.epoch for block in owner.store.durable.blocks.values()), 20
+    )
     owner.config = replace(owner.config, is_lane_enabled=True)
     is_lane_blocked = False
     restart()

@@ -134,7 +134,9 @@ def raise_rewards(history: Json, tip: int) -> Json:
     """
     if not tip or not isinstance(rewards := history.get("reward"), list):
         return history
-    return history | {"reward": [[hex(max(int(quantity, 16), tip)) for quantity in block] for block in rewards]}
+    return history | {
+        "reward": [[hex(max(int(reward, 16), tip)) for reward in block_rewards] for block_rewards in rewards]
+    }
 
 
 def _compute_rewards(percentiles: tuple[float, ...], formatter: BlockFormatter) -> list[str]:

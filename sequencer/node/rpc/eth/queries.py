@@ -82,7 +82,7 @@ async def get_raw_receipts(chain: EthChain, params: api.EthBlockParams) -> list[
     block = await chain.get_block(params.block)
     if block is None:
         return None
-    return await run_on_block(block, lambda receipt: receipt.block.encode_receipts())
+    return await run_on_block(block, lambda formatter: formatter.block.encode_receipts())
 
 
 async def get_block(chain: EthChain, params: api.EthBlockParams) -> Raw | None:
@@ -157,7 +157,7 @@ async def get_receipt(chain: EthChain, params: api.HashParams) -> Json | None:
     if found is None or isinstance(found, Transaction):
         return None
     block, index = found
-    return await run_on_block(block, lambda block: block.format_receipt(index))
+    return await run_on_block(block, lambda formatter: formatter.format_receipt(index))
 
 
 async def _find_transaction(chain: EthChain, digest: bytes) -> Transaction | tuple[EvmBlock, int] | None:

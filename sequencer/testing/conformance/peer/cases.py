@@ -70,7 +70,11 @@ async def _report_progress(session: PeerTestSession) -> None:
     head = session.chain.head
     require("view", header.view, hello.view)
     require("finalized block", (head.height, head.digest), (hello.finalized_height, hello.finalized_digest))
-    require("finalization", [(VoteKind.FINALIZE, head.digest)], [(c.kind, c.digest) for c in hello.certificates[:1]])
+    require(
+        "finalization",
+        [(VoteKind.FINALIZE, head.digest)],
+        [(certificate.kind, certificate.digest) for certificate in hello.certificates[:1]],
+    )
     require("votes", [header.digest], [vote.digest for vote in hello.votes if vote.view == header.view])
 
 
@@ -108,7 +112,9 @@ async def _include_gossip(session: PeerTestSession) -> None:
 @_case("gossip", "p2p#items.7", "forwards a follower's bundle under the follower's signature")
 async def _forward_gossip(session: PeerTestSession) -> None:
     def find(items: list[bytes]) -> GossipArrived | None:
-        return session.leader.find(GossipArrived, lambda m: m.peer_id != own and any(item in m.data for item in items))
+        return session.leader.find(
+            GossipArrived, lambda event: event.peer_id != own and any(item in event.data for item in items)
+        )
 
     own = session.chain.genesis.validators[NODE].open
     follower = await session.connect(session.make_peer(None))
@@ -260,7 +266,11 @@ async def _serve_blocks(session: PeerTestSession) -> None:
     follower.send(wire.SyncRequest(blocks[0].header.height, len(blocks)))
     served = (await follower.expect("blocks", wire.SyncResponse, lambda response: bool(response.blocks))).blocks
     expected = blocks[: len(served)]
-    require("blocks", [(b.header, b.batches) for b in expected], [(b.header, b.batches) for b in served])
+    require(
+        "blocks",
+        [(block.header, block.batches) for block in expected],
+        [(block.header, block.batches) for block in served],
+    )
     require("finalization", expected[-1].finalization, served[-1].finalization)
 
 
@@ -328,7 +338,9 @@ _case("epochs", "E3", "nullifies a block that closes the epoch early")(
 
 async def _expect_epoch(session: PeerTestSession) -> None:
     base = session.chain.head
-    hello = await session.leader.expect(f"a Hello in epoch {base.epoch}", wire.Hello, lambda h: h.epoch == base.epoch)
+    hello = await session.leader.expect(
+        f"a Hello in epoch {base.epoch}", wire.Hello, lambda message: message.epoch == base.epoch
+    )
     require("base header", base.digest, hello.finalized_digest)
     session.voter.send(session.chain.make_hello())
 

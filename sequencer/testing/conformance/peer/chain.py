@@ -240,7 +240,9 @@ class ScriptedChain:
                 headers = [block.header for block in reversed(self.blocks)]
                 for index, header in enumerate(headers):
                     if header.digest == digest:
-                        return wire.BlockHeaders(tuple(h for h in headers[index:][:limit] if h.epoch == header.epoch))
+                        return wire.BlockHeaders(
+                            tuple(other for other in headers[index:][:limit] if other.epoch == header.epoch)
+                        )
             case wire.GetBatches(lane, digest, low):
                 batches = []
                 while (batch := self._batches.get(digest)) and batch.header.position >= low:

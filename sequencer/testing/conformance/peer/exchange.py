@@ -20,7 +20,7 @@ def describe(value: object) -> str:
             shown = [
                 (name, content) for name, content in structs.asdict(value).items() if not name.startswith("signature")
             ]
-            return f"{type(value).__name__}({', '.join(f'{name}={describe(element)}' for name, element in shown)})"
+            return f"{type(value).__name__}({', '.join(f'{name}={describe(content)}' for name, content in shown)})"
         case bytes():
             return f"0x{value[:SHOWN_BYTES].hex()}{'..' * (len(value) > SHOWN_BYTES)}"
         case tuple() | list():

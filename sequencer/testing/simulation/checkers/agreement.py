@@ -104,7 +104,9 @@ class OrderChecker(Observer):
     def _is_seen(self, block: FinalizedBlock) -> bool:
         """Return whether another node has already delivered the same batches in the same order."""
         first = self._history.log[block.header.height]
-        return first is not block and [b.digest for b in first.batches] == [b.digest for b in block.batches]
+        return first is not block and [batch.digest for batch in first.batches] == [
+            batch.digest for batch in block.batches
+        ]
 
     def _check(self, node: SimulatedNode, block: FinalizedBlock) -> None:
         parent = self._history.headers.get(block.header.parent_digest)

@@ -159,19 +159,19 @@ class EpochHistory(Observer):
             is_valid = (
                 is_current
                 and self.is_quorum(set(certificate.signers))
-                and all(self.verify(s, message, t) for s, t in pairs)
+                and all(self.verify(signer, message, signature) for signer, signature in pairs)
             )
             known = self._verified[id(certificate)] = (certificate, is_valid)
         return known[1]
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
-        for item in records:
-            if isinstance(item, Batch):
-                self.holders[item.digest].add(node.index)
-            elif isinstance(item, FinalizedBlock):
-                for batch in item.batches:
+        for stored in records:
+            if isinstance(stored, Batch):
+                self.holders[stored.digest].add(node.index)
+            elif isinstance(stored, FinalizedBlock):
+                for batch in stored.batches:
                     self.holders[batch.digest].add(node.index)
-                self._add_own_votes(node.index, item)
+                self._add_own_votes(node.index, stored)
         for record in votes:
             if record.kind in _KIND_BY_RECORD:
                 self._add_vote(node.index, _KIND_BY_RECORD[record.kind], record.number, record.digest)

@@ -125,10 +125,12 @@ class EpochRouter(Observer):
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
         stored = [record for record in records if isinstance(record, Batch | FinalizedBlock)]
-        for epoch in sorted({*(vote.epoch for vote in votes), *(batch.header.epoch for batch in stored)}):
+        for epoch in sorted({*(vote.epoch for vote in votes), *(record.header.epoch for record in stored)}):
             if found := self._find(node, epoch):
                 own_votes = [vote for vote in votes if vote.epoch == epoch]
-                found[0].observers.on_durable(found[1], own_votes, [r for r in stored if r.header.epoch == epoch])
+                found[0].observers.on_durable(
+                    found[1], own_votes, [record for record in stored if record.header.epoch == epoch]
+                )
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if found := self._find(node, _get_epoch(message)):

@@ -169,7 +169,9 @@ class EpochChecker(Observer):
         if state.is_installing or not earlier < number == state.epoch:
             return
         epoch = self._history.epochs[number]
-        is_greeted = any(isinstance(e, Send) and e.peer == peer and isinstance(e.message, Hello) for e in effects)
+        is_greeted = any(
+            isinstance(effect, Send) and effect.peer == peer and isinstance(effect.message, Hello) for effect in effects
+        )
         if not is_greeted and node in epoch.nodes and peer in epoch.node_committee.indices:
             self._history.report(
                 "E6", number, node, f"did not greet validator {peer} when it entered this epoch", "epoch"

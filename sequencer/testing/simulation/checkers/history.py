@@ -154,13 +154,13 @@ class RunHistory(Observer):
         return self.epochs[epoch].node_committee
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
-        for item in records:
-            if isinstance(item, Batch):
-                self.batches.setdefault(item.digest, item.header)
-            elif isinstance(item, FinalizedBlock):
-                self.headers.setdefault(item.header.digest, item.header)
-                self.log.setdefault(item.header.height, item)
-                for batch in item.batches:
+        for record in records:
+            if isinstance(record, Batch):
+                self.batches.setdefault(record.digest, record.header)
+            elif isinstance(record, FinalizedBlock):
+                self.headers.setdefault(record.header.digest, record.header)
+                self.log.setdefault(record.header.height, record)
+                for batch in record.batches:
                     self.batches.setdefault(batch.digest, batch.header)
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:

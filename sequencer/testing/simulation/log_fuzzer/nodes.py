@@ -92,7 +92,17 @@ class NodeChecker:
     def _compare_block(self, block: ExecutedBlock, results: tuple[ItemResult, ...]) -> None:
         _require_none(find_wrong_result(results, block.results))
         expected_decisions = list(self._reference.decisions)
-        decided = [(d.item_id, d.ordered_height, d.ordered_index, d.status, d.reason, d.fee) for d in block.decisions]
+        decided = [
+            (
+                decision.item_id,
+                decision.ordered_height,
+                decision.ordered_index,
+                decision.status,
+                decision.reason,
+                decision.fee,
+            )
+            for decision in block.decisions
+        ]
         for one, other in zip(decided, expected_decisions, strict=False):
             detail = f"decided {one[0].hex()[:8]} {one[1:]}, should be {other.item_id.hex()[:8]} {other[1:]}"
             require(one == tuple(other), "A8", detail)
@@ -102,7 +112,9 @@ class NodeChecker:
             f"{len(decided)} decisions, should be {len(expected_decisions)}",
         )
         outcomes = sorted((item_id, status, reason) for item_id, _, _, status, reason, _ in decided)
-        require([(o.bundle_id, o.status, o.reason) for o in block.outcomes] == outcomes, "A8", "outcomes differ")
+        require(
+            [(leaf.bundle_id, leaf.status, leaf.reason) for leaf in block.outcomes] == outcomes, "A8", "outcomes differ"
+        )
 
     def _compare_node(self, node: ExecutionNode) -> None:
         """Compare a node's state, suspensions and resolved heights with the reference, and check its pending table."""

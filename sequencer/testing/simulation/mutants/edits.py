@@ -233,7 +233,9 @@ def _match(pattern: object, node: object, captures: dict[str, str]) -> bool:
     if isinstance(pattern, ast.AST):
         return all(_match(value, getattr(node, field), captures) for field, value in ast.iter_fields(pattern))
     if isinstance(pattern, list) and isinstance(node, list):
-        return len(pattern) == len(node) and all(_match(p, n, captures) for p, n in zip(pattern, node, strict=True))
+        return len(pattern) == len(node) and all(
+            _match(subpattern, child, captures) for subpattern, child in zip(pattern, node, strict=True)
+        )
     return pattern == node
 
 

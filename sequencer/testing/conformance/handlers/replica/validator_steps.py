@@ -169,9 +169,17 @@ class _Report:
         for message in self.sent:
             if "durable" in message:
                 names = message["durable"]
-                message["durable"] = [n for n in names if n.isalpha() or int(n.split()[1]) > status.finalized_view]
+                message["durable"] = [
+                    name for name in names if name.isalpha() or int(name.split()[1]) > status.finalized_view
+                ]
         self.sent.sort(
-            key=lambda m: (m["type"], str(m.get("to")), m.get("view", 0), m.get("lane", 0), m.get("kind", ""))
+            key=lambda sent: (
+                sent["type"],
+                str(sent.get("to")),
+                sent.get("view", 0),
+                sent.get("lane", 0),
+                sent.get("kind", ""),
+            )
         )
         optional = {
             "banned": sorted(self.banned),
@@ -179,11 +187,11 @@ class _Report:
             "observer": status.observer_reason is not None,
             "delivered": [
                 {
-                    "height": b.header.height,
-                    "digest": to_hex(b.header.digest),
-                    "batches": [*map(_name_batch, b.batches)],
+                    "height": block.header.height,
+                    "digest": to_hex(block.header.digest),
+                    "batches": [*map(_name_batch, block.batches)],
                 }
-                for b in blocks[self._blocks :]
+                for block in blocks[self._blocks :]
             ],
             "stored": "lanes" in self._observed and sorted(map(_name_batch, batches[self._batches :])),
             "sent": self.sent,
