@@ -150,7 +150,7 @@ class Host:
         self.libp2p.set_handler(protocol, handle)
 
     def get_connection(self, peer_id: str) -> PeerConnection | None:
-        """Return an open connection with a peer, whichever side dialed it."""
+        """Return an open connection with a peer, whichever side dialed it, or None if there is none."""
         for connection in self.connections:
             if connection.peer_id == peer_id and not connection.is_closed:
                 return connection

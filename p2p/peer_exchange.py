@@ -176,7 +176,11 @@ class PeerExchange:
         return records
 
     async def _receive(self, connection: PeerConnection, stream: Stream, *, is_same_network: bool) -> Greeting | None:
-        """Read a greeting and store its records. An invalid one earns a strike."""
+        """Read a greeting, store its records and return it.
+
+        Return None if the stream closes or the greeting is invalid, which earns a strike. The records of a banned peer
+        or of another network are not stored.
+        """
         quota = Quota(self._budget, connection.address, connection.peer_id)
         await stream.wait_for_bytes(LENGTH.size)
         (size,) = LENGTH.unpack(stream.consume(LENGTH.size))

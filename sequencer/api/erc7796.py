@@ -158,7 +158,7 @@ def _read_balances(address: Address, value: object, path: str) -> Iterator[Condi
 
 
 def _read_slot(value: object, path: str) -> StateValue | None:
-    """Parse a state value. Null, zero, empty bytes and Ethereum's zero word all mean that the key is absent."""
+    """Parse a state value. Null, zero, empty bytes and Ethereum's zero word give None, which means an absent key."""
     if value is None:
         return None
     if type(value) is str and value.startswith("0x"):

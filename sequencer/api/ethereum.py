@@ -196,16 +196,16 @@ class BlockOverrides(StrictStruct, frozen=True, rename="camel"):
     base_fee: Quantity64 | None = None
 
     def get_fee_recipient(self) -> bytes | None:
-        """Return the fee recipient under either of its names."""
+        """Return the fee recipient under either of its names, or None if neither is set."""
         return self.fee_recipient or self.coinbase
 
     def get_randomness(self) -> bytes | None:
-        """Return the 32 bytes of randomness under either of their names."""
+        """Return the 32 bytes of randomness under either of their names, or None if neither is set."""
         randomness = self.random if self.prev_randao is None else self.prev_randao
         return None if randomness is None else randomness.to_bytes(32)
 
     def get_base_fee(self) -> int | None:
-        """Return the base fee in wei under either of its names."""
+        """Return the base fee in wei under either of its names, or None if neither is set."""
         return self.base_fee if self.base_fee_per_gas is None else self.base_fee_per_gas
 
 

@@ -188,7 +188,7 @@ class SchemaBuilder:
 
 
 def _get_field_docstring(cls: type, field: str) -> str | None:
-    """Return the docstring of a field, which may be inherited.
+    """Return the docstring of a field, which may be inherited, or None if it has none.
 
     This searches the module, because a TypedDict does not record its base classes in Python 3.11.
     """

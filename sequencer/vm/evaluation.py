@@ -30,7 +30,7 @@ class Evaluation(Struct):
     """The rollups with a leg that failed or could not run."""
 
     def get_deciding_failure(self) -> LegFailure | None:
-        """Return the failure that becomes the abort reason, which is that of the lowest rollup id."""
+        """Return the failure that becomes the abort reason, which is that of the lowest rollup id, if any."""
         return self.failures[min(self.failures)] if self.failures else None
 
     def get_failures(self) -> tuple[LegFailure, ...]:
@@ -86,7 +86,10 @@ class RollupResult(NamedTuple):
 
 
 def make_rollup_result(bundle: Bundle, rollup: RollupId, evaluation: Evaluation) -> RollupResult:
-    """Extract the result of one rollup that was run."""
+    """Extract the result of one rollup that was run.
+
+    Its verdict is None if no leg failed but one has no outputs yet.
+    """
     failure = evaluation.failures.get(rollup)
     if failure is not None:
         return RollupResult(Verdict.NO, failure.reason, (), failure)

@@ -82,7 +82,8 @@ def list_taken(logs: Iterable[Log]) -> list[bytes]:
 def find_mailbox_failure(legs: Iterable[Iterable[Log]], is_complete: bool) -> MailboxFailure | None:
     """Return the code and the leg of a bundle's first misuse of the mailbox, given the logs of its legs so far (A35).
 
-    A message that nobody has taken is a failure only once all legs have run, which `is_complete` says.
+    A message that nobody has taken is a failure only once all legs have run, which `is_complete` says. Return None if
+    there is no misuse.
     """
     senders: dict[bytes, int] = {}
     count = 0

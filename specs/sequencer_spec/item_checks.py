@@ -726,7 +726,10 @@ def check_transactions(raws: Sequence[bytes], terms: EvmTerms, genesis: Genesis)
 
 
 def _get_chain_id(transaction: Transaction, terms: EvmTerms, genesis: Genesis) -> int | None:
-    """Return a transaction's chain id, which on a development network a plain one can leave to a condition (A43)."""
+    """Return a transaction's chain id, which on a development network a plain one can leave to a condition (A43).
+
+    Return None if neither names a chain.
+    """
     if transaction.chain_id is None and genesis.is_development and terms.valid_until == 0 and terms.conditions:
         return terms.conditions[0].chain_id
     return transaction.chain_id

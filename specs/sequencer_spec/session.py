@@ -70,7 +70,7 @@ def open_session(name: str) -> Session:
 
 
 def get_next_length(session: Session) -> int | None:
-    """Return the length that precedes the next message, once all of that message has arrived ("Framing")."""
+    """Return the length that precedes the next message, or None until all of that message has arrived ("Framing")."""
     if len(session.unread) < LENGTH_PREFIX_BYTES:
         return None
     length = int.from_bytes(session.unread[:LENGTH_PREFIX_BYTES], "big")

@@ -70,7 +70,10 @@ def compute_entry_gas(entry: bytes) -> int:
 
 
 def find_defect(transaction: Transaction, rollup: Rollup, bundle: Bundle, genesis: Genesis) -> Reason | None:
-    """Return why a wrapper must not carry a transaction, given its chain, sender, fee and markers (A36, step 3)."""
+    """Return why a wrapper must not carry a transaction, given its chain, sender, fee and markers (A36, step 3).
+
+    Return None if it may carry the transaction.
+    """
     if transaction.chain_id != rollup.chain_id:
         return Reason.WRONG_CHAIN
     if transaction.sender == COURIER:

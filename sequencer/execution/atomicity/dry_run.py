@@ -67,7 +67,11 @@ def _accept_any_signature(public_key: bytes, message: bytes, signature: bytes) -
 
 
 def dry_run_bundle(block: OpenBlock, bundle: Bundle) -> DryRunResult:
-    """Apply a bundle to a block that the caller then discards. The bundle never enters the pending table."""
+    """Apply a bundle to a block that the caller then discards. The bundle never enters the pending table.
+
+    Return its rejection or its outcome. The status is PENDING if it is encrypted, or if the rollups that were evaluated
+    do not decide it.
+    """
     coordinator = Coordinator(block)
     if bundle.is_encrypted:  # No node can read the plaintext yet (H6).
         quote = quote_admission(block.meters, block.config, bundle)

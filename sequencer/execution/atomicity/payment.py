@@ -61,7 +61,7 @@ class Quote(Struct, gc=False):
 
 
 def quote_admission(meters: Meters, config: ExecutionConfig, bundle: Bundle, origin: Origin = Origin.BATCH) -> Quote:
-    """Return what the bundle pays at admission."""
+    """Return what the bundle pays at admission. A forced bundle pays nothing, but its usage is still listed."""
     fee = fees.compute_fee(bundle, config.parameters)
     usage = fees.list_usage(bundle, config.rollups.secured_kinds)
     if origin is Origin.FORCED:

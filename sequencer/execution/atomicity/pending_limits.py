@@ -124,7 +124,11 @@ class RollupLoad:
         return 2 * slots >= parameters.max_pending_items_per_rollup
 
     def find_exceeded_limit(self, participant: Participant, parameters: Parameters) -> PendingLimit | None:
-        """Return the first limit that excludes a new item. This uses only counters, so a rejection is cheap."""
+        """Return the first limit that excludes a new item, or None if it fits.
+
+        This uses only counters, so a rejection is cheap. A delivery always fits while the slots that are reserved for
+        deliveries are not used up.
+        """
         max_items = parameters.max_pending_items_per_rollup
         if participant.item.transfer is not None and self.delivery_count < max_items // DELIVERY_DIVISOR:
             return None

@@ -28,7 +28,7 @@ HELD_KEY = "held"
 def check_admission(
     bundle: Bundle | BundleHeader, height: Height, time_ms: int, expected_sequence: int, balance: int, fee: int
 ) -> Rejection | None:
-    """Check the sequence number, the validity window and the fee balance, and return the first failure."""
+    """Check the sequence number, the validity window and the fee balance, and return the first failure, if any."""
     # mutant: replay_accepted, sequence_reused
     if bundle.sequence < expected_sequence:
         return Rejection(

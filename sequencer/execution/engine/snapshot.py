@@ -284,7 +284,7 @@ def _is_large(system: StateTree, namespace: RollupId, max_inline_bytes: int) -> 
 
 
 def extract_external_state(snapshot: bytes, rollup: RollupId, storage: StateStorage) -> ExternalSnapshot | None:
-    """Return the data on a rollup from an executor's own snapshot."""
+    """Return the data on a rollup from an executor's own snapshot, or None if it has none."""
     path = "snapshot.external_states"
     wires = decode(bytes(msgpack.decode(snapshot, type=list[Raw])[-1]), _WireExternals, path)
     return next((_load_external(wire, path, storage) for wire in wires if wire.rollup == rollup), None)

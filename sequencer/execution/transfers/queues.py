@@ -38,7 +38,7 @@ def push(system: Journal, transfer: Transfer) -> None:
 
 
 def peek(system: Journal, destination: RollupId) -> Transfer | None:
-    """Return the oldest queued transfer to a rollup."""
+    """Return the oldest queued transfer to a rollup, or None if its queue is empty."""
     data = _get_queue(system, destination).peek()
     return None if data is None else decode(data, Transfer, "transfer")
 

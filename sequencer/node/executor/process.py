@@ -35,7 +35,10 @@ class ChildProcess:
         )
 
     def stop(self) -> bytes:
-        """Stop the program, block until it has exited, and return its unread output. Further calls do nothing."""
+        """Stop the program, block until it has exited, and return its unread output. Further calls do nothing.
+
+        A program that outlasts the grace period is killed, and no output is returned.
+        """
         if self.process.stdout is None or self.process.stdout.closed:
             return b""
         with self.process:

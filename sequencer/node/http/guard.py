@@ -124,7 +124,7 @@ class RequestGuard:
 
 
 def _parse_ip(text: str) -> IPv4Address | IPv6Address | None:
-    """Parse an IP address that may have a port."""
+    """Parse an IP address that may have a port, or return None if the text is no such address."""
     match = _AUTHORITY.fullmatch(text)
     try:
         return ip_address(match[1].strip("[]") if match else text)

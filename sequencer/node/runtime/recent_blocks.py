@@ -70,7 +70,10 @@ class RecentBlocks:
                     return
 
     def find_commit(self, item_id: Digest) -> tuple[Height, ItemResult] | None:
-        """Return an item that committed in the newest block. A test control may have undone an older result."""
+        """Return the height and result of an item that committed in the newest block, or None if it is not found.
+
+        Only the first `MAX_SEARCHED` results are searched. A test control may have undone those of older blocks.
+        """
         newest = next(reversed(self._blocks.values()), None)
         if newest is not None:
             for result in newest.results[:MAX_SEARCHED]:
@@ -79,11 +82,14 @@ class RecentBlocks:
         return None
 
     def get_newest_certificate(self, max_height: Height) -> CommitmentCertificate | None:
-        """Return the highest certificate in the cache up to a height."""
+        """Return the highest certificate in the cache up to a height, or None if there is none."""
         return next((found for found in reversed(self._certificates.values()) if found.height <= max_height), None)
 
     def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
-        """Return the lowest certificate at or above the height of a block in the cache, within its epoch."""
+        """Return the lowest certificate at or above the height of a block in the cache, within its epoch.
+
+        Return None if the cache has no such certificate.
+        """
         found = next((found for found in self._certificates.values() if found.height >= height), None)
         block = self._blocks.get(height)
         if found is not None and block is not None and found.epoch != block.header.epoch:

@@ -100,12 +100,12 @@ class BlockReader:
             self._db = sqlite3.connect(f"{index_path.absolute().as_uri()}?mode=ro", uri=True, check_same_thread=False)
 
     def get_batch(self, digest: Digest) -> Batch | None:
-        """Return the batch with this digest."""
+        """Return the batch with this digest, or None if it is missing or damaged."""
         frame = self._find("SELECT file, offset, length FROM batches WHERE digest = ?", digest)
         return self._decode(frame, decode_batch, lambda batch: batch.digest == digest and batch.is_payload_intact)
 
     def get_stored_block(self, height: Height) -> StoredBlock | None:
-        """Return the block at `height` without its batches."""
+        """Return the block at `height` without its batches, or None if it is missing or damaged."""
         frame = self._find("SELECT file, offset, length FROM blocks WHERE height = ?", height)
         return self._decode(frame, decode_stored_block, lambda block: block.header.height == height)
 
@@ -171,16 +171,16 @@ class BlockReader:
         return items if executed is None else list_block_items(executed, items)
 
     def get_executed(self, height: Height) -> ExecutedBlock | None:
-        """Return the result of executing the block at `height`."""
+        """Return the result of executing the block at `height`, or None if it is missing or damaged."""
         frame = self._find_verified_execution(height)
         return None if frame is None else decode_executed_block(frame.body)
 
     def get_certificate(self, height: Height) -> CommitmentCertificate | None:
-        """Return the commitment certificate for exactly `height`."""
+        """Return the commitment certificate for exactly `height`, or None if none is stored."""
         return self._find_certificate("= ?", height)
 
     def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
-        """Return the certificate of the lowest certified height ≥ `height` in the same epoch and genesis."""
+        """Return the certificate of the lowest certified height ≥ `height` in the same epoch and genesis, if any."""
         certificate = self._find_certificate_in_epoch(height)
         # A recovery can change the genesis in the middle of an epoch.
         if certificate is None or any(height <= start.height < certificate.height for start in self.genesis_starts[1:]):
@@ -198,7 +198,7 @@ class BlockReader:
         return None if change is None else change.certificate
 
     def get_newest_certificate(self, max_height: Height) -> CommitmentCertificate | None:
-        """Return the certificate of the highest certified height ≤ `max_height`."""
+        """Return the certificate of the highest certified height ≤ `max_height`, if any."""
         return self._find_certificate("<= ? ORDER BY height DESC LIMIT 1", max_height)
 
     def _find_certificate(self, condition: str, height: Height) -> CommitmentCertificate | None:
@@ -254,7 +254,7 @@ class BlockReader:
         return None
 
     def find_evm_block(self, rollup: RollupId, digest: Digest, may_be_discarded: bool = False) -> EvmBlock | None:
-        """Return the rollup's block that has this hash or contains a transaction with this hash."""
+        """Return the rollup's block that has this hash or contains a transaction with this hash, if any."""
         for height, _ in self._query(FIND_TRANSACTION, digest, MAX_COPIES_SEARCHED):
             for block in self.list_sealed_blocks(rollup, height):
                 is_match = block.hash == digest or block.find_transaction(digest) is not None
@@ -344,7 +344,10 @@ class BlockReader:
         return frame
 
     def _decode(self, frame: Frame | None, decode: Callable[[bytes], _T], is_valid: Callable[[_T], bool]) -> _T | None:
-        """Return a frame's record. One that is wrong in spite of its checksum is counted and treated as missing."""
+        """Return a frame's record, or None without a frame.
+
+        A record that is wrong in spite of its checksum is counted and treated as missing.
+        """
         if frame is None:
             return None
         with suppress(DecodeError):
@@ -355,7 +358,10 @@ class BlockReader:
         return None
 
     def get_oldest_executed_height(self) -> Height | None:
-        """Return the lowest height with an execution result. Once one is indexed, this never waits for indexing."""
+        """Return the lowest height with an execution result, or None if there is none.
+
+        Once one is indexed, this never waits for indexing.
+        """
         query = "SELECT height FROM executed WHERE height > ? ORDER BY height LIMIT 1"
         rows = self._query_indexed(query, 0) or self._query(query, 0)
         return rows[0][0] if rows else None

@@ -58,7 +58,10 @@ class ChainView:
         return tuple(block for block in blocks if block.header.height <= self._last_height)
 
     def _prove_head(self, first: BlockHeader) -> HeadProof | None:
-        """Return the newest finalization above a block, with the epoch changes that lead to its committee."""
+        """Return the newest finalization above a block, with the epoch changes that lead to its committee.
+
+        Return None if no later block is known to be final.
+        """
         finalization, header = self.find_finalization()
         if finalization is None or header is None or header.height <= first.height:
             return None
@@ -85,7 +88,10 @@ class ChainView:
         return (oldest, newest) if newest else (0, 0)
 
     def get_newest_certificate(self, max_height: Height = _UNBOUNDED) -> CommitmentCertificate | None:
-        """Return the certificate of the highest certified height up to `max_height`."""
+        """Return the certificate of the highest certified height up to `max_height`.
+
+        Return None if no such height is above that of the genesis.
+        """
         certificate = self._reader.get_newest_certificate(min(max_height, self._last_height))
         if certificate is None or certificate.height <= self.genesis_height:
             return None

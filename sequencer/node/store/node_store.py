@@ -611,7 +611,10 @@ class NodeStore:
             self.states.set_newest(header.height, roots)
 
     def load_external_state(self, max_height: Height, rollup: RollupId) -> tuple[Height, ExternalSnapshot] | None:
-        """Return the height of an executor's newest snapshot up to a height, and its rollup's state there (A49)."""
+        """Return the height of an executor's newest snapshot up to a height, and its rollup's state there (A49).
+
+        Return None if there is no such snapshot, or if it lacks the rollup.
+        """
         with self._snapshot_lock:  # Until the tree exists, its nodes could be pruned.
             if (snapshot := self._snapshots.load_newest(max_height)) is None:
                 return None

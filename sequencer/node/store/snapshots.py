@@ -289,7 +289,7 @@ def decode_metadata(data: bytes) -> tuple[SnapshotMetadata, int]:
 
 
 def find_provable_snapshot(snapshots: SnapshotStore, reader: BlockReader, above: Height) -> SnapshotManifest | None:
-    """Return the manifest of the newest snapshot above a height that can be proven to peers."""
+    """Return the manifest of the newest snapshot above a height that can be proven to peers, if any."""
     heights = [height for height in snapshots.heights if height > above]
     manifests = (prove_snapshot(snapshots, reader, height) for height in reversed(heights))
     return next((manifest for manifest in manifests if manifest is not None), None)

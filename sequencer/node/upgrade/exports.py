@@ -234,7 +234,10 @@ def _replay(home: Home, store: NodeStore, height: Height) -> ExecutionEngine | N
 
 
 def _find_certificate(home: Home, store: NodeStore, max_height: Height) -> CommitmentCertificate | None:
-    """Return the newest commitment certificate up to a height, also looking in the proofs of epoch changes."""
+    """Return the newest commitment certificate up to a height, also looking in the proofs of epoch changes.
+
+    Return None if there is none.
+    """
     found = store.chain.get_newest_certificate(max_height)
     changes = store.reader.epoch_changes
     for epoch in range(home.genesis.first_epoch if found is None else found.epoch, changes.end):

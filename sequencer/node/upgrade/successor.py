@@ -62,7 +62,10 @@ class Successor(WireStruct, frozen=True, dict=True):
 
 
 def read_successor(home: Path, genesis: Genesis) -> Successor | None:
-    """Return the saved successor of `genesis`. A damaged file counts as missing, because peers can prove it again."""
+    """Return the saved successor of `genesis`, or None if it is missing.
+
+    A damaged file counts as missing, because peers can prove it again.
+    """
     with suppress(FileNotFoundError, DecodeError):
         successor: Successor = decode((home / SUCCESSOR_FILE).read_bytes(), Successor, SUCCESSOR_FILE)
         if successor.halt.genesis_hash == genesis.hash:

@@ -93,7 +93,7 @@ class SuccessorFetcher:
 
     @property
     def problem(self) -> str | None:
-        """Why the node cannot follow the upgrade that a connected peer announces, with the remedy."""
+        """Why the node cannot follow the upgrade that a connected peer announces, with the remedy, or None."""
         return next(iter(self._problems.values()), None)
 
     def is_pruned(self, height: Height) -> bool:

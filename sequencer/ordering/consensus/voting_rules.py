@@ -183,7 +183,10 @@ def check_cut(cut: Cut, parent: Cut, max_advance: int) -> RuleResult:
 
 
 def check_lane_limits(cut: Cut, parent: Cut, limits: LaneLimits) -> RuleResult:
-    """Reject a cut that advances a lane beyond its spam limit. One batch is always allowed (L9)."""
+    """Reject a cut that advances a lane beyond its spam limit. One batch is always allowed (L9).
+
+    A cut that advances a lane further waits until the spam window has been executed.
+    """
     advances = [tip.position - parent_tip.position for tip, parent_tip in zip(cut, parent, strict=True)]
     if max(advances) <= 1:
         return Accept()
@@ -194,7 +197,10 @@ def check_lane_limits(cut: Cut, parent: Cut, limits: LaneLimits) -> RuleResult:
 
 
 def check_time(header: BlockHeader, parent: BlockHeader, drift_ms: int, now: Instant) -> RuleResult:
-    """Require a timestamp after the parent's, and wait while it is more than `drift_ms` in the future (V7)."""
+    """Require a timestamp after the parent's, and wait while it is more than `drift_ms` in the future (V7).
+
+    A timestamp 1 ms after the parent's is accepted whatever the clock says.
+    """
     if header.time_ms <= parent.time_ms:
         return Reject("V7")
     if header.time_ms == parent.time_ms + 1:

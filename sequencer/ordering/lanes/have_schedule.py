@@ -130,5 +130,5 @@ class HaveSchedule:
         return since_ms + self._deferral_ms
 
     def _find_oldest_arrival(self) -> int | None:
-        """Return when the oldest unfinalized batch of the unannounced lanes arrived."""
+        """Return when the oldest unfinalized batch of the unannounced lanes arrived, or None without such lanes."""
         return min((self._state.lanes[index].oldest_added_ms for index in self._state.dirty), default=None)

@@ -84,7 +84,7 @@ class UnpaidQuotas:
         return max(held, key=lambda entry: entry.nonces[0][1], default=None)
 
     def _find_scarce(self, new: MempoolEntry | None) -> tuple[PayerTotals, int] | None:
-        """Return the usage of a limit that is exceeded, and what `new` adds to it."""
+        """Return the usage of a limit that is exceeded, and what `new` adds to it, or None within both limits."""
         for usage, added, limit in (
             (self.gapped_entries, int(new is not None), MAX_GAPPED_ENTRIES),
             (self.gapped_bytes, 0 if new is None else new.size, MAX_GAPPED_BYTES),

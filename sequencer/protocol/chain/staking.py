@@ -68,7 +68,7 @@ class Registration(WireStruct, frozen=True):
         return tuple(map(encode_peer_id, self.hosts))
 
     def find_invalid_proof(self, network_id: Digest, account: Address, verifier: Verifier) -> str | None:
-        """Return the name of the first proof of possession that is not valid for this network and account."""
+        """Return the name of the first proof of possession that is not valid for this network and account, if any."""
         keys = (self.public_key, self.l1_address, self.encryption_key, *self.hosts)
         messages = _map_messages(network_id, account, keys)
         if not verifier(self.public_key, messages[KeyRole.CONSENSUS], self.consensus_proof):

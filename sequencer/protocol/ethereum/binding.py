@@ -58,7 +58,10 @@ def get_markers(transaction: Transaction) -> list[tuple[bytes, ...]]:
 
 
 def check_markers(legs: Sequence[Transaction], binding: bytes) -> tuple[int, str] | None:
-    """Return the index of the first leg that is not marked with exactly this binding, and the reason."""
+    """Return the index of the first leg that is not marked with exactly this binding, and the reason.
+
+    Return None if every leg has the binding.
+    """
     for index, leg in enumerate(legs):
         if get_markers(leg) != [(binding,)]:
             remedy = f"its 0xb0d1 access list entry must be 0x{binding.hex()}"
@@ -67,7 +70,10 @@ def check_markers(legs: Sequence[Transaction], binding: bytes) -> tuple[int, str
 
 
 def check_nonce_order(legs: Sequence[Transaction]) -> tuple[int, str] | None:
-    """Return the index of the first leg that does not follow its sender's earlier leg on its chain, and the reason."""
+    """Return the index of the first leg that does not follow its sender's earlier leg on its chain, and the reason.
+
+    Return None if all nonces are consecutive.
+    """
     last: dict[tuple[int | None, bytes], int] = {}
     for index, leg in enumerate(legs):
         if (earlier := last.get((leg.chain_id, leg.sender), leg.nonce - 1)) != leg.nonce - 1:

@@ -217,7 +217,10 @@ def impersonate(transaction: Transaction) -> Transaction:
 
 
 def get_impersonated_sender(transaction: Transaction) -> bytes | None:
-    """Return the sender that `impersonate` has written into a transaction. A valid signature never has s = 0."""
+    """Return the sender that `impersonate` has written into a transaction, or None if it has written none.
+
+    A valid signature never has s = 0.
+    """
     is_impersonated = transaction.s == 0 and transaction.v == _get_v_base(transaction)
     if is_impersonated and transaction.r < 256**ADDRESS_BYTES:
         return transaction.r.to_bytes(ADDRESS_BYTES)

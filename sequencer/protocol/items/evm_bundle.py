@@ -275,7 +275,8 @@ class EvmBundle:
     def check(self, state: AdmissionState, next_sequence: int, reserved: Mapping[bytes, int]) -> Rejection | None:
         """Return why the next block would reject the bundle once its senders' earlier transactions have run.
 
-        `reserved` has the wei that those need. The accounts' own nonces take the place of `next_sequence`.
+        `reserved` has the wei that those need. The accounts' own nonces take the place of `next_sequence`. Return None
+        if it would be admitted.
         """
         return state.check_evm_bundle(self, reserved)
 

@@ -171,7 +171,7 @@ def read_segment(read: ReadState, rollup: RollupId, number: int) -> Segment | No
 
 
 def read_assertion(read: ReadState, rollup: RollupId, number: int) -> AssertionRecord | None:
-    """Return the assertion on a segment while it is open to challenges."""
+    """Return the assertion on a segment while it is open to challenges, and None otherwise."""
     value = read(make_assertion_key(rollup, number))
     if not isinstance(value, bytes):
         return None
@@ -179,7 +179,7 @@ def read_assertion(read: ReadState, rollup: RollupId, number: int) -> AssertionR
 
 
 def read_upload(read: ReadState, account: Address) -> Upload | None:
-    """Return an account's upload while its deposit is held."""
+    """Return an account's upload while its deposit is held, and None otherwise."""
     value = read(make_upload_key(account))
     if not isinstance(value, bytes):
         return None

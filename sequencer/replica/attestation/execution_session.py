@@ -128,7 +128,7 @@ class ExecutionSession:
 
     @property
     def awaited_bundle(self) -> Digest | None:
-        """The first bundle for which the latest speculation pass lacked the client's verdict."""
+        """The first bundle for which the latest speculation pass lacked the client's verdict, if any."""
         return self._missing
 
     @property
@@ -150,7 +150,10 @@ class ExecutionSession:
 
     @property
     def problem(self) -> str | None:
-        """Why the client cannot serve the rollup's current state. A rollup that has not started needs no client."""
+        """Why the client cannot serve the rollup's current state, or None if it can.
+
+        A rollup that has not started needs no client.
+        """
         if not self._is_active:
             return None
         if self.error:

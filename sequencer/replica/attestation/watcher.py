@@ -88,7 +88,7 @@ class Watcher:
 
     @property
     def problem(self) -> str | None:
-        """Why this node cannot protect the rollup, or has failed to."""
+        """Why this node cannot protect the rollup, or has failed to. It is None if nothing is wrong."""
         return "; ".join(filter(None, (self._divergence, self._obstacle, self._shortfall))) or None
 
     def on_executed(self, engine: ExecutionEngine) -> Assertion | None:

@@ -190,7 +190,7 @@ async def wait_for_receipt(
 
 
 async def find_receipt(l1: L1Client, transactions: Sequence[Transaction]) -> L1Receipt | None:
-    """Return the receipt of whichever of the transactions has been mined."""
+    """Return the receipt of whichever of the transactions has been mined, or None if none has."""
     for transaction in reversed(transactions):
         if (receipt := await l1.get_receipt(transaction.hash)) is not None:
             return receipt

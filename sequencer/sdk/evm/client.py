@@ -434,7 +434,10 @@ class EvmClient(AsyncResource):
         raise await make_timeout(self.client.router, item.id, seconds)
 
     async def _find_any_version(self, item: SignedItem) -> BundleReport | None:
-        """Return the report on a pending or committed bundle with one of the item's legs, or else on a failed one."""
+        """Return the report on a pending or committed bundle with one of the item's legs, or else on a failed one.
+
+        Return None if there is no report on the item or on any leg.
+        """
         failed = None
         for digest in (item.id, *item.hashes):
             if (report := await self.find_report(item, digest)) is None:

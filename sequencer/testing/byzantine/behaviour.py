@@ -214,7 +214,7 @@ class RewritingLeader(Behaviour):
         return self.propose_instead(proposal, header)
 
     def get_header(self, digest: Digest) -> BlockHeader | None:
-        """Return the header of a proposal that this validator has sent or received."""
+        """Return the header of a proposal that this validator has sent or received, or None for any other."""
         return self._headers.get(digest)
 
     def rewrite(self, header: BlockHeader, parent: BlockHeader | None) -> BlockHeader:

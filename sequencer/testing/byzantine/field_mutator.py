@@ -114,7 +114,7 @@ class FieldMutator(RewritingLeader):
         return replace(header, height=parent.height + 1, parent_view=view, parent_digest=parent.digest, cut=parent.cut)
 
     def _change(self, value: Any, name: str, *path: str) -> Any:
-        """Change one part of the value of the field `name`."""
+        """Return the value of the field `name` with one part changed. Text, None and empty tuples stay as they are."""
         if fields := getattr(value, "__struct_fields__", None) or getattr(value, "_fields", None):
             name = path[0] if path else self.rng.choice(fields)
             parts = {field: getattr(value, field) for field in fields}
@@ -150,7 +150,10 @@ class FieldMutator(RewritingLeader):
         return value[:index] + self.rng.randbytes(self.rng.choice((0, 1, 1, 1))) + value[index + 1 :]
 
     def _sign_again(self, message: Any, changed_field: str) -> Any:
-        """Replace a signature that covers the other fields (G2). Those of other validators cannot be replaced."""
+        """Replace a signature that covers the other fields (G2). Those of other validators cannot be replaced.
+
+        A message of another type, or one that this node cannot sign, keeps its signature.
+        """
         match message:
             case Proposal(header):
                 signed = header.epoch, SignatureKind.PROPOSAL, header.view, header.digest

@@ -128,7 +128,10 @@ class SandwichingValidator(Behaviour):
         return has_decrypted
 
     def _make_target(self, bundle: Bundle) -> _Target | None:
-        """Compute this validator's shares without waiting for the bundle to be ordered."""
+        """Compute this validator's shares without waiting for the bundle to be ordered.
+
+        Return None if the validator can hold no shares, or if no ciphertext is valid for its committee.
+        """
         allocation = allocate_shares(self.committee)
         _, keys = self._replica.config.find_member(self.committee)
         if allocation is None or keys is None or keys.decryption_key is None:

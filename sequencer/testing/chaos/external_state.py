@@ -37,7 +37,10 @@ class ExternalStateReader:
         """The number and the hash of the highest block that any executor has reported."""
 
     def find_fork(self, url: str, number: int) -> int | None:
-        """Return the number of a block on which an executor whose head is `number` contradicts an earlier one."""
+        """Return the number of a block on which an executor whose head is `number` contradicts an earlier one.
+
+        Return None if it agrees with the highest head seen so far, or has not reached that head.
+        """
         if self._tip is not None and number < self._tip[0]:
             return None
         if self._tip is not None and _read_hash(url, self._tip[0]) != self._tip[1]:

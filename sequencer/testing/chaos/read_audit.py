@@ -92,7 +92,10 @@ class ReadAudit:
         self._audits.append(rounds)
 
     def _draw_rounds(self, node: NodeReader, second: NodeReader, rollup: str) -> list[_Round]:
-        """Draw reads from the blocks of `node` that `second` has too, and verify some proofs of those blocks."""
+        """Draw reads from the blocks of `node` that `second` has too, and verify some proofs of those blocks.
+
+        Return no rounds if the nodes share no new block, or if `node` prunes the blocks meanwhile.
+        """
         status = node.ask("seq_status")
         last = min(self._checker.chain.height, status["certified_height"], second.ask("seq_status")["height"])
         first = max(self._audited_height + 1, status["oldest_height"], last + 1 - MAX_HEIGHTS)

@@ -12,7 +12,10 @@ from sequencer.testing.conformance.vectors import Json, Obligation
 
 
 def find_unmet_obligation(obligations: Iterable[Obligation], output: Json) -> tuple[Obligation, Difference] | None:
-    """Return the first obligation that the output {start, steps} does not meet, and what the output has instead."""
+    """Return the first obligation that the output {start, steps} does not meet, and what the output has instead.
+
+    Return None if it meets them all.
+    """
     results = list_results(output)
     for obligation in obligations:
         if actual := _describe_breach(obligation, results):

@@ -130,7 +130,7 @@ class NodeHandle(ABC):
         """Ask the node to stop, kill it after the grace period, and wait for it to exit."""
 
     def describe_exit(self) -> str:
-        """Describe the exit status as a phrase that follows the node's name."""
+        """Say how the process has ended, or that it still runs, in a phrase that follows the node's name."""
         if self.is_running or self.exit_code is None:
             return "is still running"
         if self.has_lost_power:

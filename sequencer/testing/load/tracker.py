@@ -71,14 +71,20 @@ class LoadReport:
 
     @property
     def steady_per_s(self) -> float | None:
-        """The throughput between the first and the last outcomes. Latency does not lower it in a short run."""
+        """The throughput between the first and the last outcomes. Latency does not lower it in a short run.
+
+        It is None until outcomes have arrived at two different times.
+        """
         if self.first_final_at is None or self.first_final_at == self.last_final_at:
             return None
         return round((self.final - self.first_final) / (self.last_final_at - self.first_final_at), 1)
 
     @property
     def goodput_per_s(self) -> float | None:
-        """The part of `steady_per_s` that was decided on its merits, and not by a deadline."""
+        """The part of `steady_per_s` that was decided on its merits, and not by a deadline.
+
+        It is None while `steady_per_s` is.
+        """
         if (steady_per_s := self.steady_per_s) is None:
             return None
         return round(steady_per_s * (self.final - self.timeouts) / self.final, 1)

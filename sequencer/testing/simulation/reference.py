@@ -178,7 +178,10 @@ class ReferenceInterpreter(ChainState):
         }
 
     def compare(self, actual: BlockExecution) -> Divergence | None:
-        """Return how a node's result of the latest block differs. Comparing a commitment hashes every state."""
+        """Return how a node's result of the latest block differs, or None if it agrees.
+
+        Comparing a commitment hashes every state.
+        """
         expected = BlockExecution(SPECIFICATION, self.read_states(actual.states))
         if actual.commitment is not None:
             commitment = compute_commitment(self, translate(self._header, block.BlockHeader), actual.commitment.parent)

@@ -225,7 +225,10 @@ class _Script:
         return sent
 
     def get_sides(self, peer: ValidatorIndex, message: PeerMessage) -> int:
-        """Return the sides that `peer` is on for this message. A Byzantine peer is on the sending twin's side."""
+        """Return the sides that `peer` is on for this message. A Byzantine peer is on the sending twin's side.
+
+        The result is `BOTH` if no partition applies to the message, or if the sending twin is unknown.
+        """
         view = self._find_partition(message)
         if view is None:
             return BOTH

@@ -26,5 +26,5 @@ def make_step_vm(genesis: Genesis, rollup: RollupId) -> StepVM:
 
 
 def replay(genesis: Genesis, rollup: RollupId, root: Digest, witness: Sequence[bytes], step: Step) -> StepResult | None:
-    """Replay a step as a node does, on behalf of the reference interpreter."""
+    """Replay a step as a node does, for the reference interpreter. Return None if the witness is unusable."""
     return run_to_end(replay_step(make_step_vm(genesis, rollup), root, witness, step))

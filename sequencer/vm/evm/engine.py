@@ -114,7 +114,7 @@ class _StateReader:
         return value
 
     def read_account(self, chain_id: int, address: bytes) -> bytes | None:
-        """Return the nonce in 8 bytes, the balance in 32 bytes and the code hash."""
+        """Return the nonce in 8 bytes, the balance in 32 bytes and the code hash, or None for an absent account."""
         return self._read(chain_id, layout.make_account_key(address))
 
     def read_code(self, chain_id: int, code_hash: bytes) -> bytes:
@@ -127,7 +127,7 @@ class _StateReader:
         return self._read(chain_id, layout.make_block_hash_key(number))
 
     def open_chain(self, chain_id: int) -> bytes:
-        """Return the block and the `tx.origin` of another chain."""
+        """Return the block and the `tx.origin` of another chain, or no bytes if it cannot be called."""
         if self._find_journal is None:
             return b""
         found = self._find_journal(chain_id)

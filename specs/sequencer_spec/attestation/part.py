@@ -66,7 +66,10 @@ class Part:
     def make_certificate(
         self, state: ChainState, seats: list[int], carried: Container[BundleVerdict]
     ) -> ExecutorCertificate | None:
-        """Certify the missing verdicts other than the `carried` ones, from the lists of these ascending seats (A14)."""
+        """Certify the missing verdicts other than the `carried` ones, from the lists of these ascending seats (A14).
+
+        Return None if a threshold of the seats supports none of them.
+        """
         listed = dict.fromkeys(self._list_verdicts())
         missing = [verdict for verdict in listed if is_missing(state, verdict) and verdict not in carried]
         final_first = sorted(missing, key=lambda verdict: not is_final(state, verdict))

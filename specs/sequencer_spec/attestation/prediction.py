@@ -158,7 +158,10 @@ class _Predictions:
         return run_legs(bundle, rollup, state=before, foreign=outputs, rollups=state.rollups, block=entry.block)
 
     def _find_believed_result(self, entry: LogEntry, rollup: RollupId) -> LegsResult:
-        """Return the result that the executor believes on a rollup that it does not execute (A14)."""
+        """Return the result that the executor believes on a rollup that it does not execute (A14).
+
+        The result is incomplete if it believes no verdict, or if the item is no bundle.
+        """
         believed = self._find_believed_verdict(entry, rollup)
         if believed is None or entry.bundle is None:
             return LegsResult({})
@@ -167,7 +170,10 @@ class _Predictions:
         return LegsResult({}, outputs=group_outputs(entry.bundle, believed), is_complete=True)
 
     def _find_believed_verdict(self, entry: LogEntry, rollup: RollupId) -> BundleVerdict | None:
-        """Believe a final verdict, or else one in a threshold of the lists, or else the last one stored (A14)."""
+        """Believe a final verdict, or else one in a threshold of the lists, or else the last one stored (A14).
+
+        Return None if there is no such verdict.
+        """
         stored = entry.list_stored_verdicts(rollup)
         for verdict in stored:
             if is_final(self._state, verdict):

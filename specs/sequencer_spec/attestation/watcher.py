@@ -29,7 +29,10 @@ UPLOAD_NONCE_KEY = 0
 
 
 def find_challenge(state: ChainState, rollup: RollupId) -> Challenge | None:
-    """Return a watcher's challenge of the first false result in the oldest assertion that has one (W13)."""
+    """Return a watcher's challenge of the first false result in the oldest assertion that has one (W13).
+
+    Return None if all assertions that are not final are true.
+    """
     secured = state.secured[rollup]
     for admitted in secured.assertions[secured.final :]:
         assertion = admitted.assertion

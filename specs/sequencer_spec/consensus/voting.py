@@ -31,7 +31,8 @@ FORBIDDEN_AFTER: dict[int, dict[int, str]] = {
 def find_conflict(kind: int, view: int, signed: Container[tuple[int, int]]) -> tuple[int, str] | None:
     """Return the kind of a logged signature that forbids a new proposal or vote in its view, and the rule's id.
 
-    `signed` holds the (kind, view) of each record in the vote log (P1, P5, V1, V11, V12).
+    `signed` holds the (kind, view) of each record in the vote log (P1, P5, V1, V11, V12). Return None if nothing
+    forbids it.
     """
     for earlier_kind, rule in FORBIDDEN_AFTER[kind].items():
         if (earlier_kind, view) in signed:

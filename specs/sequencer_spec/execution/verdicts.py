@@ -75,7 +75,10 @@ def group_outputs(bundle: Bundle, verdict: BundleVerdict) -> dict[int, Outputs]:
 
 
 def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> LegsResult:
-    """Run the bundle's legs on one rollup against the resolved state at its position (A8, A47, W2)."""
+    """Run the bundle's legs on one rollup against the resolved state at its position (A8, A47, W2).
+
+    On a rollup with an execution client, nothing runs, and the result is complete with an unchanged state.
+    """
     before = state.get_state(rollup, entry)
     if rollup in state.secured:
         step = run_whole_step(state, rollup, before, make_step(entry, rollup))

@@ -72,7 +72,7 @@ class Coverage:
         ]
 
     def get_kind(self, requirement: str) -> str:
-        """Return one of `KINDS`."""
+        """Return the kind of the strongest check of a requirement, which is one of `KINDS`."""
         if requirement in self.vectors:
             return "vector"
         if requirement in self.regressions:

@@ -190,7 +190,7 @@ def _resize(value: Any, size: int) -> Any:
 
 
 def _get_limits(site: _Site) -> tuple[int, int] | None:
-    """Return the least and the greatest size. Those of a pattern are found by trying."""
+    """Return the least and the greatest size, or None without a bound. Those of a pattern are found by trying."""
     for bound in site.bounds:
         if isinstance(bound, Range):
             return bound.low, bound.high
@@ -268,7 +268,7 @@ def _list_edits(site: _Site, sites: list[_Site]) -> Iterator[tuple[str, object, 
 
 
 def _find_broken_rule(value: Any, path: tuple[int, ...]) -> tuple[str, str] | None:
-    """Return the class and the message of the innermost `validate` along the path that fails."""
+    """Return the class and the message of the innermost `validate` along the path that fails, if any."""
     if path:
         broken = _find_broken_rule(_list_parts(value)[path[0]], path[1:])
         if broken:

@@ -184,7 +184,10 @@ class BlockContents:
 
 
 def judge(wrapper: Wrapper, rollup: RollupId, receipts: Iterator[GethReceipt]) -> LegFailure | None:
-    """Return the first failure of a bundle. This consumes a block's receipts up to those of its legs."""
+    """Return the first failure of a bundle, or None if it succeeds.
+
+    This consumes a block's receipts up to those of its legs.
+    """
     if failure := check_validity(wrapper, rollup):
         return failure
     chain_id = _get_chain_id(wrapper, rollup)
@@ -205,7 +208,7 @@ def judge(wrapper: Wrapper, rollup: RollupId, receipts: Iterator[GethReceipt]) -
 def find_failed_bundle(
     wrappers: Mapping[Digest, Wrapper], rollup: RollupId, receipts: Iterable[GethReceipt]
 ) -> Digest | None:
-    """Return the id of the first of a block's committed bundles that its receipts contradict (A12)."""
+    """Return the id of the first of a block's committed bundles that its receipts contradict, if any (A12)."""
     remaining = iter(receipts)
     for bundle_id, wrapper in wrappers.items():
         if not wrapper.is_plain and judge(wrapper, rollup, remaining):

@@ -148,7 +148,11 @@ class GethOpenBlock:
         return sum(max(0, self._gas_used.get(key, 0) - TRANSFER_GAS) for key in keys)
 
     async def _choose_checkpoint(self, contents: BlockContents, keys: Sequence[bytes]) -> Checkpoint:
-        """Return a checkpoint for as many as possible of the transactions with these keys."""
+        """Return a checkpoint for as many as possible of the transactions with these keys.
+
+        A new one is taken only once repeated execution has cost more than that would. Otherwise, or if taking it fails,
+        return the latest one that fits, which may be the start of the block.
+        """
         found = (self._checkpoints[key] for key in reversed(keys) if key in self._checkpoints)
         latest = next(found, BLOCK_START)
         new_gas = self._count_gas(keys[latest.length :])

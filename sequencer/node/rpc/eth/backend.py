@@ -235,7 +235,7 @@ class EvmBackend:
         return self._replica.get_pending_sequence(make_evm_account(rollup, address), 0)
 
     def get_pending_transaction(self, digest: Digest) -> Transaction | None:
-        """Return a transaction in the mempool, which may be a leg of a bundle."""
+        """Return a transaction in the mempool, which may be a leg of a bundle, or None if it is not there."""
         return self._replica.evm_index.get_transaction(digest)
 
     def list_pending_transactions(self, rollup: RollupId) -> list[Transaction]:

@@ -291,7 +291,10 @@ class EthChain:
         return await self.backend.shared.compute((self.rollup.id, reverts, key), work, measure)
 
     async def find_block(self, digest: Digest) -> EvmBlock | None:
-        """Return the block that has this hash or contains a transaction with this hash."""
+        """Return the block that has this hash or contains a transaction with this hash.
+
+        Return None if there is no such block up to the head.
+        """
         found = await self.backend.find_block(self.rollup.id, digest)
         if found and found.header.number <= self.head.number:
             return found
@@ -322,7 +325,10 @@ class EthChain:
         return [derived] if is_wanted(0) else [], end + 1
 
     def _derive_block(self, number: int) -> EvmBlock | None:
-        """Return an empty block from the header in its state. This also covers block 0 and a snapshot's head."""
+        """Return an empty block from the header in its state. This also covers block 0 and a snapshot's head.
+
+        Return None if the block precedes the local ones, has transactions, or has no available header.
+        """
         if number < self.first_local_number:
             return None
         if number == self.first_number:
@@ -365,7 +371,10 @@ class EthChain:
         return state
 
     async def read_peer_states(self, number: int) -> PeerStates:
-        """Return the states of the `peers` that a call sees in a block. A chain that started later is left out."""
+        """Return the states of the `peers` that a call sees in a block. A chain that started later is left out.
+
+        Every state is None if the height of the block is unknown.
+        """
         if not self.peers:
             return {}
         if self.has_controls:

@@ -20,7 +20,7 @@ class Pool(Protocol):
         """Return the account's lowest nonce that is neither executed nor in the pool."""
 
     def get_transaction(self, digest: Digest) -> Transaction | None:
-        """Return a transaction of the pool. The mempool also finds those of other rollups."""
+        """Return a transaction of the pool, or None. The mempool also finds those of other rollups."""
 
     def list_transactions(self) -> list[tuple[Transaction, bool]]:
         """Return each transaction, and whether no lower nonce of its sender is missing."""

@@ -64,13 +64,13 @@ async def get_storage_values(chain: EthChain, params: api.StorageValuesParams) -
 
 
 async def get_raw_header(chain: EthChain, params: api.EthBlockParams) -> bytes | None:
-    """Return a header in RLP."""
+    """Return a header in RLP, or None for an unknown block."""
     block = await chain.get_block(params.block)
     return None if block is None else block.encoded_header
 
 
 async def get_raw_block(chain: EthChain, params: api.EthBlockParams) -> bytes | None:
-    """Return a block in RLP."""
+    """Return a block in RLP, or None for an unknown block."""
     block = await chain.get_block(params.block)
     if block is None:
         return None
@@ -78,7 +78,7 @@ async def get_raw_block(chain: EthChain, params: api.EthBlockParams) -> bytes | 
 
 
 async def get_raw_receipts(chain: EthChain, params: api.EthBlockParams) -> list[bytes] | None:
-    """Return the receipts of a block in the encoding of EIP-2718."""
+    """Return the receipts of a block in the encoding of EIP-2718, or None for an unknown block."""
     block = await chain.get_block(params.block)
     if block is None:
         return None
@@ -86,21 +86,24 @@ async def get_raw_receipts(chain: EthChain, params: api.EthBlockParams) -> list[
 
 
 async def get_block(chain: EthChain, params: api.EthBlockParams) -> Raw | None:
-    """Return a block by number or hash."""
+    """Return a block by number or hash, or None if it is unknown."""
     is_hydrated = bool(params.hydrated)
     form = "transactions" if is_hydrated else "hashes"
     return await _encode_block(chain, params.block, form, lambda formatter: formatter.format_block(is_hydrated))
 
 
 async def get_block_receipts(chain: EthChain, params: api.EthBlockParams) -> Raw | None:
-    """Return all receipts of a block."""
+    """Return all receipts of a block, or None if it is unknown."""
     return await _encode_block(chain, params.block, "receipts", BlockFormatter.format_receipts)
 
 
 async def _encode_block(
     chain: EthChain, block_id: api.BlockId, form: str, describe: Callable[[BlockFormatter], object]
 ) -> Raw | None:
-    """Return the JSON of a block's description. Clients that ask for the same `form` of a new block share it."""
+    """Return the JSON of a block's description, or None for an unknown block.
+
+    Clients that ask for the same `form` of a new block share it.
+    """
     if not isinstance(block_id, bytes) and (block_id != "pending" or chain.open_pending is None):
         block_id = chain.resolve_number(block_id)
 
@@ -115,18 +118,18 @@ async def _encode_block(
 
 
 async def count_transactions(chain: EthChain, params: api.EthBlockParams) -> str | None:
-    """Return the number of transactions in a block."""
+    """Return the number of transactions in a block, or None for an unknown block."""
     block = await chain.get_block(params.block)
     return None if block is None else hex(len(block.transactions))
 
 
 async def count_uncles(chain: EthChain, params: api.EthBlockParams) -> str | None:
-    """Return zero for a block that exists."""
+    """Return zero for a block that exists, and None for any other."""
     return None if await chain.get_block(params.block) is None else "0x0"
 
 
 async def get_transaction_at(chain: EthChain, params: api.IndexParams) -> Json | None:
-    """Return a transaction by its block and index."""
+    """Return a transaction by its block and index, or None if there is none."""
     block = await chain.get_block(params.block)
     if block is None or params.index >= len(block.transactions):
         return None
@@ -134,7 +137,7 @@ async def get_transaction_at(chain: EthChain, params: api.IndexParams) -> Json |
 
 
 async def get_transaction(chain: EthChain, params: api.HashParams) -> Json | None:
-    """Return a pending or included transaction by its hash."""
+    """Return a pending or included transaction by its hash, or None if it is unknown."""
     found = await _find_transaction(chain, params.hash)
     if isinstance(found, Transaction):
         return format_transaction(found)
@@ -144,7 +147,7 @@ async def get_transaction(chain: EthChain, params: api.HashParams) -> Json | Non
 
 
 async def get_raw_transaction(chain: EthChain, params: api.HashParams) -> bytes | None:
-    """Return the signed bytes of a pending or included transaction."""
+    """Return the signed bytes of a pending or included transaction, or None if it is unknown."""
     found = await _find_transaction(chain, params.hash)
     if isinstance(found, Transaction):
         return found.raw
@@ -152,7 +155,7 @@ async def get_raw_transaction(chain: EthChain, params: api.HashParams) -> bytes 
 
 
 async def get_receipt(chain: EthChain, params: api.HashParams) -> Json | None:
-    """Return the receipt of an included transaction."""
+    """Return the receipt of an included transaction, or None for a pending or unknown one."""
     found = await _find_transaction(chain, params.hash)
     if found is None or isinstance(found, Transaction):
         return None
@@ -161,7 +164,7 @@ async def get_receipt(chain: EthChain, params: api.HashParams) -> Json | None:
 
 
 async def _find_transaction(chain: EthChain, digest: bytes) -> Transaction | tuple[EvmBlock, int] | None:
-    """Return a transaction from the mempool, or its block and index."""
+    """Return a transaction from the mempool, or its block and index, or None if this chain does not know it."""
     pending = chain.pool.get_transaction(digest)
     # A gateway forgets a transaction only some time after its block was stored.
     if pending is not None and pending.chain_id is not None and not chain.rollup.is_external:

@@ -349,7 +349,7 @@ class EthereumService:
     async def _find_report(self, digest: Digest, chain_ids: Collection[int] | None = None) -> api.BundleReport | None:
         """Return the most relevant report on a wrapper from this node and the executors, without its receipts.
 
-        With `chain_ids`, only the executors of those chains are asked.
+        With `chain_ids`, only the executors of those chains are asked. Return None if nobody knows the hash.
         """
         found = []
         if (own := await self._find_wrapper(digest)) is not None:
@@ -363,10 +363,10 @@ class EthereumService:
         return min(found, key=_rank, default=None)
 
     async def _search_all_rollups(self, digest: Digest) -> api.BundleReport | None:
-        """Return the report on a hash whose chains are unknown.
+        """Return the report on a hash whose chains are unknown, or None if no report is believed.
 
-        Any rollup's executors can claim to know the hash. The wrapper that they name therefore only serves to find
-        the chains, whose executors are then asked. Without such a wrapper, no outcome is believed.
+        Any rollup's executors can claim to know the hash. The wrapper that they name therefore only serves to find the
+        chains, whose executors are then asked. Without such a wrapper, no outcome is believed.
         """
         chain_ids: set[int] = set()
 
@@ -403,7 +403,10 @@ class EthereumService:
         return [source for source in sources if isinstance(source, relay.RelaySource)]
 
     async def _find_wrapper(self, digest: Digest) -> api.BundleReport | None:
-        """Return what this node knows about a wrapper, or about a bundle or transaction that needs one."""
+        """Return what this node knows about a wrapper, or about a bundle or transaction that needs one.
+
+        Return None if it knows nothing.
+        """
         wrapper_id = None
         status = None
         if self._gateway is not None:

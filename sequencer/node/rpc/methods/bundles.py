@@ -106,7 +106,7 @@ def make_bundle_receipt(
 
 
 def _list_legs(trace: BundleTrace) -> list[tuple[RollupId, bytes, Digest]]:
-    """Return the rollup, signer and hash of each leg."""
+    """Return the rollup, signer and hash of each leg. The list is empty if the trace has no bundle."""
     if evm := trace.evm_bundle:
         return [(rollup, leg.sender, leg.hash) for rollup, leg in zip(evm.rollups, evm.transactions, strict=True)]
     if trace.bundle:

@@ -86,7 +86,11 @@ def _list_windows(state: ExecutedState, rollup: Rollup, numbers: range) -> Itera
 
 
 async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, StepStatus | None]:
-    """Return the status of a committed item on each secured rollup where it is a step, given its encoded receipt."""
+    """Return the status of a committed item on each secured rollup where it is a step, given its encoded receipt.
+
+    The result is empty without a receipt, or if the item has not committed. Raise `UnavailableError` if its outcome has
+    just been pruned.
+    """
     amended_genesis = backend.amended_genesis
     if proof is None or not amended_genesis.item_rules.secured_kinds:
         return {}

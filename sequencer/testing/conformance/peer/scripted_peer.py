@@ -123,7 +123,7 @@ class ScriptedPeer(events.EventHandler):
         await self.network.publish(data)
 
     def find(self, kind: type[T], condition: Callable[[T], bool] = lambda _: True) -> T | None:
-        """Return the oldest matching message from the node."""
+        """Return the oldest matching message from the node, or None if none has arrived."""
         return next(
             (message for message, _ in self._received if isinstance(message, kind) and condition(message)), None
         )

@@ -143,7 +143,10 @@ class CheckingClient:
         return int(status["certified_height"])
 
     def read_proven(self, namespace: int, key: str, height: int, query: Json) -> int | bytes | None:
-        """Return the value of a key at a height, as proven by the answer to a `seq_getProof` query."""
+        """Return the value of a key at a height, as proven by the answer to a `seq_getProof` query.
+
+        Return None if the key is proven to be absent.
+        """
         result = self.call("seq_getProof", query | {"height": height})
         proof: StateProof = verify_file(from_hex(result["proof"]), StateProof, self.genesis, self.sync_epochs())
         proven = proof.key_proof
@@ -153,7 +156,7 @@ class CheckingClient:
         return proven.value
 
     def read_state(self, rollup: Rollup, key: str, height: int) -> int | bytes | None:
-        """Return a proven value, which `seq_getState` must also report."""
+        """Return a proven value, or None for an absent key. `seq_getState` must report the same."""
         value = self.read_proven(rollup.id, key, height, {"kind": "state", "rollup": rollup.name, "key": key})
         result = self.call("seq_getState", {"rollup": rollup.name, "key": key, "height": height})
         require_fields("result of seq_getState", {"height": height, "value": to_json(value)}, result)

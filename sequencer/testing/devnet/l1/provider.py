@@ -47,7 +47,7 @@ class L1Provider:
         await self._upstream.aclose()
 
     async def handle(self, request: Request) -> Response:
-        """Answer one HTTP request."""
+        """Answer one HTTP request with the upstream's response, unless it is malformed or a fault intervenes."""
         try:
             call = json.loads(await read_body(request, MAX_BODY_BYTES))
             method = str(call["method"])

@@ -149,7 +149,11 @@ class BlockLog:
     _suppressed: int = 0
 
     def on_block(self, summary: BlockSummary, now: float, timestamp: str) -> list[str]:
-        """Return the lines to print for a block. `now` is monotonic time in seconds; `timestamp` is for display."""
+        """Return the lines to print for a block. `now` is monotonic time in seconds; `timestamp` is for display.
+
+        Empty blocks are reported only with `shows_idle`. A block that lists no transactions is left out once
+        `MAX_LINES_PER_SECOND` is reached.
+        """
         lines = self._open_window(now, timestamp)
         if summary.is_empty:
             if self.shows_idle:

@@ -114,7 +114,10 @@ def _format_argument(specifier: str, argument: _Argument) -> str:
 
 
 def _format_integer(specifier: str, value: int) -> str:
-    """Format an integer. `%e` is scientific notation, and `%18e` shows an amount that has 18 decimals."""
+    """Format an integer, in decimal by default.
+
+    `%x` is hexadecimal, `%e` is scientific notation, and `%18e` shows an amount that has 18 decimals.
+    """
     if specifier == "x":
         return hex(value % 2**256)
     if not specifier.endswith("e"):

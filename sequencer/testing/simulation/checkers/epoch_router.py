@@ -39,7 +39,7 @@ class _Member:
 
     @property
     def replica(self) -> Replica | None:
-        """The replica while it is in this epoch."""
+        """The replica while it is in this epoch, and None otherwise."""
         replica = self._node.replica
         if replica is not None and replica.committee.epoch == self._epoch:
             return replica

@@ -82,7 +82,10 @@ class Executor(SimulatedNode):
         self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)
 
     def offer_state(self, height: Height) -> tuple[StateOffer, StateTree] | None:
-        """Return the rollup's state from the newest snapshot up to a height, or else from the oldest (A49)."""
+        """Return the rollup's state from the newest snapshot up to a height, or else from the oldest (A49).
+
+        Return None if the node is down, or if it has no such snapshot with the state.
+        """
         if not self.is_running or not (heights := self.store.opened.snapshot_heights):
             return None
         rollup = self.identity.rollup

@@ -23,7 +23,7 @@ def index_items(items: Iterable[CheckedItem]) -> Iterator[tuple[Digest, CheckedI
 def find_suspect(
     differences: Sequence[StateDifference], blocks: Iterable[ExecutedBlock], items: Mapping[Digest, CheckedItem]
 ) -> tuple[Digest, StateDifference] | None:
-    """Return an item that names a wrong key, and that key's difference.
+    """Return an item that names a wrong key, and that key's difference, or None if no item names one.
 
     The only item that names some key is preferred. Otherwise the latest is, and within a block an uncommitted one.
     """

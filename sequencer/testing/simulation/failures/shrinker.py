@@ -85,7 +85,7 @@ class Shrinker:
 
 
 def _identify(result: SeedResult) -> str | None:
-    """Return the first violated rule or, for an exception, the line that raised it."""
+    """Return the first violated rule or, for an exception, the line that raised it. A passing run gives None."""
     for violation in result.violations:
         if violation.rule == "RAISED":
             return violation.detail.rpartition(" at ")[2]

@@ -150,7 +150,10 @@ def _search(mutant: Mutant, validators: int, first_seed: int, max_seeds: int) ->
 def _find_violation(
     seed: int, options: SimulationOptions, log_features: Feature | None, end_us: int | None = None
 ) -> RuleViolation | None:
-    """Return the seed's first violation. A random log has no simulated time, and is always checked to its end."""
+    """Return the seed's first violation, or None if it passes.
+
+    A random log has no simulated time, and is always checked to its end.
+    """
     if log_features is not None:
         try:
             check_log(seed, log_features)

@@ -170,7 +170,10 @@ class DurableIndex:
         return recovered
 
     def _read_frame(self, frame: Frame) -> StoreRecord | None:
-        """Return a frame's record. What only accompanies votes is indexed here instead."""
+        """Return a frame's record, or None for a header, a certificate or a mark that starts no new epoch.
+
+        Those only accompany votes, and are indexed here instead.
+        """
         match _decode(frame.kind, frame.body):
             case BlockHeader() as header:
                 self.headers[header.digest] = header

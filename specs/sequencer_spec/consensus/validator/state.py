@@ -127,7 +127,7 @@ class ValidatorState:
 
     @property
     def finalization(self) -> Certificate | None:
-        """The certificate of the finalized view, which the genesis does not have (C4)."""
+        """The certificate of the finalized view, or None for the genesis (C4)."""
         return self.certificates.get((FINALIZE, self.finalized_view))
 
     @property

@@ -156,7 +156,11 @@ def is_justified(state: ValidatorState, header: BlockHeader) -> bool:
 
 
 def check_parent(state: ValidatorState, header: BlockHeader) -> Validity:
-    """Check that the parent is justified, and that its header is known (V3, V4)."""
+    """Check that the parent is justified, and that its header is known (V3, V4).
+
+    The block is invalid if its parent contradicts the finalized block or has no earlier view. It is pending while the
+    justification or the header is missing.
+    """
     if not state.finalized_view <= header.parent_view < header.view:
         return Validity.INVALID
     if header.parent_view == state.finalized_view and header.parent_digest != state.get_digest(state.finalized_view):

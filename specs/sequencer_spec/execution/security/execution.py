@@ -79,7 +79,10 @@ def run_whole_step(state: ChainState, rollup: RollupId, before: State, step: Ste
 
 
 def run_wrapper_step(state: ChainState, rollup: RollupId, before: State, step: Step) -> steps.StepRun:
-    """Run a wrapper as a step of a secured EVM rollup, and find its withdrawal in the logs (W9)."""
+    """Run a wrapper as a step of a secured EVM rollup, and find its withdrawal in the logs (W9).
+
+    The step is void if the wrapper fails, includes no transaction, or logs an invalid or a second transfer.
+    """
     assert step.bundle is not None
     after, receipts = run_external_wrapper(state, step.bundle, rollup, before, step.time_ms)
     if isinstance(receipts, str):

@@ -70,7 +70,7 @@ class WaitingList:
         return None
 
     def find(self, digest: Digest) -> EvmBundle | None:
-        """Return the item that has this id or contains a transaction with this hash."""
+        """Return the item that has this id or contains a transaction with this hash, if any."""
         return self.bundles.get(digest) or self.index.bundles.get(digest)
 
     def drop(self, is_unwanted: Callable[[EvmBundle], bool]) -> int:

@@ -48,7 +48,10 @@ def _copy_runner(base: EvmRunner, delay_ms: int = 0) -> EvmRunner:
 async def _cover_next_second(
     base: EvmRunner, bundle: EvmBundle, first: EvmResult, limits: dict[int, int]
 ) -> dict[int, int]:
-    """Raise the limits to those of the next second, in which contracts such as Uniswap's pairs use more gas."""
+    """Raise the limits to those of the next second, in which contracts such as Uniswap's pairs use more gas.
+
+    They stay as they are if they suffice then, or if the bundle would be rejected or have another outcome anyway.
+    """
     later = _copy_runner(base, 1_000)
     if later.check(bundle, reserved={}):
         return limits

@@ -51,7 +51,7 @@ async def search_after(chain: EthChain, params: api.SearchParams) -> Raw:
 
 
 async def find_by_nonce(chain: EthChain, params: api.NonceParams) -> bytes | None:
-    """Return the hash of the included transaction that has this sender and nonce."""
+    """Return the hash of the included transaction that has this sender and nonce, or None if none is found."""
     wanted = params.address, params.nonce
 
     def find(formatter: BlockFormatter) -> bytes | None:
@@ -70,7 +70,10 @@ async def find_by_nonce(chain: EthChain, params: api.NonceParams) -> bytes | Non
 
 
 async def find_creator(chain: EthChain, params: api.ContractParams) -> Json | None:
-    """Return the transaction that created a contract, and the account or contract that did so."""
+    """Return the transaction that created a contract, and the account or contract that did so.
+
+    Return None if no creation is found.
+    """
     if (block := await _find_change(chain, params.address, _has_code)) is None:
         return None
     address = to_hex(params.address)

@@ -138,13 +138,13 @@ async def has_code(chain: EthChain, params: EthAccountParams) -> bool:
 
 
 async def get_header(chain: EthChain, params: EthBlockParams) -> Json | None:
-    """Return a block without its transactions."""
+    """Return a block without its transactions, or None for an unknown block."""
     block = await chain.get_block(params.block)
     return None if block is None else await run_on_block(block, _summarize)
 
 
 async def get_block_details(chain: EthChain, params: EthBlockParams) -> Json | None:
-    """Return a block without its transactions, and the fees that they paid."""
+    """Return a block without its transactions, and the fees that they paid, or None for an unknown block."""
 
     def describe(formatter: BlockFormatter) -> Json:
         base_fee = formatter.block.header.base_fee_per_gas
@@ -157,7 +157,10 @@ async def get_block_details(chain: EthChain, params: EthBlockParams) -> Json | N
 
 
 async def get_block_transactions(chain: EthChain, params: BlockPageParams) -> Json | None:
-    """Return a page of a block's transactions and their receipts. Each input is cut to its selector."""
+    """Return a page of a block's transactions and their receipts, or None for an unknown block.
+
+    Each input is cut to its selector.
+    """
 
     def describe(formatter: BlockFormatter) -> Json:
         page = formatter.indices[params.page * params.size :][: params.size]

@@ -73,7 +73,7 @@ _decode_call = msgspec.json.Decoder(_Call).decode
 
 
 async def list_transaction_calls(chain: EthChain, params: HashParams) -> Raw | None:
-    """Return the calls of an included transaction."""
+    """Return the calls of an included transaction, or None for any other hash."""
     async with chain.backend.slots.hold():
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
         if trace is None:
@@ -82,7 +82,7 @@ async def list_transaction_calls(chain: EthChain, params: HashParams) -> Raw | N
 
 
 async def get_call(chain: EthChain, params: api.TraceGetParams) -> Raw | None:
-    """Return one call of an included transaction."""
+    """Return one call of an included transaction, or None if there is no such transaction or call."""
 
     def find(trace: TransactionTrace) -> Raw | None:
         return next((call for call in _list_calls([trace]) if _decode_call(call).trace_address == params.indices), None)
@@ -95,7 +95,7 @@ async def get_call(chain: EthChain, params: api.TraceGetParams) -> Raw | None:
 
 
 async def list_block_calls(chain: EthChain, params: api.TraceBlockParams) -> Raw | None:
-    """Return the calls of all transactions in a block."""
+    """Return the calls of all transactions in a block, or None for an unknown block."""
     async with chain.backend.slots.hold():
         if (block := await chain.get_block(params.block)) is None:
             return None
@@ -155,7 +155,7 @@ async def replay_transaction(chain: EthChain, params: api.ReplayTransactionParam
 
 
 async def replay_block(chain: EthChain, params: api.ReplayBlockParams) -> Raw | None:
-    """Return the requested parts of the trace of each transaction in a block."""
+    """Return the requested parts of the trace of each transaction in a block, or None for an unknown block."""
     async with chain.backend.slots.hold():
         if (block := await chain.get_block(params.block)) is None:
             return None

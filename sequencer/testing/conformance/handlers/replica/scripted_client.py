@@ -37,7 +37,10 @@ class ScriptedClient(EthereumClient):
         return None if call is None else self.respond(call)
 
     def respond(self, call: api.ExecutionCall) -> ExecutionClientResponded | None:
-        """Return the response, or hold the call. There are no other executors from which to fetch blocks."""
+        """Return the response, or hold the call and return None.
+
+        Every call is held until the client is ready. So is a fetch of blocks, because there are no other executors.
+        """
         if not self._is_ready or isinstance(call, api.FetchBlocks):
             self._held = call
             return None

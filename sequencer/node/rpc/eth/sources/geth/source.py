@@ -200,7 +200,10 @@ class GethSource(ForwardedSource):
         return raise_rewards(history, self._pool.suggest_tip())
 
     async def _find_pending(self, digest: Digest) -> Transaction | None:
-        """Return a transaction that is in the pool, or has committed and waits for its block to be sealed."""
+        """Return a transaction that is in the pool, or has committed and waits for its block to be sealed.
+
+        Return None for any other.
+        """
         if pooled := self._pool.get_transaction(digest):
             return pooled
         committed = (await self._next_blocks.open()).committed
