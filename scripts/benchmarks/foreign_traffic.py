@@ -13,21 +13,15 @@ Ed25519 verification.
 from __future__ import annotations
 
 import argparse
-import gc
 import random
-import statistics
 import sys
-import time
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import NamedTuple
 
-import trio
-
-from scripts.benchmarks.network_model import START_SECONDS, ModelNetwork, Node, Usage
+from scripts.benchmarks.network_model import START_SECONDS, ModelNetwork, Node
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -39,8 +33,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account, operation
 from sequencer.testing.bench import erc20, external, hostile_programs
-from sequencer.testing.bench.failures import Failures
-from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_verify_us
+from sequencer.testing.bench.failures import NO_FAILURES
 from sequencer.testing.bench.replicas import list_replica_configs
 from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -59,7 +52,6 @@ REQUESTS_PER_SECOND = 100
 DELAY_SECONDS = 0.0003
 WARM_UP_SECONDS = 1.0
 DRAIN_SECONDS = 40.0
-VERIFY_SAMPLES = 20
 WRAPPER_SIZE = 100
 HEAVY_GAS = 1_000_000
 HEAVY_CONTRACT = hostile_programs.TARGET.to_bytes(20)
@@ -99,7 +91,7 @@ class Result:
 def make_network(load: str) -> NetworkSpec:
     """Return a network whose first rollup is `own`, and whose other rollups have the state that the load needs."""
     foreign = ",".join(f"foreign{number}:{kind}" for number, kind in enumerate(LOADS[load].kinds))
-    config = DevnetConfig(1, f"own:transfer:executors=1,{foreign}", seed=1)
+    config = DevnetConfig(1, f"own:transfer:executors=1,{foreign}", seed=None)
     network = generate_network(config, [account.address for account in (OWN_USER, *ACCOUNTS)])
     own, *others = network.genesis.rollups
     if load in ("bundles", "erc20", "heavy"):
@@ -107,7 +99,7 @@ def make_network(load: str) -> NetworkSpec:
     if load == "heavy":
         entries = list_account_entries(HEAVY_CONTRACT, code=hostile_programs.PROGRAMS["ecmul"].code)
         others = [replace(others[0], state=tuple(sorted((*others[0].state, *entries))))]
-    genesis = replace(network.genesis, rollups=(own, *others), time_ms=1_000 * int(time.time()))
+    genesis = replace(network.genesis, rollups=(own, *others))
     return replace(network, genesis=genesis)
 
 
@@ -131,7 +123,7 @@ def make_foreign_items(load: str, genesis: Genesis, count: int) -> Iterator[byte
                 payee = get_payer(number + 1).account
                 yield make_transfer(signer, rollups[0], get_payer(number), payee).item.item_bytes
         case "bundles":
-            bundles = external.WrapperTraffic(genesis, rollups, KEYS, Failures(0))
+            bundles = external.WrapperTraffic(genesis, rollups, KEYS, NO_FAILURES)
             for number in range(count):
                 yield bundles.make(number, 1).item_bytes
         case "plain":
@@ -193,37 +185,18 @@ class Run:
             elif decision.status is Status.COMMIT:
                 self._uncommitted.remove(decision.item_id)
 
-    async def measure(self) -> Result:
+    def measure(self) -> Result:
         network = self._network
         start = START_SECONDS + WARM_UP_SECONDS
         end = start + self._seconds
-        verify_us: list[float] = []
-        for sample in range(VERIFY_SAMPLES):
-            due = start + self._seconds * sample / VERIFY_SAMPLES
-            network.call_at(due, lambda: verify_us.append(measure_verify_us(VERIFICATIONS_PER_SAMPLE)))
-        async with trio.open_nursery() as nursery:
-            for node in network.nodes:
-                await node.start(nursery, Path())
-            await network.run_until(lambda: network.now >= start)
-            for node in network.nodes:
-                node.usage = Usage()
-            await network.run_until(lambda: network.now >= end)
-            cost_per_cpu_second = 1e6 / statistics.fmean(verify_us) / self._seconds
-            validator_cost = cost_per_cpu_second * self._validator.usage.cpu_seconds
-            executor_cost = cost_per_cpu_second * self._executor.usage.cpu_seconds
-            await network.run_until(lambda: not self._uncommitted or network.now >= end + DRAIN_SECONDS)
-        for node in network.nodes:
-            node.close()
-        return Result(validator_cost, executor_cost, self._foreign_decisions, len(self._uncommitted))
-
-
-def measure(load: str, seconds: float) -> Result:
-    gc.collect()
-    gc.disable()  # A collection would charge one node for the garbage of all.
-    try:
-        return trio.run(Run(load, seconds).measure)
-    finally:
-        gc.enable()
+        measurement = network.measure(start, end, lambda: not self._uncommitted or network.now >= end + DRAIN_SECONDS)
+        cost_per_cpu_second = 1e6 / measurement.verify_us / self._seconds
+        return Result(
+            validator_cost=cost_per_cpu_second * measurement.usages[self._validator.index].cpu_seconds,
+            executor_cost=cost_per_cpu_second * measurement.usages[self._executor.index].cpu_seconds,
+            foreign_decisions=self._foreign_decisions,
+            own_failures=len(self._uncommitted),
+        )
 
 
 def main() -> None:
@@ -232,11 +205,11 @@ def main() -> None:
     parser.add_argument("--loads", choices=loads, nargs="+", default=loads)
     parser.add_argument("--seconds", type=float, default=3)
     options = parser.parse_args()
-    control = measure("none", options.seconds)
+    control = Run("none", options.seconds).measure()
     failed = ["none"] if control.own_failures else []
     rows: list[Row] = []
     for load in options.loads:
-        result = measure(load, options.seconds)
+        result = Run(load, options.seconds).measure()
         validator_cost = result.validator_cost - control.validator_cost
         executor_cost = result.executor_cost - control.executor_cost
         if result.own_failures or not result.foreign_decisions or executor_cost > MAX_COST_RATIO * validator_cost:

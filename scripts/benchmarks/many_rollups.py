@@ -13,20 +13,15 @@ with it the cost of sending each block to each executor.
 from __future__ import annotations
 
 import argparse
-import gc
 import itertools
 import random
 import statistics
 import sys
-import tempfile
-import time
 from collections import Counter, defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-
-import trio
 
 from scripts.benchmarks.network_model import (
     MESSAGE_CPU_SECONDS,
@@ -34,35 +29,27 @@ from scripts.benchmarks.network_model import (
     IdleExecutors,
     ModelNetwork,
     Node,
-    Usage,
 )
 from sequencer.node.genesis.network import NetworkSpec
-from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.host import effects, events
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.sdk.builder import Account
-from sequencer.testing.bench import erc20, external
+from sequencer.testing.bench import external, hot_pools
 from sequencer.testing.bench.chart import COLOURS, draw_series
 from sequencer.testing.bench.failures import DEFAULT_FAILURES, LEGS_BY_SIDE, Failures
-from sequencer.testing.bench.hot_pools import HotPoolTraffic
-from sequencer.testing.bench.idle_rollups import add_idle_rollups, generate_funded_network, list_busy_rollups
-from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_verify_us
+from sequencer.testing.bench.idle_rollups import add_idle_rollups, list_busy_rollups
 from sequencer.testing.bench.replicas import list_replica_configs
 from sequencer.testing.bench.tables import Row, format_table
+from sequencer.testing.bench.workloads import prepare_builtin
 from sequencer.testing.devnet.network import DevnetConfig
-from sequencer.testing.devnet.traffic.legs import Legs
-from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx, Traffic
 
 DRAIN_SECONDS = 8.0
 REQUESTS_PER_SECOND = 100
-VERIFY_SAMPLES = 20
 BLOCK_INTERVAL_MS = 25
 IDLE_KINDS = {
     "embedded": "transfer",
@@ -73,15 +60,24 @@ IDLE_KINDS = {
     "geth": "geth:executors=1",
     "optimistic": "transfer:executors=1:security=optimistic",
 }
+
+
+@dataclass(frozen=True)
+class Load:
+    """The busy rollups as a value of `--rollups`, and the function that generates their network and transactions."""
+
+    rollups: str
+    prepare: Callable[[DevnetConfig, Sequence[bytes], Failures], tuple[NetworkSpec, Traffic]]
+
+
 LOADS = {
-    "transfer": "alpha:transfer",
-    "builtin-bundle": "left:transfer:executors=1,right:transfer:executors=1",
-    "hot-pools": "left:amm:executors=1,right:amm:executors=1",
-    "evm-bundle": external.describe_rollups("evm", 2),
-    "geth-bundle": external.describe_rollups("geth", 2),
-    "evm-plain": external.describe_rollups("evm", 1, MAX_GAS_PER_SECOND),
+    "transfer": Load("alpha:transfer", prepare_builtin),
+    "builtin-bundle": Load("left:transfer:executors=1,right:transfer:executors=1", prepare_builtin),
+    "hot-pools": Load("left:amm:executors=1,right:amm:executors=1", hot_pools.prepare),
+    "evm-bundle": Load(external.describe_rollups("evm", 2), external.prepare),
+    "geth-bundle": Load(external.describe_rollups("geth", 2), external.prepare),
+    "evm-plain": Load(external.describe_rollups("evm", 1, MAX_GAS_PER_SECOND), external.prepare),
 }
-"""The busy rollups of each load."""
 
 
 @dataclass(frozen=True)
@@ -142,7 +138,7 @@ class Result:
             "Idle kind": self.setup.idle,
             "Rollups": self.setup.rollups,
             "Delay ms": self.setup.delay_ms,
-            "Failing %": 100 * self.setup.failures.share if "," in LOADS[self.setup.load] else None,
+            "Failing %": 100 * self.setup.failures.share if "," in LOADS[self.setup.load].rollups else None,
             "Final/s": self.final_per_s,
             "p50 ms": self.get_latency_ms(50),
             "p99 ms": self.get_latency_ms(99),
@@ -159,57 +155,14 @@ class Result:
         }
 
 
-class _BuiltinTraffic:
-    """Transfers on built-in VMs. If there are two rollups, a failing leg overdraws its account."""
-
-    def __init__(
-        self, genesis: Genesis, rollups: Sequence[Rollup], accounts: Sequence[Account], failures: Failures
-    ) -> None:
-        self._failing_legs = failures.draw_legs()
-        self._rollups = rollups
-        self._accounts = accounts
-        self._legs = Legs(genesis)
-        self._signer = TrafficSigner(genesis)
-        self._rng = random.Random(0)
-
-    def make(self, number: int, max_weight: int) -> LoadTx:
-        sequence, index = divmod(number, len(self._accounts))
-        payer = self._accounts[index]
-        payee = self._accounts[index - self._rng.randrange(1, len(self._accounts))]
-        drafts = [self._legs.make_plain(rollup, payer.address, payee.address, 0) for rollup in self._rollups]
-        failing_leg = next(self._failing_legs) if len(drafts) > 1 else None
-        if failing_leg is not None:
-            drafts[failing_leg] = self._legs.make_failing(self._rollups[failing_leg], payer.address)
-        item = self._signer.sign(drafts, TrafficPayer(payer, 0, sequence)).item
-        return LoadTx.from_signed(number, item, expected=Status.COMMIT if failing_leg is None else Status.ABORT)
-
-
 def _prepare(setup: Setup) -> tuple[NetworkSpec, Traffic]:
     """Return a network in which only the busy rollups have the load's accounts, and the load."""
-    idle_count = setup.rollups - len(LOADS[setup.load].split(","))
-    rollups = add_idle_rollups(LOADS[setup.load], idle_count, IDLE_KINDS[setup.idle])
-    config = DevnetConfig(setup.validators, rollups.replace("executors=1", f"executors={setup.executors}"), seed=1)
+    load = LOADS[setup.load]
+    idle_count = setup.rollups - len(load.rollups.split(","))
+    rollups = add_idle_rollups(load.rollups, idle_count, IDLE_KINDS[setup.idle])
+    config = DevnetConfig(setup.validators, rollups.replace("executors=1", f"executors={setup.executors}"), seed=None)
     keys = [random.Random(number).randbytes(32) for number in range(setup.accounts)]
-    accounts = [Account(key) for key in keys]
-
-    network = generate_funded_network(config, [account.address for account in accounts])
-    busy = list_busy_rollups(network.genesis)
-    is_ethereum = busy[0].is_ethereum
-    if is_ethereum:
-        busy = tuple(erc20.fund(rollup, [get_address(key) for key in keys]) for rollup in busy)
-    genesis = replace(
-        network.genesis,
-        rollups=busy + network.genesis.rollups[len(busy) :],
-        time_ms=1_000 * int(time.time()),
-    )
-    traffic: Traffic
-    if is_ethereum:
-        traffic = external.WrapperTraffic(genesis, busy, keys, setup.failures)
-    elif setup.load == "hot-pools":
-        traffic = HotPoolTraffic(genesis, busy, accounts, setup.failures)
-    else:
-        traffic = _BuiltinTraffic(genesis, busy, accounts, setup.failures)
-    return replace(network, genesis=genesis), traffic
+    return load.prepare(config, keys, setup.failures)
 
 
 class _Run:
@@ -290,7 +243,7 @@ class _Run:
                 self._idle_executors.on_block(block)
             case effects.StoreExecution(executed) if node.index == 0:
                 self._uncertified.append(executed)
-                self._counts.update(blocks=1, items=len(executed.results))
+                self._count(blocks=1, items=len(executed.results))
             case effects.StoreCommitmentCertificate(certificate) if node.index == 0:
                 while self._uncertified and self._uncertified[0].header.height <= certificate.height:
                     self._record_outcomes(self._uncertified.popleft())
@@ -308,34 +261,22 @@ class _Run:
             if outcome != ("COMMIT" if transaction.expected is Status.COMMIT else "NO"):
                 self._errors[outcome] += 1
                 continue
-            self._counts["final"] += transaction.weight
+            self._count(final=transaction.weight)
             if sent_at >= self._start:
                 self._latencies_ms.append(1_000 * (self._network.now - sent_at))
 
-    async def measure(self, directory: Path) -> Result:
-        network = self._network
-        # A shared machine's speed varies, so V is sampled throughout the run.
-        verify_us: list[float] = []
-        for sample in range(VERIFY_SAMPLES):
-            due = self._start + self._setup.seconds * sample / VERIFY_SAMPLES
-            network.call_at(due, lambda: verify_us.append(measure_verify_us(VERIFICATIONS_PER_SAMPLE)))
-        async with trio.open_nursery() as nursery:
-            for node in network.nodes:
-                await node.start(nursery, directory)
-            await network.run_until(lambda: network.now >= self._start)
-            self._counts.clear()
-            for node in network.nodes:
-                node.usage = Usage()
-            await network.run_until(lambda: network.now >= self._end)
-            counts = self._counts.copy()
-            usages = [replace(node.usage) for node in network.nodes]
-            await network.run_until(lambda: not self._undecided or network.now >= self._end + DRAIN_SECONDS)
-            nursery.cancel_scope.cancel()
-        for node in network.nodes:
-            node.close()
-        return self._summarize(counts, usages, statistics.fmean(verify_us))
+    def _count(self, **amounts: int) -> None:
+        """Add to the counts, unless the measured period is yet to begin or has ended."""
+        if self._start <= self._network.now < self._end:
+            self._counts.update(amounts)
 
-    def _summarize(self, counts: Counter[str], usages: Sequence[Usage], verify_us: float) -> Result:
+    def _is_done(self) -> bool:
+        return not self._undecided or self._network.now >= self._end + DRAIN_SECONDS
+
+    def measure(self) -> Result:
+        measurement = self._network.measure(self._start, self._end, self._is_done)
+        usages = measurement.usages
+        counts = self._counts
         seconds = self._setup.seconds
         executor = next(iter(usages[self._setup.validators :]), None)
         return Result(
@@ -344,7 +285,7 @@ class _Run:
             latencies_ms=sorted(self._latencies_ms),
             blocks_per_s=counts["blocks"] / seconds,
             items_per_s=counts["items"] / seconds,
-            validator_v_per_tx=1e6 * usages[0].cpu_seconds / verify_us / max(1, counts["final"]),
+            validator_v_per_tx=1e6 * usages[0].cpu_seconds / measurement.verify_us / max(1, counts["final"]),
             validator_busy_percent=100 * usages[0].busy_seconds / seconds,
             executor_busy_percent=100 * executor.busy_seconds / seconds if executor else None,
             geth_busy_percent=100 * executor.geth_seconds / seconds if executor and executor.geth_seconds else None,
@@ -355,14 +296,8 @@ class _Run:
 
 
 def measure(setup: Setup) -> Result:
-    """Run the model once. Call this outside `trio.run`."""
-    gc.collect()
-    gc.disable()  # A collection would charge one node for the garbage of all.
-    try:
-        with tempfile.TemporaryDirectory() as directory:
-            return trio.run(_Run(setup).measure, Path(directory))
-    finally:
-        gc.enable()
+    """Run the model once, and return its figures. Call this outside `trio.run`."""
+    return _Run(setup).measure()
 
 
 def draw_costs(results: Sequence[Result]) -> str:

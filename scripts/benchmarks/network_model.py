@@ -3,16 +3,21 @@
 Each event keeps its node busy for the CPU time that it really took, and a real geth answers after the CPU time that it
 has used. The disk and the transport are a model, which takes its timers from the node's code. Keep `Node.serve` and
 `VoteOutbox` in step with that code. Garbage collection and RPC are left out. All times are in seconds.
+
+The simulator's nodes cannot serve here, because its runs must be reproducible, and so never depend on measured time.
 """
 
 from __future__ import annotations
 
+import gc
 import heapq
 import itertools
+import statistics
+import tempfile
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -46,6 +51,7 @@ from sequencer.replica.recovery import execute_block
 from sequencer.replica.replica import Replica
 from sequencer.replica.sync.recent_chain import RecentChain
 from sequencer.replica.sync.servers import make_response
+from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_verify_us
 from sequencer.testing.simulation.runtime.store import StoreHarness
 
 SYNC_SECONDS = 0.001
@@ -54,6 +60,7 @@ SYNC_CPU_SECONDS = 0.000_3
 MESSAGE_CPU_SECONDS = 0.000_15
 GOSSIP_CPU_SECONDS = 0.000_7
 LOAD_REPORT_SECONDS = 0.25
+VERIFY_SAMPLES = 20
 START_SECONDS = 1.0
 """Calls to geth take no time before this moment, so that its start is not measured."""
 SERVED_WRITES = (
@@ -76,6 +83,16 @@ class Usage:
     busy_seconds: float = 0
     """The same with those charges."""
     geth_seconds: float = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Measurement:
+    """What the nodes have used during a period."""
+
+    usages: Sequence[Usage]
+    """By the index of the node."""
+    verify_us: float
+    """V, the mean CPU time of one Ed25519 verification during the period, in microseconds."""
 
 
 class ModelNetwork:
@@ -123,7 +140,40 @@ class ModelNetwork:
     def call_after(self, delay: float, action: Callable[[], object]) -> None:
         self.call_at(self.now + delay, action)
 
-    async def run_until(self, is_done: Callable[[], bool]) -> None:
+    def measure(self, start: float, end: float, is_done: Callable[[], bool]) -> Measurement:
+        """Run the nodes, and return what they used from `start` to `end`. Call this once, outside `trio.run`.
+
+        After `end`, the nodes keep running until `is_done` returns True.
+        """
+        gc.collect()
+        gc.disable()  # A collection would charge one node for the garbage of all.
+        try:
+            with tempfile.TemporaryDirectory() as directory:
+                return trio.run(self._measure, start, end, is_done, Path(directory))
+        finally:
+            gc.enable()
+
+    async def _measure(self, start: float, end: float, is_done: Callable[[], bool], directory: Path) -> Measurement:
+        # A shared machine's speed varies, so V is sampled throughout the run.
+        verify_us: list[float] = []
+        for sample in range(VERIFY_SAMPLES):
+            due = start + (end - start) * sample / VERIFY_SAMPLES
+            self.call_at(due, lambda: verify_us.append(measure_verify_us(VERIFICATIONS_PER_SAMPLE)))
+        async with trio.open_nursery() as nursery:
+            for node in self.nodes:
+                await node.start(nursery, directory)
+            await self._run_until(lambda: self.now >= start)
+            for node in self.nodes:
+                node.usage = Usage()
+            await self._run_until(lambda: self.now >= end)
+            usages = [replace(node.usage) for node in self.nodes]
+            await self._run_until(is_done)
+            nursery.cancel_scope.cancel()
+        for node in self.nodes:
+            node.close()
+        return Measurement(usages, statistics.fmean(verify_us))
+
+    async def _run_until(self, is_done: Callable[[], bool]) -> None:
         """Advance the clock until the condition holds."""
         while not is_done():
             self.now, _, action = heapq.heappop(self._actions)

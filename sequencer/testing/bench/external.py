@@ -19,6 +19,7 @@ from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20
 from sequencer.testing.bench.failures import DEFAULT_FAILURES, Failures
+from sequencer.testing.bench.idle_rollups import generate_funded_network, list_busy_rollups
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx, Traffic
@@ -43,11 +44,12 @@ def prepare(
     config: DevnetConfig, keys: Sequence[bytes], failures: Failures = DEFAULT_FAILURES
 ) -> tuple[NetworkSpec, Traffic]:
     """Return a network in which these keys hold fee units, ether and tokens, and their wrappers."""
-    network = generate_network(config, funded=[Account(key).address for key in keys])
+    network = generate_funded_network(config, funded=[Account(key).address for key in keys])
     addresses = [get_address(key) for key in keys]
-    rollups = tuple(erc20.fund(rollup, addresses) for rollup in network.genesis.rollups)
-    genesis = replace(network.genesis, rollups=rollups)
-    return replace(network, genesis=genesis), WrapperTraffic(genesis, rollups, keys, failures)
+    busy = tuple(erc20.fund(rollup, addresses) for rollup in list_busy_rollups(network.genesis))
+    idle = network.genesis.rollups[len(busy) :]
+    genesis = replace(network.genesis, rollups=busy + idle)
+    return replace(network, genesis=genesis), WrapperTraffic(genesis, busy, keys, failures)
 
 
 def prepare_ordering(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, Traffic]:

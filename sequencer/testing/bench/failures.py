@@ -35,3 +35,4 @@ class Failures:
 
 
 DEFAULT_FAILURES = Failures()
+NO_FAILURES = Failures(share=0)

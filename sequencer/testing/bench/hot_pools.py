@@ -11,8 +11,9 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address
 from sequencer.sdk.builder import Account, operation
 from sequencer.testing.bench.failures import Failures
+from sequencer.testing.bench.idle_rollups import generate_funded_network, list_busy_rollups
 from sequencer.testing.devnet.accounts import LOAD_ASSET
-from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.traffic.legs import OTHER_ASSET
 from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx, Traffic
@@ -26,8 +27,8 @@ SLIPPAGE = 0.05
 def prepare(config: DevnetConfig, keys: Sequence[bytes], failures: Failures) -> tuple[NetworkSpec, Traffic]:
     """Return a network in which these keys hold fee units and the asset that they sell, and their swaps."""
     accounts = [Account(key) for key in keys]
-    network = generate_network(config, funded=[account.address for account in accounts])
-    return network, HotPoolTraffic(network.genesis, network.genesis.rollups, accounts, failures)
+    network = generate_funded_network(config, funded=[account.address for account in accounts])
+    return network, HotPoolTraffic(network.genesis, list_busy_rollups(network.genesis), accounts, failures)
 
 
 class _Pool:

@@ -10,9 +10,10 @@ from functools import partial
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, MAX_GETH_GAS_PER_SECOND
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
-from sequencer.testing.bench.failures import DEFAULT_FAILURES, Failures
+from sequencer.testing.bench.failures import DEFAULT_FAILURES, NO_FAILURES, Failures
 from sequencer.testing.bench.idle_rollups import generate_funded_network, list_busy_rollups
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.traffic.legs import Legs
@@ -24,10 +25,13 @@ ENTRY_BYTES = 512
 MAX_ENTRIES_PER_TX = 120
 
 
-def _prepare_builtin(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, Traffic]:
+def prepare_builtin(
+    config: DevnetConfig, keys: Sequence[bytes], failures: Failures = NO_FAILURES
+) -> tuple[NetworkSpec, Traffic]:
+    """Return a network in which these keys hold fee units and an asset, and their transactions on built-in VMs."""
     accounts = [Account(key) for key in keys]
     network = generate_funded_network(config, [account.address for account in accounts])
-    return network, BenchTraffic(network.genesis, accounts)
+    return network, BenchTraffic(network.genesis, accounts, failures)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,14 +41,14 @@ class BenchWorkload:
     rollups: str
     unit: str
     default_rate: float
-    prepare: Callable[[DevnetConfig, Sequence[bytes]], tuple[NetworkSpec, Traffic]] = _prepare_builtin
+    prepare: Callable[[DevnetConfig, Sequence[bytes]], tuple[NetworkSpec, Traffic]] = prepare_builtin
     """Returns a network that funds the accounts with these private keys, and their transactions."""
     max_accounts: int = MAX_ACCOUNTS
     runs_executors: bool = True
 
     @property
     def allows_idle_rollups(self) -> bool:
-        return self.prepare is _prepare_builtin
+        return self.prepare is prepare_builtin
 
 
 def make_bundle_workload(
@@ -81,9 +85,13 @@ WORKLOADS = {
 
 
 class BenchTraffic:
-    """The accounts take turns to sign. A leg pays a random other account, or publishes random data entries."""
+    """The accounts take turns to sign. A leg pays a random other account, or publishes random data entries.
 
-    def __init__(self, genesis: Genesis, accounts: Sequence[Account]) -> None:
+    `failures` applies if there are two rollups. A failing leg overdraws its account.
+    """
+
+    def __init__(self, genesis: Genesis, accounts: Sequence[Account], failures: Failures = NO_FAILURES) -> None:
+        self._failing_legs = failures.draw_legs()
         self._legs = Legs(genesis)
         self._signer = TrafficSigner(genesis)
         self._rollups = list_busy_rollups(genesis)
@@ -102,6 +110,9 @@ class BenchTraffic:
             else:
                 recipient = self._accounts[index - self._random.randrange(1, len(self._accounts))]
             drafts.append(self._legs.make_plain(rollup, payer.address, recipient.address, number, entries))
-        return LoadTx.from_signed(
-            number, self._signer.sign(drafts, TrafficPayer(payer, 0, sequence)).item, len(entries) or 1
-        )
+        failing_leg = next(self._failing_legs) if len(drafts) > 1 else None
+        if failing_leg is not None:
+            drafts[failing_leg] = self._legs.make_failing(self._rollups[failing_leg], payer.address)
+        signed = self._signer.sign(drafts, TrafficPayer(payer, 0, sequence))
+        expected = Status.COMMIT if failing_leg is None else Status.ABORT
+        return LoadTx.from_signed(number, signed.item, len(entries) or 1, expected=expected)
