@@ -1,8 +1,8 @@
-"""The parameters of geth's `debug_trace` methods and Parity's `trace_` methods (`specs/eth-rpc.md`)."""
+"""The types of geth's `debug_trace` methods and Parity's `trace_` methods (`specs/eth-rpc.md`)."""
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal, Required, TypeAlias, TypedDict
 
 from msgspec import Meta, Struct
 
@@ -17,6 +17,7 @@ from sequencer.api.ethereum import (
     Hash,
     Overrides,
     Quantity64,
+    QuantityText,
 )
 
 MAX_TRACED_CALLS = 100
@@ -24,6 +25,43 @@ MAX_TRACED_CALLS = 100
 
 TraceTypes: TypeAlias = frozenset[Literal["trace", "stateDiff", "vmTrace"]]
 """The parts of a trace in Parity's format."""
+
+
+class CallLog(TypedDict):
+    """A log in a `CallFrame`."""
+
+    address: str
+    topics: list[str]
+    data: str
+    position: QuantityText
+    """The number of calls that the frame has made before it."""
+
+
+_Caller = TypedDict("_Caller", {"from": str}, total=False)
+
+
+class CallFrame(_Caller, total=False):
+    """A call in the result of the `callTracer`, as parsed JSON with addresses and data in hex.
+
+    Calls can nest deeper than Python can recurse, so do not pass a frame to `from_json`.
+    """
+
+    type: Required[str]
+    """The opcode, such as `CALL` or `CREATE2`."""
+    to: str
+    value: QuantityText
+    input: str
+    output: str
+    gasUsed: QuantityText
+    error: str
+    calls: list[CallFrame]
+    logs: list[CallLog]
+    undoneLogs: list[CallLog]
+    """The logs that the failure of the transaction has discarded."""
+    undoneLogsOmitted: bool
+    """Set on the outermost call if the transaction ran too long for the node to recover those logs."""
+    chainId: QuantityText
+    """Present if the trace covers several chains."""
 
 
 class TraceOptions(Struct, frozen=True, rename="camel", omit_defaults=True):

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from sequencer.api.ethereum_traces import CallFrame
 
 ALL_CHAINS_TRACER = {"tracer": "callTracer", "tracerConfig": {"allChains": True}}
 
 
-def find_failed_chain(frame: Mapping[str, Any]) -> int | None:
+def find_failed_chain(frame: CallFrame) -> int | None:
     """Return the chain id of the innermost call whose failure all its callers passed on unchanged.
 
     `frame` is a result of `ALL_CHAINS_TRACER`. The result is None if the transaction ran on only one chain.

@@ -151,16 +151,16 @@ def follow_node(
     url: str | None, genesis_file: Path | None, trust: str | None, *, pin_genesis: bool = False
 ) -> Iterator[LightClient]:
     """Bring the saved state up to date with a node, and yield its light client. The evidence of a fork is saved."""
-    from sequencer.api.encoding import read_hex
+    from sequencer.api import methods
     from sequencer.api.genesis_file import read_genesis
-    from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES, Genesis
+    from sequencer.protocol.chain.genesis import Genesis
     from sequencer.protocol.light import TrustedEpoch
     from sequencer.sdk.upgrades import fetch_starting_genesis
 
     _check_pin(genesis_file, pin_genesis)
     with connect(url) as nodes:
         if genesis_file is None:
-            data = read_hex(nodes.call("seq_genesis", {})["genesis"], "genesis", MAX_GENESIS_BYTES)
+            data = nodes.request(methods.GENESIS, methods.GenesisParams()).genesis
             start = None if trust is None else TrustedEpoch.parse(trust)
             genesis = nodes.run(fetch_starting_genesis, Genesis.from_bytes(data), genesis_hash=None, trust=start)
         else:
@@ -197,6 +197,7 @@ def _follow(
 def _update(
     nodes: SyncClient, genesis: Genesis, directory: Path, trust: str | None, *, is_node_trusted: bool, pin_genesis: bool
 ) -> LightClient:
+    from sequencer.api import methods
     from sequencer.node.store.disk import Disk, Durability
     from sequencer.protocol.chain.directory import list_entries
     from sequencer.protocol.codec import encode
@@ -210,8 +211,8 @@ def _update(
     archive = open_archive(directory)
     if is_seeded(genesis) and (newest := archive.get(archive.end - 1)) is not None:
         # Every devnet with the same seed has this genesis hash, but its own history.
-        page = nodes.call("seq_getEpochChanges", {"from": newest.epoch, "limit": 1})
-        if [change["digest"] for change in page] != ["0x" + newest.commitment.digest.hex()]:
+        page = nodes.request(methods.GET_EPOCH_CHANGES, methods.EpochChangesParams(newest.epoch, limit=1))
+        if [change.digest for change in page] != [newest.commitment.digest]:
             shutil.rmtree(directory)
             archive = open_archive(directory)
 

@@ -479,7 +479,7 @@ def _choose_devnet(url: str | None) -> dict[str, Any]:
     devnet = find_devnet(url)
     if not devnet and len(list_published()) > 1:
         with suppress(SequencerError), connect(url) as client:
-            devnet = find_devnet(network_id=client.call("seq_status", {})["network_id"])
+            devnet = find_devnet(network_id=f"0x{client.get_status().network_id.hex()}")
     return devnet or find_devnet()
 
 

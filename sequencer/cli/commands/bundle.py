@@ -293,11 +293,15 @@ def trace(
 
 
 def _find_trace(client: SyncClient, item_id: str) -> BundleReceiptResponse:
-    """Return the trace of a bundle, or that of the wrapper which carries an Ethereum transaction or bundle."""
+    """Return the trace of a bundle, or that of the wrapper which carries an Ethereum transaction or bundle.
+
+    Raises:
+        CommandError: The node does not know the id, or it is the address of an account.
+    """
     receipt = _fetch_trace(client, item_id)
     if receipt.status.value != "unknown":
         return receipt
-    if client.call("seq_getAccount", {"address": item_id})["fee_balance"] != "0":
+    if client.get_account(bytes.fromhex(item_id.removeprefix("0x"))).fee_balance:
         raise make_account_error(item_id)
     require_known(client, item_id, receipt.status.value)
     return receipt
@@ -339,7 +343,9 @@ def cancel(
     Sends an empty bundle with the same sequence number, which still costs a fee. Only the one that is ordered first
     takes effect.
     """
+    from sequencer.api import methods
     from sequencer.api.encoding import to_hex
+    from sequencer.protocol.chain.genesis import RollupKind
 
     if bundle_id is not None:
         with connect(url) as client:
@@ -361,10 +367,10 @@ def cancel(
     if payer is None or sequence is None:
         raise CommandError("pass a bundle ID, or both --payer and --sequence")
     with connect(url) as client:
-        rollups = client.call("seq_rollups", {})
+        rollups = client.request(methods.ROLLUPS, methods.NoParams())
     # An empty leg on an embedded rollup is decided immediately, without waiting for executors (A18).
-    rollup = min(rollups, key=lambda entry: (entry["kind"] != "embedded", entry["id"]))
-    leg = {"rollup": rollup["name"], "signer": payer, "operations": [], "access": []}
+    rollup = min(rollups, key=lambda rollup: (rollup.kind is not RollupKind.EMBEDDED, rollup.id))
+    leg = {"rollup": rollup.name, "signer": payer, "operations": [], "access": []}
     draft = {"payer": payer, "nonce_key": nonce_key, "sequence": sequence, "legs": [leg]}
     print_outcome(submit_draft(url, draft, keys, passphrase_file, wait), as_json)
 

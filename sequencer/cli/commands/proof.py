@@ -26,6 +26,8 @@ from sequencer.cli.tracing.ids import complete_id, find_wrapper_id
 from sequencer.protocol.errors import DecodeError, VerificationError
 
 if TYPE_CHECKING:
+    from sequencer.api.results.state import ProofResponse
+    from sequencer.sdk.blocking import SyncClient
     from sequencer.sdk.client import Client
 
 PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
@@ -60,18 +62,20 @@ def receipt(
     as_json: JsonFlag = False,
 ) -> None:
     """Verify and save a proof that a transaction committed or aborted."""
+    from sequencer.api.encoding import read_hex
+
     with connect(url) as client:
         bundle_id = complete_id(client, bundle_id)
         bundle_id = find_wrapper_id(client, bundle_id) or bundle_id
-        response = client.call("seq_getTransactionReceipt", {"id": bundle_id})
-        require_known(client, bundle_id, response["status"])
-    if response["proof"] is None:
-        message = f"no receipt is available for {bundle_id} (status: {response['status']})"
-        if response["status"] in ("committed", "aborted"):
+        response = client.get_receipt(read_hex(bundle_id, "id"))
+        require_known(client, bundle_id, response.status)
+    if response.proof is None:
+        message = f"no receipt is available for {bundle_id} (status: {response.status})"
+        if response.status in ("committed", "aborted"):
             message += "; it needs a certificate and the block that ordered it, which pruning or an upgrade can remove"
-        raise CommandError(message, response["status"])
+        raise CommandError(message, response.status)
     proven, saved = _verify_and_save(
-        hex_proof=response["proof"],
+        data=response.proof,
         request={"kind": "outcome", "id": bundle_id},
         path=out,
         genesis_file=genesis_file,
@@ -83,7 +87,7 @@ def receipt(
     details = {name: proven[name] for name in ("height", "index", "reason")}
     if is_anchoring_awaited:
         _wait_for_anchored(int(str(proven["decided_height"])), genesis_file, trust, url, pin_genesis=pin_genesis)
-    finality = "anchored" if is_anchoring_awaited else response["finality"]
+    finality = "anchored" if is_anchoring_awaited else response.finality
     result = {"id": proven["id"], "status": status, "finality": finality, **details, **saved}
     print_result(result if as_json else explain_reason(result), as_json)
 
@@ -92,20 +96,19 @@ def _wait_for_anchored(
     height: int, genesis_file: Path | None, trust: str | None, url: str | None, *, pin_genesis: bool
 ) -> None:
     """Wait until the node reports that the height is anchored, and then until it proves that (B3)."""
-    from sequencer.api.encoding import read_hex
-    from sequencer.cli.verification import MAX_FILE_BYTES, verify_response
+    from sequencer.cli.verification import verify_response
     from sequencer.protocol.items.inbox import ANCHORED_HEIGHT_KEY
 
     request = {"kind": "state", "rollup": "system", "key": ANCHORED_HEIGHT_KEY}
     with connect(url) as client:
         while True:
-            bridge = client.call("seq_bridgeStatus", {})
-            if int(bridge["anchored_height"]) >= height:
-                data = read_hex(client.call("seq_getProof", request)["proof"], "proof", MAX_FILE_BYTES)
+            bridge = client.get_bridge_status()
+            if bridge.anchored_height >= height:
+                data = _fetch_proof(client, request).proof
                 with follow_node(url, genesis_file, trust, pin_genesis=pin_genesis) as light:
                     if int(str(verify_response(data, request, light)["value"] or 0)) >= height:
                         return
-            elif bridge["is_frozen"]:
+            elif bridge.is_frozen:
                 raise CommandError(f"the L1 contract was frozen before it covered height {height}", "frozen")
             time.sleep(1)
 
@@ -141,6 +144,7 @@ def get(
     verdict      Executors signed a verdict         --rollup --id
     solvency     A balance is backed by the supply  --address --asset
     """
+    from sequencer.api.encoding import to_json
     from sequencer.sdk.errors import ResponseError
 
     if kind not in PROOF_OPTIONS:
@@ -162,7 +166,7 @@ def get(
         if item_id is not None and kind != "effects":
             request["id"] = find_wrapper_id(client, item_id) or item_id
         try:
-            response = client.call("seq_getProof", request)
+            response = _fetch_proof(client, request)
         except ResponseError as error:
             is_unknown = kind == "effects" and error.data.get("reason") == "unknown"
             if is_unknown and item_id is not None and find_wrapper_id(client, item_id):
@@ -171,16 +175,24 @@ def get(
                     f"rollup has included; prove its outcome with `sequencer proof get outcome --id {item_id}`"
                 ) from None
             raise
-    proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url, pin_genesis=pin_genesis)
-    shown = (*response, *{"solvency": ("epoch", "balances", "total"), "effects": ("effects",)}.get(kind, ()))
+    proven, saved = _verify_and_save(response.proof, request, out, genesis_file, trust, url, pin_genesis=pin_genesis)
+    shown = (*to_json(response), *{"solvency": ("epoch", "balances", "total"), "effects": ("effects",)}.get(kind, ()))
     result = {"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}
     print_result(result if as_json else explain_reason(result), as_json)
+
+
+def _fetch_proof(client: SyncClient, request: Mapping[str, object]) -> ProofResponse:
+    """Return the node's unverified answer to `seq_getProof`. The node checks the parameters in `request`."""
+    from sequencer.api import methods
+    from sequencer.api.encoding import from_json
+
+    return from_json(client.call(methods.GET_PROOF.name, request), methods.GET_PROOF.result)
 
 
 async def _find_state_height(client: Client, name: str, key: str, height: int) -> int:
     """Return the first height whose commitment has a state of the rollup with the bundles decided up to `height`.
 
-    On an external rollup, the result is the node's report.
+    On an external rollup, the result is the node's report. On any other, it is `height` itself.
     """
     from sequencer.api import methods
     from sequencer.protocol.chain.genesis import RollupKind
@@ -202,7 +214,7 @@ async def _find_state_height(client: Client, name: str, key: str, height: int) -
 
 
 def _verify_and_save(
-    hex_proof: str,
+    data: bytes,
     request: Mapping[str, object],
     path: Path,
     genesis_file: Path | None,
@@ -212,10 +224,8 @@ def _verify_and_save(
     pin_genesis: bool,
 ) -> tuple[dict[str, object], dict[str, object]]:
     """Return the proven facts and a description of the file. Nothing is written if verification fails."""
-    from sequencer.api.encoding import read_hex
-    from sequencer.cli.verification import MAX_FILE_BYTES, verify_response
+    from sequencer.cli.verification import verify_response
 
-    data = read_hex(hex_proof, "proof", MAX_FILE_BYTES)
     with follow_node(url, genesis_file, trust, pin_genesis=pin_genesis) as light:
         try:
             proven = verify_response(data, request, light)
@@ -228,8 +238,10 @@ def _verify_and_save(
 
 def _require_item_id(url: str | None, digest: object) -> None:
     """Raise `CommandError` if the node finds an item under this hash, although that item has another id."""
+    from sequencer.api.encoding import read_hex, to_hex
+
     with connect(url) as client:
-        item_id = client.call("seq_getTransactionReceipt", {"id": digest})["id"]
+        item_id = to_hex(client.get_receipt(read_hex(digest, "id")).id)
     if item_id != digest:
         raise CommandError(
             f"the node reports {digest} as a leg or a system transaction of {item_id}; pass that id instead, "

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Option, Typer
 
 from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, connect
 from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.protocol.chain.kinds import Security
 from sequencer.protocol.primitives import SYSTEM_NAME
+
+if TYPE_CHECKING:
+    from sequencer.api.results.status import RollupStatus, StatusResponse
+    from sequencer.api.security import WindowClockInfo
 
 app = Typer(help="List validators and reserves, or call any RPC method.")
 
@@ -21,53 +25,65 @@ def status(
     as_json: JsonFlag = False,
 ) -> None:
     """Show a node's health, height, peers and rollups."""
+    from sequencer.api import methods
+    from sequencer.api.encoding import to_hex, to_json
+
     with connect(url) as client:
         if height is not None:
-            block = client.call("seq_getBlock", {"height": height})
-            print_result({"height": block["height"], "commitment": block["commitment"]["digest"]}, as_json)
+            block = client.request(methods.GET_BLOCK, methods.BlockParams(height))
+            print_result({"height": block.height, "commitment": to_hex(block.commitment.digest)}, as_json)
             return
-        response = client.call("seq_status", {})
-        if any(rollup["security"] == "optimistic" for rollup in response["rollups"]):
-            clock = client.call("seq_getSecurity", {})[0]["window_clock"]
-            response["window_clock"] = clock if as_json else describe_window_clock(clock)
-        fields = response if as_json else describe_status(response)
+        response = client.get_status()
+        clock = None
+        if any(rollup.security is Security.OPTIMISTIC for rollup in response.rollups):
+            clock = client.get_security()[0].window_clock
+        if as_json:
+            clock_field = {} if clock is None else {"window_clock": to_json(clock)}
+            print_json(to_json(response) | clock_field)
+            return
+        fields = describe_status(response, clock)
         # The client prefers a healthy node, which may be the last one to notice that the network has stopped.
-        if not as_json and not response["problems"] and (problems := client.describe_problems()):
+        if not response.problems and (problems := client.describe_problems()):
             fields["health"] = f"ok on this node, but {'; '.join(problems)}"
-    print_result(fields, as_json)
+    print_result(fields)
 
 
-def describe_status(response: Mapping[str, Any]) -> dict[str, object]:
-    """Replace the problems, warnings and rollups of a `seq_status` response with readable fields."""
-    rollups = {f"rollup {rollup['name']}": describe_rollup(rollup) for rollup in response["rollups"]}
-    health = "; ".join(f"{code}: {text}" for code, text in response["problems"].items()) or "ok"
-    fields = {name: value for name, value in response.items() if name not in ("rollups", "problems", "warnings")}
-    warnings = {f"warning {code}": text for code, text in response["warnings"].items()}
-    return fields | {"health": health} | warnings | rollups
+def describe_status(response: StatusResponse, clock: WindowClockInfo | None) -> dict[str, object]:
+    """Return the fields of a status, with its problems, warnings, rollups and any window clock in words."""
+    from sequencer.api.encoding import to_json
+
+    fields: dict[str, object] = to_json(response)
+    del fields["rollups"], fields["problems"], fields["warnings"]
+    if clock is not None:
+        fields["window_clock"] = describe_window_clock(clock)
+    fields["health"] = "; ".join(f"{code}: {text}" for code, text in response.problems.items()) or "ok"
+    fields |= {f"warning {code}": text for code, text in response.warnings.items()}
+    fields |= {f"rollup {rollup.name}": describe_rollup(rollup) for rollup in response.rollups}
+    return fields
 
 
-def describe_window_clock(clock: Mapping[str, Any]) -> str:
+def describe_window_clock(clock: WindowClockInfo) -> str:
     """Say whether challenge windows advance, and why not."""
-    if clock["state"] == "expensive":
-        return f"stopped until the price of uploads falls from {clock['upload_price']} to {clock['max_upload_price']}"
-    if clock["state"] == "cooldown":
+    if clock.state == "expensive":
+        return f"stopped until the price of uploads falls from {clock.upload_price} to {clock.max_upload_price}"
+    if clock.state == "cooldown":
         return "stopped for a few more seconds, because uploads were too expensive"
     return "running"
 
 
-def describe_rollup(rollup: Mapping[str, Any]) -> str:
+def describe_rollup(rollup: RollupStatus) -> str:
     """Summarize a rollup's status. All of its bundles up to the resolved height are decided."""
-    if rollup["is_frozen"]:
+    if rollup.is_frozen:
         progress = "frozen (the chain contradicts this executor's own result)"
-    elif rollup["is_executed"]:
-        progress = f"resolved height {rollup['resolved_height']}"
+    elif rollup.is_executed:
+        progress = f"resolved height {rollup.resolved_height}"
     else:
-        progress = f"not executed by this node, certified resolved height {rollup['certified_resolved_height']}"
-    if rollup["final_height"] is not None:
-        progress = f"{rollup['security']}, final height {rollup['final_height']}, {progress}"
-    if rollup["evm_chain_id"]:
-        progress = f"chain id {rollup['evm_chain_id']} at /evm/{rollup['name']}, {progress}"
-    return f"{rollup['kind']}, {progress}{', suspended' if rollup['is_suspended'] else ''}"
+        progress = f"not executed by this node, certified resolved height {rollup.certified_resolved_height}"
+    if rollup.final_height is not None:
+        progress = f"{rollup.security.value}, final height {rollup.final_height}, {progress}"
+    if rollup.evm_chain_id:
+        progress = f"chain id {rollup.evm_chain_id} at /evm/{rollup.name}, {progress}"
+    return f"{rollup.kind.value}, {progress}{', suspended' if rollup.is_suspended else ''}"
 
 
 @app.command()
@@ -79,20 +95,20 @@ def validators(
     as_json: JsonFlag = False,
 ) -> None:
     """List the validators with their voting power and addresses."""
+    from sequencer.api import methods
+    from sequencer.api.encoding import to_hex, to_json
+
     with connect(url) as client:
-        committee = client.call("seq_validators", {"epoch": epoch})
+        committee = client.request(methods.VALIDATORS, methods.EpochParams(epoch))
     if as_json:
-        print_json(committee)
+        print_json(to_json(committee))
         return
-    for entry in committee["validators"]:
-        print_line(entry["name"], "bold cyan")
-        hosts = {
-            role: f"{entry[role]['address'] or ''}/p2p/{entry[role]['peer_id']}" for role in ("votes", "data", "open")
-        }
-        print_result({"power": entry["power"], "public_key": entry["public_key"], **hosts}, indent="  ")
-    print_line(
-        f"Epoch {committee['epoch']}. Total power {committee['total_power']}, quorum {committee['quorum_power']}"
-    )
+    for validator in committee.validators:
+        print_line(validator.name, "bold cyan")
+        hosts = {"votes": validator.votes, "data": validator.data, "open": validator.open}
+        addresses = {role: f"{host.address or ''}/p2p/{host.peer_id}" for role, host in hosts.items()}
+        print_result({"power": validator.power, "public_key": to_hex(validator.public_key), **addresses}, indent="  ")
+    print_line(f"Epoch {committee.epoch}. Total power {committee.total_power}, quorum {committee.quorum_power}")
 
 
 @app.command()
@@ -105,21 +121,22 @@ def reserves(
 
     To prove an amount: sequencer proof get state --rollup system --key reserve/ROLLUP_ID/ASSET --out FILE
     """
+    from sequencer.api import methods
     from sequencer.execution.transfers.reserves import make_in_transit_key, make_reserve_key
 
     held = {}
     with connect(url) as client:
-        in_transit = client.call("seq_getState", {"rollup": SYSTEM_NAME, "key": make_in_transit_key(asset)})
-        height = in_transit["height"]
-        for rollup in client.call("seq_rollups", {}):
-            query = {"rollup": SYSTEM_NAME, "key": make_reserve_key(rollup["id"], asset), "height": height}
-            held[rollup["name"]] = client.call("seq_getState", query)["value"] or "0"
+        in_transit = client.request(methods.GET_STATE, methods.StateParams(SYSTEM_NAME, make_in_transit_key(asset)))
+        height = in_transit.height
+        for rollup in client.request(methods.ROLLUPS, methods.NoParams()):
+            query = methods.StateParams(SYSTEM_NAME, make_reserve_key(rollup.id, asset), height)
+            held[rollup.name] = client.request(methods.GET_STATE, query).value or "0"
     rollups: dict[str, object]
     if as_json:
         rollups = {"rollups": held}
     else:
         rollups = {f"rollup {name}": amount for name, amount in held.items()}
-    print_result({"height": height, "in_transit": in_transit["value"] or "0", **rollups}, as_json)
+    print_result({"height": height, "in_transit": in_transit.value or "0", **rollups}, as_json)
 
 
 @app.command()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 from typer import Argument, Exit, Option, Typer
 
@@ -16,6 +16,7 @@ from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.tracing.bundle_trace import print_outcome
 
 if TYPE_CHECKING:
+    from sequencer.api.results.validators import StakesResponse
     from sequencer.cli.sending.wallet import Wallet
     from sequencer.protocol.items.accusation import Offence
     from sequencer.sdk.builder import Account, BundleBuilder
@@ -194,17 +195,19 @@ def list_stakes(
     from sequencer.api.encoding import to_json
     from sequencer.cli.sending.wallet import run_with_wallet
 
-    async def query(wallet: Wallet) -> Any:
-        return to_json(await wallet.client.get_stakes(None if account is None else wallet.get_address(account)))
+    async def query(wallet: Wallet) -> StakesResponse:
+        return await wallet.client.get_stakes(None if account is None else wallet.get_address(account))
 
     response = run_with_wallet(url, (), passphrase_file, query)
     if as_json:
-        print_json(response)
+        print_json(to_json(response))
         return
-    for stake in response["stakes"]:
-        print_line(stake.pop("name", None) or "(no keys registered)", "bold cyan")
-        print_result(stake, indent="  ")
-    print_line(f"Epoch {response['epoch']}. Total stake {response['total_staked']}, unit {response['stake_unit']}")
+    for stake in response.stakes:
+        print_line(stake.name or "(no keys registered)", "bold cyan")
+        fields = to_json(stake)
+        del fields["name"]
+        print_result(fields, indent="  ")
+    print_line(f"Epoch {response.epoch}. Total stake {response.total_staked}, unit {response.stake_unit}")
 
 
 def _transact(
@@ -244,6 +247,6 @@ async def send_operation(client: Client, builder: BundleBuilder, payer: Account)
     result: dict[str, object] = {"id": f"0x{receipt.bundle_id.hex()}", "height": receipt.height}
     if receipt.status is Status.COMMIT:
         return result | {"status": "committed"}
-    legs = (await client.get_receipt(receipt.bundle_id)).failures
-    failures = [f"expected {leg.expected}, got {leg.actual}" for leg in legs]
+    reported = await client.get_receipt(receipt.bundle_id)
+    failures = [f"expected {failure.expected}, got {failure.actual}" for failure in reported.failures]
     return result | {"status": "aborted", "reason": receipt.reason, "failures": failures}

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
-from sequencer.api.encoding import to_hex
-from sequencer.api.results.traces import BundleReceiptResponse
+from sequencer.api import methods
+from sequencer.api.encoding import read_hex, to_hex
+from sequencer.api.ethereum import BundleQueryParams, LegReport
+from sequencer.api.ethereum_traces import CallFrame, CallLog
+from sequencer.api.results.submissions import BundleStatus
+from sequencer.api.results.traces import BundleReceiptResponse, LegTrace
 from sequencer.cli.tracing.abi_decoder import AbiDecoder, format_bytes
 from sequencer.cli.tracing.bundle_trace import escape
+from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
 from sequencer.protocol.parameters import MAX_LEGS
@@ -19,8 +24,6 @@ from sequencer.sdk.transport import RpcCaller
 
 _NAMES = {to_hex(MAILBOX_ADDRESS): "Mailbox", to_hex(CALLS_ADDRESS): "Calls"}
 _CUSTOM_ERROR = re.compile("execution reverted: custom error 0x[0-9a-f]+")
-_Frame: TypeAlias = Mapping[str, Any]
-"""A call in the format of geth's `callTracer`."""
 
 
 class TracedLeg(NamedTuple):
@@ -30,50 +33,64 @@ class TracedLeg(NamedTuple):
     """The index of its leg among all legs of the bundle."""
     rollup: str
     sender: str | None
-    report: Mapping[str, Any]
+    report: LegReport
     """Its entry in the result of `seq_getRawBundle`."""
-    calls: _Frame | None
+    calls: CallFrame | None
     problem: str = ""
     """Why the node could not trace a leg that ran."""
 
 
 async def fetch_legs(node: RpcCaller, receipt: BundleReceiptResponse, digest: str) -> list[TracedLeg]:
-    """Trace the Ethereum transactions in a `seq_getBundleReceipt` response.
+    """Return the traces of a bundle's Ethereum transactions, or an empty list if it has none or is undecided.
 
     `digest` is the id that the user has asked for. In a wrapper of plain transactions, it can select one of them.
+    The list is also empty if the node has no report on that id.
     """
-    if receipt.status.value not in ("committed", "aborted"):
+    if receipt.status not in (BundleStatus.COMMITTED, BundleStatus.ABORTED):
         return []
-    rollups = (await node.call("seq_status", {}))["rollups"]
-    kinds = {rollup["name"]: rollup["kind"] for rollup in rollups if rollup.get("evm_chain_id")}
+    status = await node.request(methods.STATUS, methods.NoParams())
+    kinds = {rollup.name: rollup.kind for rollup in status.rollups if rollup.evm_chain_id}
     legs = [leg for leg in receipt.legs or () if leg.rollup in kinds]
-    report = await node.call("seq_getRawBundle", [digest]) if legs else None
+    if not legs:
+        return []
+    bundle_report = await node.request(methods.GET_RAW_BUNDLE, BundleQueryParams(read_hex(digest, "id")))
+    if bundle_report is None:
+        return []
     traced = []
-    for index, outcome in enumerate(report["legs"][:MAX_LEGS] if report else ()):
+    for index, report in enumerate(bundle_report["legs"][:MAX_LEGS]):
         leg = legs[index if len(legs) > 1 else 0]  # Plain transactions share one leg.
-        calls = None
+        calls: CallFrame | None = None
         problem = ""
-        if outcome["status"] != "skipped" and "call" not in outcome:
-            config = {"withLog": True} | ({"allChains": True} if kinds[leg.rollup] == "embedded" else {})
-            parameters = [outcome["hash"], {"tracer": "callTracer", "tracerConfig": config}]
+        if report["status"] != "skipped" and "call" not in report:
+            config = {"withLog": True} | ({"allChains": True} if kinds[leg.rollup] is RollupKind.EMBEDDED else {})
+            parameters = [to_hex(report["hash"]), {"tracer": "callTracer", "tracerConfig": config}]
             try:
                 calls = await node.call("debug_traceTransaction", parameters, f"evm/{leg.rollup}")
             except ResponseError as error:
                 problem = error.message
-        if to_hex(leg.leg_hash) == outcome["hash"]:
-            sender = to_hex(leg.signer)
-        else:  # The signer of a wrapper's leg is its payer.
-            sender = calls["from"] if calls else outcome.get("call", {}).get("sender")
-        traced.append(TracedLeg(leg.index, leg.rollup, sender, outcome, calls, problem))
+        traced.append(TracedLeg(leg.index, leg.rollup, _find_sender(leg, report, calls), report, calls, problem))
     return traced
 
 
+def _find_sender(leg: LegTrace, report: LegReport, calls: CallFrame | None) -> str | None:
+    """Return the sender of a transaction in hex, or None if it is in a wrapper and the node has not described it."""
+    if leg.leg_hash == report["hash"]:
+        return to_hex(leg.signer)
+    # The signer of a wrapper's leg is its payer.
+    if calls:
+        return calls["from"]
+    return to_hex(report["call"]["sender"]) if "call" in report else None
+
+
 def name_custom_error(lines: Sequence[str], legs: Sequence[TracedLeg], decoder: AbiDecoder) -> list[str]:
-    """Decode the failed leg's custom error in the lines of a trace. The node knows no ABIs, so it reports hex."""
+    """Return the lines of a trace with the failed leg's custom error decoded, or unchanged if there is no such error.
+
+    The node knows no ABIs, so it reports the error in hex.
+    """
     for leg in legs:
         if _CUSTOM_ERROR.fullmatch(error := leg.report.get("error", "")):
-            decoded = escape(f"execution reverted with {decoder.describe_error(_read_hex(leg.report, 'revertData'))}")
-            return [line.replace(error, decoded) for line in lines]
+            reason = decoder.describe_error(leg.report.get("revertData", b""))
+            return [line.replace(error, escape(f"execution reverted with {reason}")) for line in lines]
     return list(lines)
 
 
@@ -98,6 +115,15 @@ class _Message(NamedTuple):
     number: int
     origin: str
     node: _Node
+
+
+class _Log(NamedTuple):
+    fields: CallLog
+    is_undone: bool
+
+
+_Step: TypeAlias = CallFrame | _Log | str
+"""An inner call, a log, or the words that say how a call ended."""
 
 
 class _TreeBuilder:
@@ -128,47 +154,53 @@ class _TreeBuilder:
         if leg.calls and leg.calls.get("undoneLogsOmitted"):
             root.children.append(_Node("It ran too long for the node to recover the events of its inner calls."))
         # A contract can nest calls deeper than Python can recurse.
-        stack = [(root, leg.calls)] if leg.calls else []
+        stack: list[tuple[_Node, _Step]] = [(root, leg.calls)] if leg.calls else []
         while stack:
             parent, step = stack.pop()
-            if "topics" in step:
+            if isinstance(step, _Log):
                 parent.children.append(self._add_log(step))
-            elif "ending" in step:
-                parent.children.append(_Node(step["ending"]))
+            elif isinstance(step, str):
+                parent.children.append(_Node(step))
             else:
                 node = _Node(self._describe_call(step), chain_id=step.get("chainId"))
                 if parent.chain_id not in (None, node.chain_id):
                     node.text = f"on chain {int(step['chainId'], 16)}: {node.text}"
                 parent.children.append(node)
-                stack += [(node, child) for child in reversed(self._list_steps(step))]
+                stack += [(node, inner_step) for inner_step in reversed(self._list_steps(step))]
         return root
 
     def mark_untaken(self) -> None:
         for message in self._open.values():
             message.node.text += ", which no later leg takes"
 
-    def _describe_attempt(self, report: Mapping[str, Any]) -> _Node:
+    def _describe_attempt(self, report: LegReport) -> _Node:
         """Return the outermost call and the error of a transaction in an aborted wrapper, which has no trace."""
         call = report["call"]
-        target = {"type": "CALL"} if call["to"] else {"type": "CREATE", "to": "a contract"}
-        node = _Node(self._describe_call(call | target))
-        if revert_data := _read_hex(report, "revertData"):
+        frame = CallFrame(type="CREATE", value=call["value"], input=to_hex(call["input"]))
+        if call["to"]:
+            frame["type"] = "CALL"
+            frame["to"] = to_hex(call["to"])
+        node = _Node(self._describe_call(frame))
+        if revert_data := report.get("revertData"):
             node.children.append(_Node(f"reverts with {self._decoder.describe_error(revert_data)}"))
         elif "error" in report:
             node.children.append(_Node(report["error"]))
         return node
 
-    def _list_steps(self, frame: _Frame) -> list[_Frame]:
-        """Return a frame's logs, calls and ending in order. A log's position is the number of calls before it."""
-        steps = [(int(log["position"], 16), log) for log in frame.get("logs", ())]
-        steps += [(int(log["position"], 16), log | {"isUndone": True}) for log in frame.get("undoneLogs", ())]
-        steps += enumerate(frame.get("calls", ()))
-        ending = self._describe_ending(frame)
-        return [step for _, step in sorted(steps, key=lambda pair: pair[0])] + ([{"ending": ending}] if ending else [])
+    def _list_steps(self, frame: CallFrame) -> list[_Step]:
+        """Return a frame's logs, calls and ending in the order in which they happened."""
+        logs = [_Log(log, is_undone=False) for log in frame.get("logs", ())]
+        logs += [_Log(log, is_undone=True) for log in frame.get("undoneLogs", ())]
+        positioned: list[tuple[int, _Step]] = [(int(log.fields["position"], 16), log) for log in logs]
+        positioned += enumerate(frame.get("calls", ()))
+        steps = [step for _, step in sorted(positioned, key=lambda pair: pair[0])]
+        if ending := self._describe_ending(frame):
+            steps.append(ending)
+        return steps
 
-    def _describe_call(self, frame: _Frame) -> str:
+    def _describe_call(self, frame: CallFrame) -> str:
         kind = frame["type"].lower()
-        data = _read_hex(frame, "input")
+        data = _to_bytes(frame.get("input"))
         value = int(frame.get("value", "0x0"), 16)
         target = _NAMES.get(frame.get("to", ""), frame.get("to", "a contract"))
         if kind.startswith("create"):
@@ -181,23 +213,23 @@ class _TreeBuilder:
         gas = f" [{int(frame['gasUsed'], 16)} gas]" if "gasUsed" in frame else ""
         return text + payment + gas
 
-    def _describe_ending(self, frame: _Frame) -> str:
+    def _describe_ending(self, frame: CallFrame) -> str:
         error = frame.get("error")
-        output = _read_hex(frame, "output")
+        output = _to_bytes(frame.get("output"))
         if error == "execution reverted":
             return f"reverts with {self._decoder.describe_error(output)}"
         if error not in (None, "bundle aborted"):
             return f"halts: {error}"
         if not output or frame["type"].startswith("CREATE"):
             return ""
-        return f"returns {self._decoder.describe_output(_read_hex(frame, 'input'), output)}"
+        return f"returns {self._decoder.describe_output(_to_bytes(frame.get('input')), output)}"
 
-    def _add_log(self, log: _Frame) -> _Node:
-        topics = [bytes.fromhex(topic[2:]) for topic in log["topics"]]
-        data = _read_hex(log, "data")
-        if log.get("isUndone"):
+    def _add_log(self, log: _Log) -> _Node:
+        topics = [_to_bytes(topic) for topic in log.fields["topics"]]
+        data = _to_bytes(log.fields["data"])
+        if log.is_undone:
             return _Node(f"emits {self._decoder.describe_log(topics, data)}, which is undone")
-        if _read_hex(log, "address") == MAILBOX_ADDRESS and len(topics) == 2:
+        if _to_bytes(log.fields["address"]) == MAILBOX_ADDRESS and len(topics) == 2:
             if topics[0] == SENT_TOPIC:
                 self._sent += 1
                 node = _Node(f"sends message {self._sent}")
@@ -214,8 +246,9 @@ class _TreeBuilder:
         return _Node(f"emits {self._decoder.describe_log(topics, data)}")
 
 
-def _read_hex(fields: _Frame, name: str) -> bytes:
-    return bytes.fromhex(fields.get(name, "0x")[2:])
+def _to_bytes(text: str | None) -> bytes:
+    """Return the bytes of a field in hex, which are empty if the tracer has omitted it."""
+    return bytes.fromhex(text[2:]) if text else b""
 
 
 def _draw(root: _Node) -> Iterator[str]:

@@ -16,7 +16,12 @@ _ETHEREUM_ADDRESS_DIGITS = 40
 
 
 def complete_id(client: SyncClient, text: str) -> str:
-    """Return the whole id that starts with `text`, or raise `CommandError` unless there is exactly one."""
+    """Return the whole id that starts with `text`, or raise `CommandError` unless there is exactly one.
+
+    A whole id is returned without asking whether the node knows it.
+    """
+    from sequencer.api import methods
+    from sequencer.api.encoding import to_hex
     from sequencer.api.errors import explain_unknown_id
 
     match = _PRINTED_ID.fullmatch(text.lower())
@@ -25,11 +30,11 @@ def complete_id(client: SyncClient, text: str) -> str:
     digits = match[1]
     if len(digits) == _ID_DIGITS:
         return f"0x{digits}"
-    ids = client.call("seq_findIds", {"prefix": f"0x{digits}"})
+    ids = [to_hex(item_id) for item_id in client.request(methods.FIND_IDS, methods.PrefixParams(f"0x{digits}"))]
     if len(ids) > 1:
         raise CommandError(f"several ids start with {text}, so pass more digits: {', '.join(ids)}", "ambiguous_id")
     if ids:
-        return str(ids[0])
+        return ids[0]
     if len(digits) == _ETHEREUM_ADDRESS_DIGITS:
         raise make_account_error(text)
     oldest_height = client.get_status().oldest_height
@@ -37,29 +42,34 @@ def complete_id(client: SyncClient, text: str) -> str:
 
 
 def find_wrapper_id(client: SyncClient, item_id: str) -> str | None:
-    """Return the id of the wrapper that proves the outcome of an Ethereum bundle or transaction, if it has one.
+    """Return the id of the wrapper that proves the outcome of an Ethereum bundle or transaction.
+
+    The result is None if the node knows no such wrapper, or if `item_id` is the wrapper's own id.
 
     Raises:
+        CommandError: The outcome is still open.
         VerificationError: The node names a wrapper that does not carry it.
     """
-    from sequencer.api.encoding import from_json, read_hex, to_hex
+    from sequencer.api import methods
+    from sequencer.api.encoding import read_hex, to_hex
     from sequencer.api.errors import ErrorCode
+    from sequencer.api.ethereum import BundleQueryParams
     from sequencer.sdk.errors import ResponseError
-    from sequencer.sdk.evm.types import BundleReport
     from sequencer.sdk.evm.wrappers import identify_wrapper
 
     digest = read_hex(item_id, "id", 32, 32)
     try:
-        report = client.call("seq_getRawBundle", [item_id])
+        report = client.request(methods.GET_RAW_BUNDLE, BundleQueryParams(digest))
     except ResponseError as error:
         if error.code != ErrorCode.METHOD_NOT_FOUND:  # A node need not serve Ethereum rollups.
             raise
         return None
-    if report is None or report.get("wrapperId", item_id) == item_id:
+    if report is None or report.get("wrapperId", digest) == digest:
         return None
-    encoded = from_json(report, BundleReport).wrapper
-    if encoded is None or report["status"] == "pending":
-        raise CommandError(f"no proof is available for {item_id} (status: {report['status']})", report["status"])
+    encoded = report.get("wrapper")
+    status = report["status"].value
+    if encoded is None or status == "pending":
+        raise CommandError(f"no proof is available for {item_id} (status: {status})", status)
     return to_hex(identify_wrapper(encoded, digest, client.fetch_genesis()))
 
 

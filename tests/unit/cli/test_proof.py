@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 from contextlib import nullcontext
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
+from sequencer.api.encoding import to_json
 from sequencer.cli.commands import proof as commands
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.light import LightClient
 from sequencer.protocol.results.proofs import Receipt
+from sequencer.sdk.transport import Endpoint
 from tests.support.core.execution import GENESIS
 from tests.support.core.proof_files import make_late_receipt
 
@@ -23,13 +23,20 @@ ID = "0x" + Receipt.from_bytes(RECEIPT).outcome.bundle_id.hex()
 
 
 def serve(monkeypatch: pytest.MonkeyPatch, proof: bytes) -> None:
-    response = {"proof": "0x" + proof.hex(), "status": "committed", "finality": "certified"}
+    response = {
+        "proof": "0x" + proof.hex(),
+        "status": "committed",
+        "finality": "certified",
+        "failures": [],
+        "is_final": True,
+        "legs": None,
+    }
 
-    def call(method: str, params: Any) -> object:
-        return None if method == "seq_getRawBundle" else response | {"id": params.get("id")}
+    async def call(endpoint: Endpoint, method: str, params: object, path: str = "") -> object:
+        return None if method == "seq_getRawBundle" else response | {"id": to_json(params)["id"]}
 
-    client = SimpleNamespace(call=call)
-    monkeypatch.setattr(commands, "connect", lambda url: nullcontext(client))
+    monkeypatch.setattr(Endpoint, "call", call)
+    monkeypatch.setenv("SEQUENCER_RPC", "http://127.0.0.1:1")
     monkeypatch.setattr(
         commands, "follow_node", lambda *_, pin_genesis: nullcontext(LightClient(GENESIS, verify_ed25519))
     )
