@@ -69,7 +69,7 @@ class SwapSigner:
         self._commits = 0
 
     def sign(self, failing: str | None) -> SignedBundle:
-        """Return the next swap, whose leg on the rollup `failing` fails."""
+        """Return the next swap, whose leg on the rollup `failing` fails. If that is None, the swap commits."""
         is_other = failing is not None and not self._reuses_nonces
         drafts = [self._make_leg(rollup, fails=rollup.name == failing, is_other=is_other) for rollup in self.rollups]
         signed = self._signer.sign(drafts, self._payer, self._other_sender if is_other else self._sender)
@@ -117,12 +117,12 @@ def _time_swaps(
     client: SyncClient, signer: SwapSigner, failing: Sequence[str | None], unexpected: Counter[str]
 ) -> float:
     """Send a swap for each entry of `failing`, and return the seconds until all have verified receipts."""
-    swaps = [signer.sign(rollup) for rollup in failing]
+    swaps = [signer.sign(failing_rollup) for failing_rollup in failing]
     started = time.perf_counter()
     client.send_many(swaps)
-    for swap, rollup in zip(swaps, failing, strict=True):
+    for swap, failing_rollup in zip(swaps, failing, strict=True):
         reason = client.wait_and_resend(swap, WAIT_SECONDS).reason
-        is_intended = not reason if rollup is None else reason.startswith(f"NO:{rollup}:")
+        is_intended = not reason if failing_rollup is None else reason.startswith(f"NO:{failing_rollup}:")
         if not is_intended:
             unexpected[reason or "committed"] += 1
     return time.perf_counter() - started

@@ -103,7 +103,7 @@ STEPS: dict[str, Callable[[TokenTests], None]] = {
 
 
 def measure_server(url: str, pid: int, seconds: float) -> dict[str, Cost]:
-    """Repeat each step for `seconds`."""
+    """Repeat each step for `seconds`, and return the costs by the name of the step."""
     costs = {}
     parts = urlsplit(url)
     with closing(http.client.HTTPConnection(parts.netloc, timeout=TIMEOUT_SECONDS)) as connection:

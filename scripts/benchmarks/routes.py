@@ -75,7 +75,10 @@ class Setup:
 
 
 def _run_delayed_node(setup: Setup, delay_ms: float, path: Path) -> int:
-    """Run a node in a forked child, with a devnet's delay on everything that it sends to its peers."""
+    """Run a node in a forked child, with a devnet's delay on everything that it sends to its peers.
+
+    Return the node's exit status.
+    """
     home = read_home(path, None)
     if home.config.name == f"val{setup.validators - 1}":
         delay_ms += setup.distant_ms
@@ -111,7 +114,9 @@ class _GatewayLoad:
 
     def __init__(self, network: BenchNetwork, failures: Failures) -> None:
         self._network = network
-        bundles = [self._sign(key, leg) for key, leg in zip(network.keys, failures.draw_legs(), strict=False)]
+        bundles = [
+            self._sign(key, failing_leg) for key, failing_leg in zip(network.keys, failures.draw_legs(), strict=False)
+        ]
         self._unsent = iter(bundles)
         self._accepted: list[_RawBundle] = []
         self._blocks: list[tuple[FinalBlock, float]] = []

@@ -119,7 +119,9 @@ class _ScaleRun(Observer):
         else:
             raise RuntimeError("some transfers did not become final")
         latencies_ms = [
-            self._latencies_us[item] / 1_000 for item, (_, at_us) in network.submitted_us.items() if at_us >= WARM_UP_US
+            self._latencies_us[item_id] / 1_000
+            for item_id, (_, at_us) in network.submitted_us.items()
+            if at_us >= WARM_UP_US
         ]
         blocks = self._blocks / len(network.nodes)
         percentiles = statistics.quantiles(latencies_ms, n=100, method="inclusive")
@@ -170,9 +172,9 @@ class _ScaleRun(Observer):
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         self._blocks += self._is_measuring
         own = (
-            outcome.item_id for outcome in block.results if self._network.submitted_us[outcome.item_id][0] == node.index
+            result.item_id for result in block.results if self._network.submitted_us[result.item_id][0] == node.index
         )
-        self._uncertified[node.index] += [(block.header.height, item) for item in own]
+        self._uncertified[node.index] += [(block.header.height, item_id) for item_id in own]
         self._record_latencies(node.index)
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
@@ -182,8 +184,8 @@ class _ScaleRun(Observer):
     def _record_latencies(self, index: int) -> None:
         waiting = self._uncertified[index]
         while waiting and waiting[0][0] <= self._certified[index]:
-            _, item = waiting.pop(0)
-            self._latencies_us.setdefault(item, self._scheduler.now_us - self._network.submitted_us[item][1])
+            _, item_id = waiting.pop(0)
+            self._latencies_us.setdefault(item_id, self._scheduler.now_us - self._network.submitted_us[item_id][1])
 
 
 def format_results(results: Sequence[ScaleResult]) -> str:

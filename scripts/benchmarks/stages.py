@@ -73,7 +73,7 @@ class RecordingReplica:
 
 
 def list_milestones(record: Event | Effect) -> list[str]:
-    """Return the keys in `Times` that an event or effect marks."""
+    """Return the keys in `Times` that an event or effect marks. Most mark none."""
     match record:
         case ItemsSubmitted(_, items):
             return [f"submitted {peek_bundle_id(item).hex()}" for item in items]

@@ -245,7 +245,11 @@ def get_node_urls(devnet: Mapping[str, Any]) -> dict[str, str]:
 
 
 def resolve_node(node: str) -> str:
-    """Return the URL of a node that is given by its URL or by its name in the latest devnet."""
+    """Return the URL of a node that is given by its URL or by its name in the latest devnet.
+
+    Raises:
+        CommandError: No devnet is running, or it has no node of that name.
+    """
     if "://" in node:
         return node
     urls = get_node_urls(find_devnet())

@@ -94,7 +94,7 @@ def is_ethereum_address(text: str) -> bool:
 
 
 def resolve_allocation(entry: str) -> str:
-    """Replace the account at the start of an `--alloc` value with its address."""
+    """Return an `--alloc` value with the address of its account, or unchanged if it has an Ethereum address."""
     account, comma, amounts = entry.partition(",")
     if is_ethereum_address(account):
         return entry

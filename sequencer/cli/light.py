@@ -121,7 +121,10 @@ def read_saved_successors(genesis: Genesis) -> list[Genesis]:
 
 
 def add_saved_directory(genesis: Genesis, state_directory: Path) -> Genesis:
-    """Return the genesis with the rollups and executors that the user's commands have verified last (A50)."""
+    """Return the genesis with the rollups and executors that the user's commands have verified last (A50).
+
+    The genesis is unchanged if they have saved none.
+    """
     from sequencer.protocol.chain.directory import amend_genesis, decode_directory
 
     path = state_directory.with_name(DIRECTORY_FILE)

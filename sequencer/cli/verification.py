@@ -167,7 +167,7 @@ class OfflineVerifier:
 
 
 def verify_path(path: Path, verifier: OfflineVerifier, absent: Digest | None) -> list[dict[str, object]]:
-    """Return one result for a binary file, or one per entry for JSON evidence.
+    """Return one result for a binary file, or one per entry for JSON evidence. Malformed JSON gives one failure.
 
     If `absent` is given, the file must also prove that a rollup's items in a block exclude that id.
     """

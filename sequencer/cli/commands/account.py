@@ -80,7 +80,7 @@ def balance(
         await include_earlier_commands(client)
         fee_balance = (await client.get_account(address)).fee_balance
         result: dict[str, object] = {"address": "0x" + address.hex(), "fee_balance": str(fee_balance)}
-        names = [rollup] if rollup else [each.name for each in client.genesis.rollups if each.has_operations]
+        names = [rollup] if rollup else [listed.name for listed in client.genesis.rollups if listed.has_operations]
         for name in names:
             try:
                 balances = (await client.request(methods.GET_BALANCES, methods.BalancesParams(name, address))).balances
@@ -90,8 +90,8 @@ def balance(
                 # One rollup's executors may be down, which must not hide the balances on the others.
                 print_diagnostic(f"warning: the balances on {name} are missing: {error}", "yellow")
                 continue
-            for shown in balances if asset is None else [asset]:
-                result[f"{name}/{shown}"] = str(balances.get(shown, 0))
+            for asset_name in balances if asset is None else [asset]:
+                result[f"{name}/{asset_name}"] = str(balances.get(asset_name, 0))
         return result
 
     print_result(run_with_wallet(url, (), passphrase_file, query), as_json)

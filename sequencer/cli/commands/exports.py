@@ -115,7 +115,10 @@ def read_export(
 def _read_predecessor(
     path: Path, exported: Commitment, trust: str | None, passphrase: bytes | None
 ) -> tuple[Genesis, TrustedEpoch | None, int]:
-    """Return the exported network, an epoch that its history must include, and a height that it has reached."""
+    """Return the exported network, an epoch that its history must include, and a height that it has reached.
+
+    The epoch is None and the height is 0 if the predecessor and `trust` do not establish them.
+    """
     from sequencer.api.genesis_file import read_genesis
     from sequencer.node.home.home import read_home
     from sequencer.node.home.upgrades import read_predecessors

@@ -485,7 +485,10 @@ def _write_network(
     passphrase: bytes | None,
     l1: _L1Options | None,
 ) -> dict[str, object]:
-    """Write the genesis and the homes whose keys are known, and deploy the contract if there is to be a new one."""
+    """Write the genesis and the homes whose keys are known, and deploy the contract if there is to be a new one.
+
+    Return the fields to print, which name the homes and the contract if there are any.
+    """
     from sequencer.cli.commands.deployment import deploy_network
     from sequencer.node.genesis import files
     from sequencer.node.home.home import GENESIS_FILE

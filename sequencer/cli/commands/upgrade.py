@@ -269,7 +269,10 @@ def _cancel(home: Path) -> dict[str, object]:
 
 
 def _schedule(home: Path, source: Path, passphrase: bytes | None) -> dict[str, object]:
-    """Check a plan and copy it into the home. A plan for the previous genesis corrects the last upgrade."""
+    """Check a plan and copy it into the home. A plan for the previous genesis corrects the last upgrade.
+
+    Return a description of the plan with the status `scheduled`, or `applied` after a correction.
+    """
     from sequencer.node.home.home import read_config, read_home
     from sequencer.node.home.upgrades import PLAN_FILE
     from sequencer.node.store.disk import Disk

@@ -397,7 +397,10 @@ def _describe_failure(leg: LegResult) -> str:
 
 
 def fetch_balances(url: str | None, address: bytes, rollup: str | None, token: str | None) -> dict[str, str]:
-    """Return an address's balances under the keys `ROLLUP/wei`, or `ROLLUP/token` for an ERC-20 token."""
+    """Return an address's balances under the keys `ROLLUP/wei`, or `ROLLUP/token` for an ERC-20 token.
+
+    A rollup on which the token is not deployed has no key.
+    """
     from sequencer.sdk.errors import ResponseError, UnreachableError
 
     contract = None if token is None else parse_address("--asset", token)

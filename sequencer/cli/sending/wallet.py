@@ -122,7 +122,7 @@ class Wallet:
         rollup = None
         if preflight and isinstance(checked, SignedBundle):  # Only an executor can try a leg on an external rollup.
             touched = map(self.client.genesis.get_rollup, checked.bundle.rollups)
-            rollup = next((each.name for each in touched if each.is_external), None)
+            rollup = next((rollup.name for rollup in touched if rollup.is_external), None)
         try:
             parameters = methods.SendParams(RawTransaction(item), preflight=preflight)
             submitted = await self._send_with_backoff(parameters, rollup)
@@ -188,7 +188,7 @@ class Wallet:
             paying = [sent]
         fee = None
         with suppress(ClientError, DecodeError):
-            if None not in (reported := [(await self.client.get_receipt(payment)).fee for payment in paying]):
+            if None not in (reported := [(await self.client.get_receipt(item_id)).fee for item_id in paying]):
                 fee = Amount(sum(filter(None, reported)))
         status = "committed" if receipt.status is Status.COMMIT else "aborted"
         return DecidedTransaction(
@@ -293,7 +293,10 @@ class Wallet:
                 return condition
 
     def _complete_operation(self, operation: object, standard: Collection[str], path: str) -> object:
-        """Complete the arguments. `standard` names the rollup's built-in operations, whose parameters are known."""
+        """Return an operation with its arguments completed, or unchanged if it has no list of arguments.
+
+        `standard` names the rollup's built-in operations, whose parameters are known.
+        """
         if not isinstance(operation, dict) or not isinstance(operation.get("arguments"), list):
             return operation
         name = str(operation.get("name"))
@@ -327,7 +330,11 @@ def _expand_client_leg(draft: dict[str, Any], path: str) -> dict[str, Any]:
 
 
 def _complete_amount(value: object, path: str) -> object:
-    """Convert a JSON number to the decimal string that the RPC expects."""
+    """Return a JSON number as the decimal string that the RPC expects, and any other value unchanged.
+
+    Raises:
+        DecodeError: The number is not a u64.
+    """
     if not isinstance(value, int | float):
         return value
     if type(value) is not int or not 0 <= value <= U64_MAX:
@@ -389,7 +396,7 @@ def run_with_wallet(
 
 
 async def _fetch_dev_accounts(client: Client) -> Sequence[DevAccount]:
-    """Return the devnet's accounts, whose keys are public.
+    """Return the devnet's accounts, whose keys are public, or an empty list if no devnet serves any.
 
     Only a devnet's own nodes serve its accounts, so ask the devnet that the client's node has joined.
     """
@@ -418,9 +425,9 @@ async def open_wallet(client: Client, keys: Sequence[str], passphrase: bytes | N
     served = await _fetch_dev_accounts(client)
     # A node must not be able to redirect a payment by redefining an address or one of the user's keys.
     accounts = {
-        entry.name: Account(entry.seed, entry.name)
-        for entry in served
-        if entry.name.isidentifier() and keyring.find_key_file(entry.name) is None
+        account.name: Account(account.seed, account.name)
+        for account in served
+        if account.name.isidentifier() and keyring.find_key_file(account.name) is None
     }
     for name in keys:
         if (path := keyring.find_key_file(name)) is not None:

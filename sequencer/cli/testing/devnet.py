@@ -446,7 +446,7 @@ def devnet(
             key_source = "random keys"
         else:
             key_source = f"seed {seed}"
-        warnings += [text for pinned in forks.values() for text in pinned.warnings]
+        warnings += [warning for pinned in forks.values() for warning in pinned.warnings]
         reporter = JsonReporter(warnings) if as_json else TextReporter(key_source, warnings)
 
         def start() -> None:
@@ -483,15 +483,15 @@ def devnet(
                 launcher.check_homes(homes)
                 launcher.resources.enter_context(mutation)
                 supervisor = make_supervisor(
-                    children=[launcher.start_node(entry.config.name, entry.path, NodeFaults()) for entry in homes],
+                    children=[launcher.start_node(node.config.name, node.path, NodeFaults()) for node in homes],
                     reporter=launcher,
                     start_node=launcher.start_node,
                     is_published=False,
                 )
                 trio.run(launcher.start, supervisor)
                 return
-            for entry in homes:
-                check_client(entry)
+            for node_home in homes:
+                check_client(node_home)
             assign_seats(homes, commands)
             if not stop.is_set:
                 supervisor = make_supervisor(children=_start_processes(homes), reporter=reporter, start_node=_spawn)

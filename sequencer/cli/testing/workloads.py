@@ -111,7 +111,7 @@ def example(
 
 
 def find_executors(ready: Mapping[str, Any], url: str) -> dict[str, str]:
-    """Map each external rollup in a devnet's ready file to an executor URL, provided `url` belongs to that devnet."""
+    """Return an executor's URL for each external rollup of a devnet, or nothing if no node of it is at `url`."""
     executors = ready.get("executors", ())
     nodes = (*ready.get("validators", ()), *ready.get("full_nodes", ()), *executors)
     if not any(node["rpc"] == url for node in nodes):

@@ -52,14 +52,17 @@ class AbiDecoder:
         return self._describe("function", data)
 
     def describe_output(self, call: bytes, output: bytes) -> str:
-        """Return what a call returned."""
+        """Return a call's output as decoded values, or in hex if it fits no known function."""
         for entry in self._entries.get(("function", call[:4]), ()):
             if entry.outputs and (values := _decode(entry.outputs, output)) is not None:
                 return _format_arguments(entry.outputs, values)
         return format_bytes(output)
 
     def describe_error(self, data: bytes) -> str:
-        """Return the reason in revert data, which may be `Error(string)`, `Panic(uint256)` or a custom error."""
+        """Return the reason in revert data, which may be `Error(string)`, `Panic(uint256)` or a custom error.
+
+        Unknown data is shown in hex, and empty data as `no reason`.
+        """
         if (reason := decode_revert_reason(data)) is not None:
             if len(data) > 36:
                 return _format_value(reason, "string")
@@ -71,7 +74,7 @@ class AbiDecoder:
         return self._describe("error", data)
 
     def describe_log(self, topics: Sequence[bytes], data: bytes) -> str:
-        """Return an event such as `Transfer(from: 0x…, to: 0x…, value: 7)`."""
+        """Return an event such as `Transfer(from: 0x…, to: 0x…, value: 7)`, or the log in hex if it is unknown."""
         if topics:
             for entry in self._entries.get(("event", topics[0]), ()):
                 indexed = [parameter for parameter in entry.inputs if parameter.is_indexed]

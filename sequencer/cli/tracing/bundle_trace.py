@@ -194,7 +194,10 @@ def _format_failures(receipt: BundleReceiptResponse) -> list[str]:
 
 
 def _format_missing_verdicts(receipt: BundleReceiptResponse) -> list[str]:
-    """Return a line for each rollup that had given no verdict when the bundle aborted."""
+    """Return a line for each rollup that had given no verdict when the bundle aborted.
+
+    There are none if it has not aborted, or if its legs are Ethereum transactions.
+    """
     if receipt.status.value != "aborted" or list_ethereum_legs(receipt):
         return []
     certified = {certificate.rollup for certificate in receipt.certificates if certificate.accepted}

@@ -11,7 +11,10 @@ from sequencer.sdk.evm import Call, EvmClient, Outcome
 
 
 async def explain_remote_revert(client: EvmClient, calls: Sequence[Call], outcome: Outcome) -> str | None:
-    """Return a sentence if a leg passed on the failure of a call on another chain, and the node can trace that leg."""
+    """Return a sentence that names the other chain on which a leg's failure began.
+
+    The result is None if no leg failed in that way, or if the node cannot trace the leg.
+    """
     index = next((index for index, leg in enumerate(outcome.legs[: len(calls)]) if leg.error), None)
     # A node can trace a simulated leg only alone, without the effects of earlier legs.
     if index is None or (outcome.item is None and index > 0):
