@@ -128,7 +128,9 @@ class MarginClient:
     market: Market
 
     async def get_position(self, account: bytes) -> Position:
-        home, address = self.market.home_chain, self.market.address
+        """Read an account's debt and collateral from the home chain."""
+        home = self.market.home_chain
+        address = self.market.address
         _, debt, _ = await self.evm.read(home, address, "positions(address)(uint112,uint112,uint32)", account)
         collateral = {
             chain: await self.evm.read(home, address, "pledged(address,uint256)(uint256)", account, chain)
@@ -150,12 +152,19 @@ class MarginClient:
         """
         market = self.market
         if time is None:
-            block = await self.evm.request(market.home_chain, "eth_getBlockByNumber", "latest", False)
-            # An idle development chain has no recent block. One second allows for the validators' clocks.
-            call = {"data": "0x425f5260205ff3"}  # This creation code returns the timestamp of its block.
-            upcoming = await self.evm.request(market.home_chain, "eth_call", call, "pending")
-            time = max(int(block["timestamp"], 16), int(upcoming, 16) - 1)
-        outcomes = [await self.evm.transact(*market.make_price_update(price, time, key=key, gas=gas))]
+            time = await self._fetch_time()
+        (price_update,) = market.make_price_update(price, time, key=key, gas=gas)
+        outcomes = [await self.evm.transact(price_update)]
         while await self.evm.read(market.home_chain, market.address, "needsLiquidation()(bool)"):
-            outcomes.append(await self.evm.transact(*market.make_liquidation(key=key, gas=gas)))
+            (liquidation,) = market.make_liquidation(key=key, gas=gas)
+            outcomes.append(await self.evm.transact(liquidation))
         return outcomes
+
+    async def _fetch_time(self) -> int:
+        """Return the current Unix time of the home chain."""
+        latest_block = await self.evm.request(self.market.home_chain, "eth_getBlockByNumber", "latest", False)
+        # An idle development chain has no recent block, so the pending one is asked too.
+        call = {"data": "0x425f5260205ff3"}  # This creation code returns the timestamp of its block.
+        pending_timestamp = await self.evm.request(self.market.home_chain, "eth_call", call, "pending")
+        # One second allows for differences between the validators' clocks.
+        return max(int(latest_block["timestamp"], 16), int(pending_timestamp, 16) - 1)

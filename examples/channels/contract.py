@@ -65,8 +65,20 @@ class Channel:
         """Return the digest that each party signs. Raise `LocalError` if the balances do not divide the deposits."""
         if min(state.balances) < 0 or sum(state.balances) != sum(self.deposits):
             raise LocalError(f"balances: must not be negative, and must add up to {sum(self.deposits)}")
-        values = dict(zip(_STATE_FIELDS, (self.id, state.version, list(state.balances), state.is_final), strict=True))
-        return hash_typed_data("Channels", self.chain, self.contract, "State", _STATE_FIELDS, values)
+        values = {
+            "channel": self.id,
+            "version": state.version,
+            "balances": list(state.balances),
+            "isFinal": state.is_final,
+        }
+        return hash_typed_data(
+            name="Channels",
+            chain=self.chain,
+            contract=self.contract,
+            struct="State",
+            fields=_STATE_FIELDS,
+            values=values,
+        )
 
     def verify(self, signed: SignedState) -> None:
         """Raise `LocalError` unless the state and both signatures are valid."""

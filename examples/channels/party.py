@@ -28,7 +28,10 @@ class Proposal(NamedTuple):
 
 
 class _Record(NamedTuple):
+    """The contents of a party's file."""
+
     identity: str
+    """The chain, contract, channel and party to which the file belongs."""
     latest: SignedState
     proposal: Proposal | None = None
 
@@ -40,13 +43,16 @@ class Party:
         """Load the file at `path`, or start from the deposits. Raise `LocalError` if the key or the file is wrong."""
         if get_address(key) not in channel.parties:
             raise LocalError("key: must belong to one of the channel's parties")
-        self.channel, self.index = channel, channel.parties.index(get_address(key))
-        self._key, self._path, self._disk = key, path, disk or Disk()
+        self.channel = channel
+        self.index = channel.parties.index(get_address(key))
+        self._key = key
+        self._path = path
+        self._disk = disk or Disk()
         identity = f"{channel.chain}/{channel.contract.hex()}/{channel.id.hex()}/{self.index}"
         try:
             self._record = msgspec.json.decode(path.read_bytes(), type=_Record)
         except FileNotFoundError:
-            self._record = _Record(identity, SignedState(State(0, channel.deposits)))
+            self._record = _Record(identity, latest=SignedState(State(version=0, balances=channel.deposits)))
         except msgspec.DecodeError as error:
             raise LocalError(f"{path}: is damaged ({error}); close the channel with the watchtower's state") from error
         if self._record.identity != identity:
@@ -59,7 +65,7 @@ class Party:
 
     @property
     def proposal(self) -> Proposal | None:
-        """This party's unanswered proposal. The other party can enforce it even without answering."""
+        """This party's unanswered proposal, or None. The other party can enforce it even without answering."""
         return self._record.proposal
 
     @property
@@ -86,7 +92,8 @@ class Party:
         if state == self.latest.state:  # The first answer was lost.
             return self.latest.signatures[self.index]
         self._require_not_final(is_closing=state.is_final)
-        if state.version != (expected := self._get_next_version(1 - self.index)):
+        expected = self._get_next_version(proposer=1 - self.index)
+        if state.version != expected:
             raise LocalError(f"version: must be {expected}, not {state.version}")
         if self.proposal is not None and self.proposal.state.version > state.version:
             raise LocalError("version: the proposals crossed; accept this party's, and then propose again")
@@ -103,17 +110,24 @@ class Party:
         self._complete(self.proposal.state, self.proposal.signature, signature)
 
     def _get_next_version(self, proposer: int) -> int:
-        return 2 * (self.latest.state.version // 2 + 1) + proposer
+        next_round = self.latest.state.version // 2 + 1
+        return 2 * next_round + proposer
 
     def _require_not_final(self, *, is_closing: bool) -> None:
-        """The holder of a final state can close at once, which would undo any later payment."""
-        if self.latest.state.is_final or (self.proposal and self.proposal.state.is_final and not is_closing):
+        """Raise `LocalError` if this party has signed a final state, whose holder could undo any later payment.
+
+        With `is_closing`, an unanswered final proposal is allowed, because both parties may propose to close at once.
+        """
+        has_proposed_final = self.proposal is not None and self.proposal.state.is_final
+        if self.latest.state.is_final or (has_proposed_final and not is_closing):
             raise LocalError("this party has signed a final state; close the channel")
 
-    def _complete(self, state: State, own: bytes, other: bytes) -> None:
-        signed = SignedState(state, (own, other) if self.index == 0 else (other, own))
+    def _complete(self, state: State, own_signature: bytes, other_signature: bytes) -> None:
+        """Store a state as the latest one, or raise `LocalError` if it or a signature is invalid."""
+        signatures = (own_signature, other_signature) if self.index == 0 else (other_signature, own_signature)
+        signed = SignedState(state, signatures)
         self.channel.verify(signed)
-        self._save(signed, None)
+        self._save(signed, proposal=None)
 
     def _save(self, latest: SignedState, proposal: Proposal | None) -> None:
         record = self._record._replace(latest=latest, proposal=proposal)

@@ -17,8 +17,10 @@ class Watchtower:
     """Watches one channel. Its key only pays for gas, and can neither move funds nor start a dispute."""
 
     def __init__(self, evm: EvmClient, channel: Channel, key: bytes) -> None:
-        self.latest = SignedState(State(0, channel.deposits))
-        self._evm, self._channel, self._key = evm, channel, key
+        self.latest = SignedState(State(version=0, balances=channel.deposits))
+        self._evm = evm
+        self._channel = channel
+        self._key = key
 
     def store(self, signed: SignedState) -> None:
         """Keep a state in memory if it is the newest so far. Raise `LocalError` if it is invalid."""

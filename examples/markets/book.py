@@ -46,7 +46,9 @@ class Book:
     """The orders for one pair of assets. `asks` and `bids` start with the best price, and then with the oldest."""
 
     def __init__(self, base: Asset, quote: Asset, lot: int, max_orders_per_side: int = MAX_ORDERS_PER_SIDE) -> None:
-        self.base, self.quote, self.lot = base, quote, lot
+        self.base = base
+        self.quote = quote
+        self.lot = lot
         self.asks: list[Entry] = []
         self.bids: list[Entry] = []
         self._max_orders = max_orders_per_side
@@ -55,13 +57,22 @@ class Book:
         """Express an order in lots, or raise `LocalError` if it does not fit this book."""
         order = signed.order
         if (order.sold, order.bought) not in ((self.base, self.quote), (self.quote, self.base)):
-            pair = " and ".join(f"0x{each.token.hex()} on chain {each.chain}" for each in (self.base, self.quote))
+            pair = " and ".join(f"0x{asset.token.hex()} on chain {asset.chain}" for asset in (self.base, self.quote))
             raise LocalError(f"order: must trade {pair}")
         is_ask = order.sold == self.base
-        base, quote = (order.sell_amount, order.buy_amount) if is_ask else (order.buy_amount, order.sell_amount)
-        if base % self.lot or quote % (lots := base // self.lot):
+        base_amount = order.sell_amount if is_ask else order.buy_amount
+        quote_amount = order.buy_amount if is_ask else order.sell_amount
+        lots = base_amount // self.lot
+        if base_amount % self.lot or quote_amount % lots:
             raise LocalError(f"order: must be for whole lots of {self.lot}, at a whole price per lot")
-        return Entry(order_id, signed, is_ask, quote // lots, lots, order.sell_amount // lots)
+        return Entry(
+            id=order_id,
+            signed=signed,
+            is_ask=is_ask,
+            price=quote_amount // lots,
+            lots=lots,
+            amount_per_lot=order.sell_amount // lots,
+        )
 
     def add(self, entry: Entry) -> None:
         """Insert an order, or update the lots of a known one. A full side drops its worst order.
@@ -70,23 +81,31 @@ class Book:
             LocalError: The side is full, and this order would be its worst.
         """
         side = self._get_side(entry)
-        if known := next((each for each in side if each.id == entry.id), None):
-            known.lots = entry.lots
-            return
-        insort(side, entry, key=lambda each: each.price if each.is_ask else -each.price)
-        if len(side) > self._max_orders and side.pop() is entry:
-            raise LocalError(f"order: the book is full; offer a better price than {side[-1].price}")
+        for known in side:
+            if known.id == entry.id:
+                known.lots = entry.lots
+                return
+        insort(side, entry, key=lambda order: order.price if order.is_ask else -order.price)
+        if len(side) > self._max_orders:
+            worst = side.pop()
+            if worst is entry:
+                raise LocalError(f"order: the book is full; offer a better price than {side[-1].price}")
 
     def resize(self, entry: Entry, lots: int) -> None:
         """Set an order's remaining lots, and remove it if there are none."""
         entry.lots = lots
-        self._get_side(entry)[:] = [each for each in self._get_side(entry) if each.lots > 0]
+        side = self._get_side(entry)
+        side[:] = [order for order in side if order.lots > 0]
 
     def find_match(self) -> Match | None:
-        """Return the next trade, if the best prices cross."""
-        if not self.asks or not self.bids or self.asks[0].price > self.bids[0].price:
+        """Return the next trade, or None if a side is empty or the best prices do not cross."""
+        if not self.asks or not self.bids:
             return None
-        return Match(self.asks[0], self.bids[0], min(self.asks[0].lots, self.bids[0].lots))
+        best_ask = self.asks[0]
+        best_bid = self.bids[0]
+        if best_ask.price > best_bid.price:
+            return None
+        return Match(ask=best_ask, bid=best_bid, lots=min(best_ask.lots, best_bid.lots))
 
     def _get_side(self, entry: Entry) -> list[Entry]:
         return self.asks if entry.is_ask else self.bids

@@ -40,6 +40,7 @@ _ORDER_FIELDS = {
 }
 _ORDER = f"({','.join(_ORDER_FIELDS.values())})"
 _FILL = f"({_ORDER},bytes,uint128)"
+_SELECTOR_BYTES = 4
 
 
 class Asset(NamedTuple):
@@ -86,11 +87,19 @@ class Fill(NamedTuple):
     amount: int
 
 
+class Unfillable(NamedTuple):
+    """The contract's error for an order that makes a match fail."""
+
+    order_id: bytes
+    reason: str
+
+
 class Exchange:
     """The contract, which has the same address on every chain."""
 
     def __init__(self, salt: bytes = bytes(32)) -> None:
-        self._salt, self._initcode = salt, load_contract("Exchange").bytecode
+        self._salt = salt
+        self._initcode = load_contract("Exchange").bytecode
         self.address = compute_create2_address(salt, self._initcode)
 
     def hash_order(self, order: LimitOrder) -> bytes:
@@ -98,13 +107,30 @@ class Exchange:
         if not (0 < order.sell_amount <= MAX_AMOUNT and 0 < order.buy_amount <= MAX_AMOUNT):
             raise LocalError("order: sellAmount and buyAmount must be positive and below 2**128")
         values = dict(zip(_ORDER_FIELDS, structs.astuple(order), strict=True))
-        return hash_typed_data("Exchange", order.sell_chain, self.address, "Order", _ORDER_FIELDS, values)
+        return hash_typed_data(
+            name="Exchange",
+            chain=order.sell_chain,
+            contract=self.address,
+            struct="Order",
+            fields=_ORDER_FIELDS,
+            values=values,
+        )
 
     def sign_order(
         self, sold: Asset, sell_amount: int, bought: Asset, buy_amount: int, *, expiry: int, key: bytes
     ) -> SignedOrder:
         """Return a new order with a random salt."""
-        order = LimitOrder(get_address(key), *sold, sell_amount, *bought, buy_amount, expiry, secrets.token_bytes(32))
+        order = LimitOrder(
+            maker=get_address(key),
+            sell_chain=sold.chain,
+            sell_token=sold.token,
+            sell_amount=sell_amount,
+            buy_chain=bought.chain,
+            buy_token=bought.token,
+            buy_amount=buy_amount,
+            expiry=expiry,
+            salt=secrets.token_bytes(32),
+        )
         return SignedOrder(order, sign_digest(key, self.hash_order(order)))
 
     async def fetch_available(self, evm: EvmClient, order: LimitOrder) -> int:
@@ -129,9 +155,9 @@ class Exchange:
         return Call(order.sell_chain, self.address, encode_call(f"cancel({_ORDER})", structs.astuple(order)), key=key)
 
 
-def decode_unfillable(revert_data: bytes) -> tuple[bytes, str] | None:
-    """Return the id of the order that made a match fail and the reason, if the contract names one."""
-    if revert_data[:4] != parse_signature("Unfillable(bytes32,string)").selector:
+def decode_unfillable(revert_data: bytes) -> Unfillable | None:
+    """Return which order made a match fail and why, or None if the match reverted with another error."""
+    if revert_data[:_SELECTOR_BYTES] != parse_signature("Unfillable(bytes32,string)").selector:
         return None
-    order_id, reason = decode_result("()(bytes32,string)", revert_data[4:])
-    return order_id, reason
+    order_id, reason = decode_result("()(bytes32,string)", revert_data[_SELECTOR_BYTES:])
+    return Unfillable(order_id, reason)

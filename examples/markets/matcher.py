@@ -12,7 +12,8 @@ from examples.markets.exchange import Exchange, SignedOrder, decode_unfillable
 from sequencer.sdk import ClientError, LocalError
 from sequencer.sdk.evm import EvmClient, RevertedError, recover_address
 
-POLL_SECONDS, RETRY_SECONDS = 0.05, 1.0
+POLL_SECONDS = 0.05
+RETRY_SECONDS = 1.0
 
 
 class Matcher:
@@ -20,7 +21,9 @@ class Matcher:
 
     def __init__(self, evm: EvmClient, exchange: Exchange, book: Book, key: bytes) -> None:
         self.book = book
-        self._evm, self._exchange, self._key = evm, exchange, key
+        self._evm = evm
+        self._exchange = exchange
+        self._key = key
 
     async def submit(self, signed: SignedOrder) -> bytes:
         """Add as much of an order as its maker can pay for, and return its id. Raise `LocalError` if it is refused."""
@@ -34,14 +37,16 @@ class Matcher:
         return entry.id
 
     async def step(self) -> bool:
-        """Settle the best match, or reduce an order that prevents it. Return False if no prices cross.
+        """Settle the best match, or reduce an order that prevents it, and return True. Return False if no prices cross.
 
         Raises:
             ClientError: The node failed, or the match reverted through no order's fault.
         """
-        if (match := self.book.find_match()) is None:
+        match = self.book.find_match()
+        if match is None:
             return False
-        if not (await self._reduce(match.ask) or await self._reduce(match.bid)):
+        was_reduced = await self._reduce(match.ask) or await self._reduce(match.bid)
+        if not was_reduced:
             await self._settle(match)
         return True
 
@@ -49,26 +54,33 @@ class Matcher:
         """Match until cancelled. Failures are logged and retried."""
         while True:
             try:
-                delay = 0 if await self.step() else POLL_SECONDS
+                has_progressed = await self.step()
+                delay = 0 if has_progressed else POLL_SECONDS
             except ClientError as error:
                 logging.getLogger(__name__).warning("cannot settle a match: %s", error)
                 delay = RETRY_SECONDS
             await anyio.sleep(delay)
 
     async def _settle(self, match: Match) -> None:
+        """Send a match and update both orders. If the contract blames one of them, reduce or remove it instead."""
         ask, bid, lots = match
-        remaining = ask.lots - lots, bid.lots - lots
+        remaining_ask_lots = ask.lots - lots
+        remaining_bid_lots = bid.lots - lots
+        call = self._exchange.make_match(ask.make_fill(lots), bid.make_fill(lots), key=self._key)
         try:
-            await self._evm.transact(self._exchange.make_match(ask.make_fill(lots), bid.make_fill(lots), key=self._key))
+            await self._evm.transact(call)
         except RevertedError as error:
-            if (fault := decode_unfillable(error.revert_data)) is None:
+            unfillable = decode_unfillable(error.revert_data)
+            if unfillable is None:
                 raise
-            # A maker could withdraw funds just for the match and restore them, so a sound order is removed too.
-            if not await self._reduce(entry := ask if fault[0] == ask.id else bid):
-                self.book.resize(entry, 0)
+            blamed = ask if unfillable.order_id == ask.id else bid
+            was_reduced = await self._reduce(blamed)
+            if not was_reduced:
+                # A maker could withdraw funds just for the match and restore them, so a sound order is removed too.
+                self.book.resize(blamed, lots=0)
         else:
-            self.book.resize(ask, remaining[0])
-            self.book.resize(bid, remaining[1])
+            self.book.resize(ask, remaining_ask_lots)
+            self.book.resize(bid, remaining_bid_lots)
 
     async def _reduce(self, entry: Entry) -> bool:
         """Limit an order to what it can sell now, and return whether that is less than before."""

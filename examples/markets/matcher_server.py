@@ -43,10 +43,12 @@ class MatcherServer:
     async def _invoke(self, method: str, parameters: Params) -> object:
         try:
             if method == SUBMIT_ORDER.name:
-                return SubmitResponse(await self.matcher.submit(SUBMIT_ORDER.read_params(parameters)))
+                signed = SUBMIT_ORDER.read_params(parameters)
+                order_id = await self.matcher.submit(signed)
+                return SubmitResponse(order_id)
             if method == GET_ORDERS.name:
                 book = self.matcher.book
-                return OrdersResponse([each.signed for each in book.asks], [each.signed for each in book.bids])
+                return OrdersResponse(asks=[ask.signed for ask in book.asks], bids=[bid.signed for bid in book.bids])
         except (DecodeError, LocalError) as error:
             raise RpcError(ErrorCode.INVALID_PARAMS, str(error)) from None
         except ClientError as error:  # Its text may contain the URL of a private node.

@@ -104,9 +104,9 @@ def compute_surpluses(policy: Policy, balances: Mapping[Holding, int]) -> tuple[
     """Return the value by which each holding exceeds its target, and the largest difference that is tolerated."""
     values = {holding: balances[holding] * policy.prices[holding.asset] for holding in policy.targets}
     total = sum(values.values())
-    return {
-        holding: values[holding] - share * total for holding, share in policy.targets.items()
-    }, policy.tolerance * total
+    surpluses = {holding: values[holding] - share * total for holding, share in policy.targets.items()}
+    tolerated = policy.tolerance * total
+    return surpluses, tolerated
 
 
 def is_balanced(policy: Policy, balances: Mapping[Holding, int]) -> bool:
@@ -115,45 +115,60 @@ def is_balanced(policy: Policy, balances: Mapping[Holding, int]) -> bool:
     return all(abs(surplus) <= tolerated for surplus in surpluses.values())
 
 
-def plan_move(genesis: Genesis, owner: Address, policy: Policy, snapshot: Snapshot) -> Move | None:
-    """Return the largest trade that corrects a share outside the tolerance and meets the price limit, if any."""
-    surpluses, tolerated = compute_surpluses(policy, snapshot.balances)
-    candidates = [
-        (min(surpluses[source], -surpluses[target]), source, target)
-        for source, target in permutations(policy.targets, 2)
-        if max(surpluses[source], -surpluses[target]) > tolerated
-    ]
+def _list_orders(policy: Policy, balances: Mapping[Holding, int]) -> Iterator[Order]:
+    """Yield the orders that would correct a share outside the tolerance, starting with the largest value."""
+    surpluses, tolerated = compute_surpluses(policy, balances)
+    candidates = []
+    for source, target in permutations(policy.targets, 2):
+        surplus = surpluses[source]
+        deficit = -surpluses[target]
+        if max(surplus, deficit) > tolerated:
+            value = min(surplus, deficit)
+            candidates.append((value, source, target))
     for value, source, target in sorted(candidates, reverse=True):
         amount = value // policy.prices[source.asset]
-        if amount < 1:
+        if amount >= 1:
+            yield Order(source, target, amount)
+
+
+def plan_move(genesis: Genesis, owner: Address, policy: Policy, snapshot: Snapshot) -> Move | None:
+    """Return the largest trade that corrects a share outside the tolerance and meets the price limit, or None."""
+    for order in _list_orders(policy, snapshot.balances):
+        sold_value = order.amount * policy.prices[order.source.asset]
+        target_price = policy.prices[order.target.asset]
+        min_out = math.ceil(sold_value * (1 - policy.max_slippage) / target_price)
+        route = find_route(order, snapshot.pools)
+        if route is None or route.amount_out < min_out:
             continue
-        sold, price = amount * policy.prices[source.asset], policy.prices[target.asset]
-        min_out = math.ceil(sold * (1 - policy.max_slippage) / price)
-        route = find_route(Order(source, target, amount), snapshot.pools)
-        if route is not None and route.amount_out >= min_out:
-            bundle = _build(genesis, owner, policy, snapshot, route, min_out)
-            growth = sum(leg.max_growth for leg in bundle.legs)
-            max_fee = compute_fee(bundle, genesis.parameters) + genesis.parameters.fee_per_state_byte * growth
-            return Move(bundle, max_fee, max(sold - min_out * price, 0) if route.hops else 0)
+        bundle = _build_bundle(genesis, owner, policy, snapshot, route, min_out)
+        max_growth = sum(leg.max_growth for leg in bundle.legs)
+        max_fee = compute_fee(bundle, genesis.parameters) + genesis.parameters.fee_per_state_byte * max_growth
+        max_loss = max(sold_value - min_out * target_price, 0) if route.hops else 0
+        return Move(bundle, max_fee, max_loss)
     return None
 
 
-def _build(genesis: Genesis, owner: Address, policy: Policy, snapshot: Snapshot, route: Route, min_out: int) -> Bundle:
-    # The ranges exclude the state after the move, but have room so that a tiny gift cannot abort the bundle.
-    slack = route.order.amount * policy.prices[route.order.source.asset] // 4
+def _build_bundle(
+    genesis: Genesis, owner: Address, policy: Policy, snapshot: Snapshot, route: Route, min_out: int
+) -> Bundle:
+    """Return a bundle that follows the route, provided that every balance is still near that of the snapshot."""
+    # A quarter of the trade excludes the state after the move, but is enough that a tiny gift cannot abort the bundle.
+    slack_value = route.order.amount * policy.prices[route.order.source.asset] // 4
     guards: dict[str, list[InRange]] = {}
     for holding in sorted(policy.targets):
-        balance, room = snapshot.balances[holding], slack // policy.prices[holding.asset]
-        guard = InRange(make_balance_key(holding.asset, owner), max(balance - room, 0), min(balance + room, U64_MAX))
+        balance = snapshot.balances[holding]
+        slack = slack_value // policy.prices[holding.asset]
+        guard = InRange(make_balance_key(holding.asset, owner), max(balance - slack, 0), min(balance + slack, U64_MAX))
         guards.setdefault(holding.rollup, []).append(guard)
     builder = BundleBuilder(genesis)
     for rollup, conditions in guards.items():
         builder.add_leg(rollup, owner, [], conditions)
+    add_fill(builder, owner, route, min_out)
     # With `no_wait`, the block that consumes the sequence number also decides the outcome (A26).
-    return add_fill(builder, owner, route, min_out).build(
-        owner,
-        snapshot.sequence,
-        0,
+    return builder.build(
+        payer=owner,
+        sequence=snapshot.sequence,
+        valid_from=0,
         nonce_key=policy.nonce_key,
         valid_until=snapshot.timestamp + VALID_SECONDS,
         no_wait=True,
@@ -164,7 +179,7 @@ class Journal(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The agent's durable state. Budgets are charged for the worst case when a bundle is signed."""
 
     identity: str
-    """The chain id, account and nonce key."""
+    """The network id, account and nonce key."""
     pending: bytes | None = None
     """The signed bundle that may still be included."""
     min_height: Height = 0
@@ -212,47 +227,73 @@ class Agent:
             raise LocalError(f"{path}: belongs to another network, account or nonce key; use another file")
 
     async def run(self) -> Progress:
-        """Step until there is nothing to wait for. After any exception it is safe to open the agent again."""
+        """Step until the result is not `WAITING`, and return it. After any exception it is safe to reopen the agent."""
         while True:
-            if (progress := await self.step()) is not Progress.WAITING:
+            progress = await self.step()
+            if progress is not Progress.WAITING:
                 return progress
             await anyio.sleep(POLL_SECONDS)
 
     async def step(self) -> Progress:
-        """Send at most one bundle. A false proof raises `VerificationError` before anything is signed."""
-        client, owner, policy = self._client, self._account.address, self._policy
+        """Send at most one bundle.
+
+        Returns:
+            `WAITING` if a bundle was sent or the node's state is too old, and otherwise the reason for sending none.
+
+        Raises:
+            VerificationError: The node returned a false proof. Nothing has been signed.
+        """
+        client = self._client
+        owner = self._account.address
+        policy = self._policy
         proven = await client.get_state_proof("sequence", address=owner, nonce_key=policy.nonce_key)
-        height, sequence = proven.height, int(proven.value or 0)
+        height = proven.height
+        sequence = int(proven.value or 0)
         if self.journal.pending is not None:
             signed = decode(self.journal.pending, SignedBundle, "pending")
-            if sequence <= signed.bundle.sequence and proven.time_ms // 1_000 <= signed.bundle.valid_until:
+            is_included = sequence > signed.bundle.sequence
+            is_expired = proven.time_ms // 1_000 > signed.bundle.valid_until
+            if not is_included and not is_expired:
                 with suppress(RejectedError):  # A rejection is unproven, and a copy may be included anyway.
                     await client.send(signed)
                 return Progress.WAITING
             self._save(pending=None, min_height=height)
 
-        balances = {}
-        for holding in policy.targets:
-            key = make_balance_key(holding.asset, owner)
-            state = await client.get_state_proof("state", rollup=holding.rollup, key=key, height=height)
-            if state.resolved_height < self.journal.min_height:
-                return Progress.WAITING
-            balances[holding] = int(state.value or 0)
+        balances = await self._fetch_balances(height)
+        if balances is None:
+            return Progress.WAITING
         if is_balanced(policy, balances):
             return Progress.BALANCED
         pools = await fetch_pools(client, policy.prices, height)
         # The proofs can take longer than a bundle is valid, and an expired bundle would use up the budgets for nothing.
         latest = await client.get_state_proof("sequence", address=owner, nonce_key=policy.nonce_key)
-        snapshot = Snapshot(max(proven.time_ms, latest.time_ms) // 1_000, sequence, balances, pools)
+        timestamp = max(proven.time_ms, latest.time_ms) // 1_000
+        snapshot = Snapshot(timestamp=timestamp, sequence=sequence, balances=balances, pools=pools)
         move = plan_move(client.genesis, owner, policy, snapshot)
         if move is None:
             return Progress.NO_ROUTE
-        fees, losses = self.journal.fees + move.max_fee, self.journal.losses + move.max_loss
-        if fees > policy.fee_budget or losses > policy.loss_budget:
+        return await self._send(move)
+
+    async def _fetch_balances(self, height: Height) -> dict[Holding, int] | None:
+        """Return the proven balances at a height, or None if they may lack the effects of an earlier bundle."""
+        balances = {}
+        for holding in self._policy.targets:
+            key = make_balance_key(holding.asset, self._account.address)
+            proven = await self._client.get_state_proof("state", rollup=holding.rollup, key=key, height=height)
+            if proven.resolved_height < self.journal.min_height:
+                return None
+            balances[holding] = int(proven.value or 0)
+        return balances
+
+    async def _send(self, move: Move) -> Progress:
+        """Sign, store and send a move, and return `WAITING`. Return `OVER_BUDGET` instead if it could cost too much."""
+        fees = self.journal.fees + move.max_fee
+        losses = self.journal.losses + move.max_loss
+        if fees > self._policy.fee_budget or losses > self._policy.loss_budget:
             return Progress.OVER_BUDGET
         signed = sign_bundle(move.bundle, [self._account])
         self._save(pending=signed.item_bytes, fees=fees, losses=losses)
-        await client.send(signed)
+        await self._client.send(signed)
         return Progress.WAITING
 
     def _save(self, **changes: object) -> None:

@@ -117,11 +117,13 @@ async def fetch_pools(client: Client, assets: Iterable[str], height: Height | No
     pairs = list(combinations(sorted(set(assets)), 2))
     pools = []
     for rollup in client.genesis.rollups:
-        if not rollup.is_external and {"swap", "burn", "mint"} <= find_standard_operations(rollup):
-            for first, second in pairs:
-                if reserve := await fetch_reserve(rollup.name, first, second):
-                    reserves = (reserve, await fetch_reserve(rollup.name, second, first))
-                    pools.append(Pool(rollup.name, (first, second), reserves))
+        if rollup.is_external or not {"swap", "burn", "mint"} <= find_standard_operations(rollup):
+            continue
+        for first, second in pairs:
+            first_reserve = await fetch_reserve(rollup.name, first, second)
+            if first_reserve:
+                second_reserve = await fetch_reserve(rollup.name, second, first)
+                pools.append(Pool(rollup.name, assets=(first, second), reserves=(first_reserve, second_reserve)))
     return pools
 
 
@@ -137,6 +139,7 @@ def find_route(order: Order, pools: Iterable[Pool]) -> Route | None:
                 by_asset[asset].append(pool)
 
     def extend(hops: tuple[Hop, ...], asset: str, amount: int) -> Iterator[Route]:
+        """Yield every route that begins with `hops`, after which the trader has `amount` of `asset`."""
         if asset == order.target.asset:
             yield Route(order, hops)
         if len(hops) == MAX_HOPS:
@@ -145,16 +148,21 @@ def find_route(order: Order, pools: Iterable[Pool]) -> Route | None:
             if any(hop.rollup == pool.rollup and {hop.asset_in, hop.asset_out} == set(pool.assets) for hop in hops):
                 continue
             side = pool.assets.index(asset)
-            other = pool.assets[1 - side]
-            if out := compute_amount_out(pool.reserves[side], pool.reserves[1 - side], amount):
-                yield from extend((*hops, Hop(pool.rollup, asset, other, out)), other, out)
+            asset_out = pool.assets[1 - side]
+            amount_out = compute_amount_out(pool.reserves[side], pool.reserves[1 - side], amount)
+            if amount_out:
+                next_hop = Hop(pool.rollup, asset_in=asset, asset_out=asset_out, amount_out=amount_out)
+                yield from extend((*hops, next_hop), asset_out, amount_out)
 
     routes = extend((), order.source.asset, order.amount)
     return max(routes, key=lambda route: (route.amount_out, -len(route.hops)), default=None)
 
 
 def find_best_fill(order: Order, pools: Iterable[Pool], quotes: Sequence[Quote] = ()) -> Route | Quote | None:
-    """Return the route or the quote for this order that pays most. A route wins a tie, because it cannot decline."""
+    """Return the route or the quote for this order that pays most, or None if there is neither.
+
+    A route wins a tie, because it cannot decline.
+    """
     route = find_route(order, pools)
     fills: list[Route | Quote] = [] if route is None else [route]
     fills += [quote for quote in quotes if quote.order == order]
@@ -177,11 +185,13 @@ def build_fill(
     """
     builder = add_fill(BundleBuilder(genesis), trader, fill, min_out)
     # It is valid from height 0, because a solver's node may be behind the trader's.
-    return builder.build(trader, sequence, 0, nonce_key=nonce_key, valid_until=timestamp + VALID_SECONDS, no_wait=True)
+    return builder.build(
+        trader, sequence, valid_from=0, nonce_key=nonce_key, valid_until=timestamp + VALID_SECONDS, no_wait=True
+    )
 
 
 def add_fill(builder: BundleBuilder, trader: Address, fill: Route | Quote, min_out: int) -> BundleBuilder:
-    """Append the legs of a trade. The bundle aborts unless the trader receives at least `min_out`.
+    """Append the legs of a trade, and return the builder. The bundle aborts if the trader gets less than `min_out`.
 
     Use this to combine a route with other legs. A solver accepts only the bundle of `build_fill`.
 
@@ -190,28 +200,47 @@ def add_fill(builder: BundleBuilder, trader: Address, fill: Route | Quote, min_o
     """
     if not 1 <= min_out <= fill.amount_out:
         raise LocalError(f"min_out: must be in 1..{fill.amount_out}, which is what the fill pays, not {min_out}")
-    source, target = fill.order.source, fill.order.target
     if isinstance(fill, Quote):
-        if fill.solver == trader:  # The bundle would commit without a second signature, and trade nothing.
-            raise LocalError("solver: is the trader's own address; ignore this quote")
-        builder.add_leg(source.rollup, trader, [operation("transfer", source.asset, fill.solver, fill.order.amount)])
-        payout = operation("transfer", target.asset, trader, fill.amount_out)
-        return builder.add_leg(target.rollup, fill.solver, [payout])
+        _add_quote(builder, trader, fill)
+    else:
+        _add_route(builder, trader, fill, min_out)
+    return builder
 
-    held = source
-    amount: Argument = fill.order.amount
+
+def _add_quote(builder: BundleBuilder, trader: Address, quote: Quote) -> None:
+    """Append the trader's payment and the solver's payout."""
+    if quote.solver == trader:  # The bundle would commit without a second signature, and trade nothing.
+        raise LocalError("solver: is the trader's own address; ignore this quote")
+    order = quote.order
+    payment = operation("transfer", order.source.asset, quote.solver, order.amount)
+    builder.add_leg(order.source.rollup, trader, [payment])
+    payout = operation("transfer", order.target.asset, trader, quote.amount_out)
+    builder.add_leg(order.target.rollup, quote.solver, [payout])
+
+
+def _add_route(builder: BundleBuilder, trader: Address, route: Route, min_out: int) -> None:
+    """Append a leg for each swap, and the legs that move the funds between rollups."""
+    held = route.order.source
+    amount: Argument = route.order.amount
 
     def move_to(rollup: str) -> list[Operation]:
-        """Burn the funds where they are, and return the mint with which the next leg must start (A20)."""
+        """Burn the funds where they are, and return the mint with which the next leg must start (A20).
+
+        Return no operation if they are already on `rollup`.
+        """
         if rollup == held.rollup:
             return []
         builder.add_leg(held.rollup, trader, [operation("burn", held.asset, amount)])
         return [operation("mint", held.asset, trader, amount)]
 
-    for number, hop in enumerate(fill.hops, 1):
-        swap = operation("swap", hop.asset_in, hop.asset_out, amount, min_out if number == len(fill.hops) else 1)
-        builder.add_leg(hop.rollup, trader, [*move_to(hop.rollup), swap])
-        held, amount = Holding(hop.rollup, hop.asset_out), builder.get_output("out")
-    if mint := move_to(target.rollup):
-        builder.add_leg(target.rollup, trader, mint)
-    return builder
+    for number, hop in enumerate(route.hops, start=1):
+        mint = move_to(hop.rollup)
+        # Only the last output matters to the trader, so the earlier swaps accept any amount.
+        hop_min_out = min_out if number == len(route.hops) else 1
+        swap = operation("swap", hop.asset_in, hop.asset_out, amount, hop_min_out)
+        builder.add_leg(hop.rollup, trader, [*mint, swap])
+        held = Holding(hop.rollup, hop.asset_out)
+        amount = builder.get_output("out")
+    mint = move_to(route.order.target.rollup)
+    if mint:
+        builder.add_leg(route.order.target.rollup, trader, mint)

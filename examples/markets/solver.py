@@ -68,11 +68,19 @@ class Solver:
         self._payouts: dict[Digest, _Payout] = {}
 
     def quote(self, order: Order, timestamp: int) -> Quote | None:
-        """Return an offer at the current `timestamp`, or None if the pair has no rate or the limit is reached."""
-        self._payouts = {key: each for key, each in self._payouts.items() if each.last_timestamp >= timestamp}
-        amount = int(order.amount * self.rates.get((order.source, order.target), Fraction(0)))
-        used = sum(each.amount for each in self._payouts.values() if each.holding == order.target)
-        if 0 < amount <= self._limits.get(order.target, 0) - used and len(self._payouts) < MAX_TRACKED_FILLS:
+        """Return an offer at the current `timestamp`, in seconds.
+
+        Return None if the pair has no rate, if the payout would be zero or exceed the limit, or if the solver already
+        counts `MAX_TRACKED_FILLS` bundles.
+        """
+        self._payouts = {
+            bundle_id: payout for bundle_id, payout in self._payouts.items() if payout.last_timestamp >= timestamp
+        }
+        rate = self.rates.get((order.source, order.target), Fraction(0))
+        amount = int(order.amount * rate)
+        used = sum(payout.amount for payout in self._payouts.values() if payout.holding == order.target)
+        available = self._limits.get(order.target, 0) - used
+        if 0 < amount <= available and len(self._payouts) < MAX_TRACKED_FILLS:
             return Quote(order, self._account.address, amount)
         return None
 
@@ -84,7 +92,25 @@ class Solver:
         Raises:
             DeclinedError: The bundle is not a timely fill at the current rate and within the limit.
         """
-        solver, trader = self._account.address, bundle.payer
+        self._check_terms(bundle, timestamp)
+        if not verify_ed25519(bundle.payer, bundle.signing_bytes, signature):
+            raise DeclinedError("signature: is not the trader's signature of this bundle")
+        if not self.is_counted(bundle.id):
+            self._count_payout(bundle, timestamp)
+        return SignedBundle(bundle, (signature, self._account.sign(bundle)))
+
+    def is_counted(self, bundle_id: Digest) -> bool:
+        """Return whether the solver has signed this bundle and counts its payout towards the limit."""
+        return bundle_id in self._payouts
+
+    def release(self, bundle_id: Digest) -> None:
+        """Stop counting a bundle that has aborted, or whose signed form nobody else has seen."""
+        self._payouts.pop(bundle_id, None)
+
+    def _check_terms(self, bundle: Bundle, timestamp: int) -> None:
+        """Raise `DeclinedError` unless the bundle's network, signers and timing are those of a fill."""
+        solver = self._account.address
+        trader = bundle.payer
         if bundle.network_id != self._genesis.network_id:
             raise DeclinedError("network_id: is that of another network")
         # Any further leg would let the trader make the fill conditional, or hold it up on an external rollup.
@@ -99,29 +125,22 @@ class Solver:
             raise DeclinedError(f"decide_within: must be at most {DEFAULT_DECIDE_WITHIN}")
         if bundle.valid_from:
             raise DeclinedError("valid_from: must be 0; use build_fill")
-        last = timestamp + VALID_SECONDS + MAX_LAG_SECONDS
-        if not timestamp < bundle.valid_until <= last:
-            raise DeclinedError(f"valid_until: must be in {timestamp + 1}..{last}; build a new bundle")
-        if not verify_ed25519(trader, bundle.signing_bytes, signature):
-            raise DeclinedError("signature: is not the trader's signature of this bundle")
-        if not self.is_counted(bundle.id):
-            source, paid = self._read_transfer(bundle.legs[0], solver)
-            target, payout = self._read_transfer(bundle.legs[1], trader)
-            quote = None if source == target else self.quote(Order(source, target, paid), timestamp)
-            if quote is None or payout > quote.amount_out:
-                raise DeclinedError(f"legs: {paid} {source} does not buy {payout} {target} now; ask for a new quote")
-            self._payouts[bundle.id] = _Payout(target, payout, bundle.valid_until + self._window)
-        return SignedBundle(bundle, (signature, self._account.sign(bundle)))
+        max_valid_until = timestamp + VALID_SECONDS + MAX_LAG_SECONDS
+        if not timestamp < bundle.valid_until <= max_valid_until:
+            raise DeclinedError(f"valid_until: must be in {timestamp + 1}..{max_valid_until}; build a new bundle")
 
-    def is_counted(self, bundle_id: Digest) -> bool:
-        """Return whether the solver has signed this bundle and counts its payout towards the limit."""
-        return bundle_id in self._payouts
-
-    def release(self, bundle_id: Digest) -> None:
-        """Stop counting a bundle that has aborted, or whose signed form nobody else has seen."""
-        self._payouts.pop(bundle_id, None)
+    def _count_payout(self, bundle: Bundle, timestamp: int) -> None:
+        """Count a fill towards the limit, or raise `DeclinedError` if the solver would not quote it now."""
+        payment_leg, payout_leg = bundle.legs
+        source, paid = self._read_transfer(payment_leg, recipient=self._account.address)
+        target, payout = self._read_transfer(payout_leg, recipient=bundle.payer)
+        quote = None if source == target else self.quote(Order(source, target, paid), timestamp)
+        if quote is None or payout > quote.amount_out:
+            raise DeclinedError(f"legs: {paid} {source} does not buy {payout} {target} now; ask for a new quote")
+        self._payouts[bundle.id] = _Payout(target, payout, last_timestamp=bundle.valid_until + self._window)
 
     def _read_transfer(self, leg: Leg, recipient: Address) -> tuple[Holding, int]:
+        """Return what a leg transfers to `recipient` and how much. Raise `DeclinedError` for any other leg."""
         names = {rollup.id: rollup.name for rollup in self._genesis.rollups}
         match leg.operations:
             case (Operation("transfer", (str(asset), bytes(to), int(amount))),) if (

@@ -59,9 +59,14 @@ class SolverClient(Endpoint):
         super().__init__(url, MAX_RESPONSE_BYTES)
 
     async def quote(self, order: Order) -> Quote | None:
-        """Return the solver's offer for an order, if it has one."""
-        source, target = order.source, order.target
-        parameters = QuoteParams(source.rollup, source.asset, target.rollup, target.asset, Amount(order.amount))
+        """Return the solver's offer for an order, or None if it has none."""
+        parameters = QuoteParams(
+            source_rollup=order.source.rollup,
+            source_asset=order.source.asset,
+            target_rollup=order.target.rollup,
+            target_asset=order.target.asset,
+            amount=Amount(order.amount),
+        )
         offer = (await self.request(QUOTE, parameters)).offer
         return None if offer is None else Quote(order, offer.solver, int(offer.amount_out))
 

@@ -42,18 +42,24 @@ class SolverServer:
 
     async def _quote(self, request: QuoteParams) -> QuoteResponse:
         source = Holding(request.source_rollup, request.source_asset)
-        order = Order(source, Holding(request.target_rollup, request.target_asset), request.amount)
+        target = Holding(request.target_rollup, request.target_asset)
+        order = Order(source, target, request.amount)
         quote = self.solver.quote(order, int(time.time()))
         return QuoteResponse(None if quote is None else Offer(quote.solver, Amount(quote.amount_out)))
 
     async def _fill(self, request: FillParams) -> FillResponse:
+        """Sign and send a fill, and answer once it has committed or aborted, or raise `DeclinedError`.
+
+        A fill that the solver already counts is answered at once.
+        """
         bundle = decode(request.bundle, Bundle, "bundle")
         payer = await self.client.get_account(bundle.payer)
         # A node may reject a second copy although the first executes, which must not release the payout.
         if self.solver.is_counted(bundle.id):
             return FillResponse(bundle.id)
+        expected = payer.pending_sequences[bundle.nonce_key]
         # After a gap the bundle would wait in the mempool, and the trader could choose whether it executes.
-        if bundle.sequence != (expected := payer.pending_sequences[bundle.nonce_key]):
+        if bundle.sequence != expected:
             raise DeclinedError(f"sequence: must be the payer's next one, which is {expected}")
         signed = self.solver.sign(bundle, request.signature, int(time.time()))
         try:

@@ -66,7 +66,8 @@ class Chains(ClientHarness):
 
     def match(self, first: SignedOrder, first_amount: int, second: SignedOrder, second_amount: int) -> str:
         outcome = self.send([EXCHANGE.make_match(Fill(first, first_amount), Fill(second, second_amount), key=MATCHER)])
-        return fault[1] if (fault := decode_unfillable(self.revert_data)) else outcome
+        unfillable = decode_unfillable(self.revert_data)
+        return unfillable.reason if unfillable else outcome
 
     def match_both_ways(self, ask: SignedOrder, gold: int, bid: SignedOrder, dollars: int) -> set[str]:
         """Try a match from each chain, so that each order is once the local and once the remote one."""
