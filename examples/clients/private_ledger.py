@@ -33,7 +33,7 @@ class LedgerAccount(NamedTuple):
 
 
 def sign_payment(sender: Ed25519Signer, recipient: bytes, amount: int, *, sequence: int, memo: str = "") -> bytes:
-    """Return a transaction."""
+    """Return a signed transaction that pays `amount` to the public key `recipient`."""
     text = f"{sender.public_key.hex()} {recipient.hex()} {amount} {sequence} {memo}"
     return f"{text} {sender.sign(text.encode()).hex()}".encode()
 
@@ -71,6 +71,7 @@ class SignedLedger:
 
 
 def _run_block(block: ExecutionBlock, accounts: dict[str, LedgerAccount]) -> list[ExecutionFailure | None]:
+    """Apply the successful bundles to `accounts`. Return each bundle's failure, or None if it has succeeded."""
     results = []
     for bundle in block.bundles:
         tentative = accounts.copy()
@@ -83,6 +84,7 @@ def _run_block(block: ExecutionBlock, accounts: dict[str, LedgerAccount]) -> lis
 
 
 def _run_leg(leg: ExecutionLeg, accounts: dict[str, LedgerAccount]) -> list[ExecutionFailure]:
+    """Apply a leg's valid payments to `accounts`, and return the failures of its other transactions."""
     failures = []
     gas = leg.gas
     for transaction in leg.transactions:
@@ -101,7 +103,10 @@ def _run_leg(leg: ExecutionLeg, accounts: dict[str, LedgerAccount]) -> list[Exec
 
 
 def _pay(payment: re.Match[str], accounts: dict[str, LedgerAccount]) -> bool:
-    """Apply a payment if it is valid. The result is public, so it depends on no account except the signer's."""
+    """Apply a payment and return True, or return False if its signature, sequence number or amount is wrong.
+
+    The result is public, so it depends on no account except the signer's.
+    """
     signature = bytes.fromhex(payment["signature"])
     if not verify_ed25519(bytes.fromhex(payment["sender"]), payment["signed"].encode(), signature):
         return False
@@ -122,6 +127,7 @@ def _pay(payment: re.Match[str], accounts: dict[str, LedgerAccount]) -> bool:
 if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit(__doc__)
-    ledger = SignedLedger(json.loads(Path(sys.argv[1]).read_text()))
+    genesis_path, secrets_directory = sys.argv[1:]
+    ledger = SignedLedger(json.loads(Path(genesis_path).read_text()))
     # A handler's first argument is the key that has signed the query, so a reader gets only her own account.
-    serve_private(ledger, sys.argv[2], signed_queries={"get_account": ledger.get_account})
+    serve_private(ledger, secrets_directory, signed_queries={"get_account": ledger.get_account})

@@ -54,4 +54,7 @@ class ResultIndex:
         digest = bytes.fromhex(transaction_hash.removeprefix("0x"))
         with self._lock:
             row = self._database.execute("SELECT block, error FROM results WHERE hash = ?", (digest,)).fetchone()
-        return None if row is None else {"block": row[0], "error": row[1]}
+        if row is None:
+            return None
+        block, error = row
+        return {"block": block, "error": error}

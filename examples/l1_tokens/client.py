@@ -16,6 +16,7 @@ from sequencer.sdk.evm import Call, EvmClient, derive_key, get_address, keccak
 from sequencer.sdk.rpc import Data, Quantity
 
 TOKEN_BRIDGE = (0xB0D7).to_bytes(20)
+"""The address of the contract that moves tokens between rollups."""
 OPERATOR_KEY = derive_key(2)
 """The key that sends the transactions which anyone may send. It has no rights."""
 CLAIM = "claim(uint32,uint8,address,uint256,(bytes32,uint128,bool)[])"
@@ -44,7 +45,7 @@ class Deposit(NamedTuple):
 async def send_on_anvil(
     l1: L1Client, to: bytes | None, data: bytes, *, key: bytes = OPERATOR_KEY, value: int = 0
 ) -> L1Receipt:
-    """Send a transaction from one of anvil's own accounts, and wait for it. Without `to`, it creates a contract.
+    """Send a transaction from one of anvil's own accounts, and return its receipt. Without `to`, it creates a contract.
 
     Raises:
         ResponseError: The transaction would revert.
@@ -203,10 +204,12 @@ class EscrowClient:
         return await self.bridge.contract.count_anchored() - 1
 
     async def _fetch_path(self, message_id: bytes, epoch: int) -> Sequence[object] | None:
+        """Return the Merkle path of a message in an epoch's checkpoint, or None if the checkpoint lacks the message."""
         proofs = await self.bridge.client.get_claims(message_id[-20:], epoch)
         return next((proof.path for proof in proofs if proof.claim.id == message_id), None)
 
     async def _transact(self, call: Call) -> int:
+        """Send a transaction to a rollup, and return the height at which it has committed."""
         outcome = await self.evm.transact(call, seconds=WAIT_SECONDS)
         assert outcome.height is not None
         return outcome.height

@@ -39,7 +39,8 @@ def compile_contracts(*others: Path) -> dict[str, bytes]:
     if process.returncode != 0:
         raise LocalError(f"the Solidity compiler failed: {process.stderr[-1000:]}")
     output = json.loads(process.stdout)
-    if errors := [error["formattedMessage"] for error in output.get("errors", ()) if error["severity"] == "error"]:
+    errors = [error["formattedMessage"] for error in output.get("errors", ()) if error["severity"] == "error"]
+    if errors:
         raise LocalError("\n".join(errors))
     contracts = {path.stem: output["contracts"][path.name][path.stem] for path in paths}
     return {name: bytes.fromhex(contract["evm"]["bytecode"]["object"]) for name, contract in contracts.items()}

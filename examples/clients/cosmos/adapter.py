@@ -40,6 +40,7 @@ from sequencer.sdk.execution_server import (
 
 _WRAPPER_PROBE = "/sequencer/rewinds"
 _DECODING_ERROR = ("sdk", 2)
+"""The codespace and the code with which the SDK refuses a transaction that it cannot decode."""
 _QUERY_PATH = re.compile(r"/[\w.]+\.Query/\w+")
 
 
@@ -53,7 +54,7 @@ class _Transaction:
 
 
 class CosmosChain:
-    """An application behind the three methods. Implements `Chain`.
+    """Runs a rollup's blocks in a Cosmos SDK application. Implements `Chain`.
 
     Args:
         binary: A program with the SDK's command `start`.
@@ -75,7 +76,8 @@ class CosmosChain:
             raise LocalError(f"{self._home} has another genesis; pass that one, or use an empty directory")
         else:
             self._restart()
-        self._has_wrapper = self._application.call("query", path=_WRAPPER_PROBE).value == _WRAPPER_PROBE.encode()
+        probe = self._application.call("query", path=_WRAPPER_PROBE)
+        self._has_wrapper = probe.value == _WRAPPER_PROBE.encode()
         self._index = ResultIndex(self._home / "results.sqlite")
         self.queries: dict[str, Callable[..., object]] = {
             "query_module": self.query,
@@ -131,7 +133,10 @@ class CosmosChain:
     def _run(
         self, block: ExecutionBlock, transactions: list[_Transaction], results: list[ExecutionFailure | None]
     ) -> list[ExecutionFailure | None]:
-        """Run the transactions, and return `results` up to the first bundle that the application refuses."""
+        """Run the transactions, and return `results`.
+
+        If the application refuses a bundle that is not plain, the list ends with that bundle's failure instead.
+        """
         time = Timestamp()
         time.FromMilliseconds(block.time_ms)
         outcomes = self._finalize(block.number, time, [transaction.data for transaction in transactions])
@@ -163,6 +168,7 @@ class CosmosChain:
         self._application.restart()
 
     def _initialize(self, genesis_text: str) -> None:
+        """Create the application's home, load the genesis, and commit it as the empty block 0."""
         # The SDK cannot repeat a first commit that a crash has interrupted.
         shutil.rmtree(self._home, ignore_errors=True)
         self._home.mkdir(mode=0o700)  # The socket has no other protection.
@@ -180,7 +186,7 @@ class CosmosChain:
             app_state_bytes=json.dumps(genesis["app_state"], ensure_ascii=False).encode(),
             initial_height=self._initial_height,
         )
-        self._finalize(0, time, [])
+        self._finalize(number=0, time=time, transactions=[])
         self._commit()
         (self._home / "initialized").touch()
 
@@ -207,7 +213,7 @@ def _select_transactions(block: ExecutionBlock) -> tuple[list[_Transaction], lis
         checks = ((leg, checked) for leg in bundle.legs for checked in check_leg(leg))
         for leg, checked in checks:
             if isinstance(checked, bytes):
-                transactions.append(_Transaction(checked, position, leg.index))
+                transactions.append(_Transaction(data=checked, bundle=position, leg=leg.index))
             elif not bundle.plain:
                 failure = checked
                 break
@@ -223,8 +229,10 @@ def _list_results(
 ) -> Iterator[TransactionResult]:
     """Yield the results of the transactions that the application has run, and then of those that it has not seen."""
     for transaction, outcome in zip(transactions, outcomes, strict=True):
-        yield TransactionResult(transaction.data, f"{_classify(outcome)}: {outcome.log}" if outcome.code else None)
-    for leg in (leg for bundle in block.bundles if bundle.plain for leg in bundle.legs):
+        error = f"{_classify(outcome)}: {outcome.log}" if outcome.code else None
+        yield TransactionResult(transaction.data, error)
+    plain_legs = [leg for bundle in block.bundles if bundle.plain for leg in bundle.legs]
+    for leg in plain_legs:
         for data, checked in zip(leg.transactions, check_leg(leg), strict=True):
             if isinstance(checked, ExecutionFailure):
                 yield TransactionResult(data, f"{checked.code}: {checked.message}")

@@ -39,6 +39,9 @@ NAMES = ("alice", "bob")
 INITIAL_BALANCE = 1_000_000
 PAYMENT_GAS = 200_000
 _VALIDATOR_STAKE = 1_000_000
+_ADDRESS_BYTES = 20
+_SIGNATURE_BYTES = 64
+"""A Cosmos signature lacks the last byte of a recoverable one."""
 
 
 def make_command(binary: Path, genesis: Path | None = None) -> str:
@@ -83,15 +86,16 @@ def sign_payment(
         "auth_info_bytes": AuthInfo(signer_infos=[signer], fee={"gas_limit": gas}).SerializeToString(),
     }
     document = SignDoc(**parts, chain_id=CHAIN_ID, account_number=NAMES.index(sender))
-    signature = key.sign_recoverable(document.SerializeToString())[:64]
+    signature = key.sign_recoverable(document.SerializeToString())[:_SIGNATURE_BYTES]
     return bytes(TxRaw(**parts, signatures=[signature]).SerializeToString())
 
 
 def get_balance(chain: CosmosChain, name: str) -> int:
     """Return the balance of a name at the head."""
     request = QueryBalanceRequest(address=get_address(name), denom=DENOMINATION)
-    response = chain.query("/cosmos.bank.v1beta1.Query/Balance", request.SerializeToString().hex())
-    return int(QueryBalanceResponse.FromString(bytes.fromhex(response.removeprefix("0x"))).balance.amount)
+    response_hex = chain.query("/cosmos.bank.v1beta1.Query/Balance", request.SerializeToString().hex())
+    response = QueryBalanceResponse.FromString(bytes.fromhex(response_hex.removeprefix("0x")))
+    return int(response.balance.amount)
 
 
 def make_genesis(binary: Path, directory: Path) -> str:
@@ -127,12 +131,12 @@ def _add_validator(state: dict[str, Any]) -> None:
     }
     delegation = {"delegator_address": get_address("validator"), "validator_address": operator, "shares": stake}
     state["staking"] |= {"validators": [validator], "delegations": [delegation]}
-    pool = _encode_address(sha256(b"bonded_tokens_pool").digest()[:20], "wasm")
+    pool = _encode_address(sha256(b"bonded_tokens_pool").digest()[:_ADDRESS_BYTES], "wasm")
     state["bank"]["balances"].append({"address": pool, "coins": _make_coins(_VALIDATOR_STAKE)})
 
 
 def _encode_address(address: bytes, prefix: str) -> str:
-    groups = convertbits(address, 8, 5)
+    groups = convertbits(address, frombits=8, tobits=5)
     assert groups is not None
     return bech32_encode(prefix, groups)
 

@@ -58,6 +58,15 @@ _Journal: TypeAlias = dict[Pubkey, _Entry]
 """What each address held before it was first written."""
 
 
+class _BlockRun(NamedTuple):
+    """The results of running a block, and the journal that undoes it."""
+
+    results: list[ExecutionFailure | None]
+    """The failure of each bundle, or None if it has succeeded."""
+    journal: _Journal
+    transactions: list[TransactionResult]
+
+
 class SolanaChain:
     """A chain whose gas is Solana's compute units, and whose programs are those of its genesis. Implements `Chain`."""
 
@@ -107,31 +116,34 @@ class SolanaChain:
     def try_block(self, block: ExecutionBlock) -> list[ExecutionFailure | None]:
         with self._lock:
             clock = self._runtime.get_clock()
-            results, journal, _ = self._run_block(block)
-            self._restore(journal)
+            run = self._run_block(block)
+            self._restore(run.journal)
             self._runtime.set_clock(clock)
-        return results
+        return run.results
 
     def commit_block(self, block: ExecutionBlock) -> ExecutionHead:
         with self._lock:
-            results, journal, transactions = self._run_block(block)
-            digest = sha256(block.parent + block.time_ms.to_bytes(8))
-            for address in sorted(journal, key=bytes):
-                account, sequence = self._read(address)
-                data = account.data
-                digest.update(bytes(address) + bytes(account.owner))
-                for number in (sequence, account.lamports, account.executable, account.rent_epoch, len(data)):
-                    digest.update(number.to_bytes(8))
-                digest.update(data)
-        failed = next((bundle.id for bundle, result in zip(block.bundles, results, strict=True) if result), None)
-        self._head = ExecutionHead(block.number, digest.digest(), failed)
-        self._index.add(block.number, transactions)
+            run = self._run_block(block)
+            block_hash = self._hash_block(block, run.journal)
+        failed = next((bundle.id for bundle, failure in zip(block.bundles, run.results, strict=True) if failure), None)
+        self._head = ExecutionHead(block.number, block_hash, failed)
+        self._index.add(block.number, run.transactions)
         return self._head
 
-    def _run_block(
-        self, block: ExecutionBlock
-    ) -> tuple[list[ExecutionFailure | None], _Journal, list[TransactionResult]]:
-        """Apply the successful bundles. Return each bundle's result, the journal, and each transaction's result."""
+    def _hash_block(self, block: ExecutionBlock, journal: _Journal) -> bytes:
+        """Return the hash of a block's parent, its time, and the new state of each address in its journal."""
+        digest = sha256(block.parent + block.time_ms.to_bytes(8))
+        for address in sorted(journal, key=bytes):
+            account, sequence = self._read(address)
+            data = account.data
+            digest.update(bytes(address) + bytes(account.owner))
+            for number in (sequence, account.lamports, account.executable, account.rent_epoch, len(data)):
+                digest.update(number.to_bytes(8))
+            digest.update(data)
+        return digest.digest()
+
+    def _run_block(self, block: ExecutionBlock) -> _BlockRun:
+        """Run a block's bundles, and keep the effects of those that succeed."""
         clock = Clock(
             slot=self._genesis_clock.slot + block.number,  # A program cannot run before the slot of its deployment.
             epoch_start_timestamp=0,
@@ -157,12 +169,15 @@ class SolanaChain:
             else:
                 self._restore(journal)
             results.append(failure)
-        return results, block_journal, transactions
+        return _BlockRun(results=results, journal=block_journal, transactions=transactions)
 
     def _run_bundle(
         self, bundle: ExecutionBundle, journal: _Journal, transactions: list[TransactionResult]
     ) -> ExecutionFailure | None:
-        """Run a bundle, append the results of its transactions to `transactions`, and return its failure."""
+        """Run a bundle, and append the results of its transactions to `transactions`.
+
+        Return its first failure, or None if it succeeds. A plain bundle succeeds even if its transactions fail.
+        """
         for leg in bundle.legs:
             for data, failure in zip(leg.transactions, self._run_leg(leg, journal), strict=True):
                 if failure is not None and not bundle.plain:
@@ -193,7 +208,7 @@ class SolanaChain:
                 yield ExecutionFailure(leg.index, "REVERT", problem) if problem else None
 
     def _run_transaction(self, transaction: VersionedTransaction, limit: int, journal: _Journal) -> str | None:
-        """Run a transaction with this compute limit, and return why it has failed, if it has."""
+        """Run a transaction with this compute limit. Return why it has failed, or None if it has succeeded."""
         # This check comes first, or the time of a forgery would reveal a private account's sequence number.
         if not all(transaction.verify_with_results()):
             return "a signature is invalid; sign the final message with each required key"

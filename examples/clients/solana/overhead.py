@@ -26,6 +26,9 @@ PRECOMPILES = frozenset(
 """The programs that check signatures. The first byte of an instruction says how many."""
 _GROWTH_BYTES = 10_240
 """The room that the runtime reserves behind each account of an instruction, so that the program can enlarge it."""
+_TAG_BYTES = 4
+_U64_BYTES = 8
+_ADDRESS_BYTES = 32
 
 
 def compute_overhead(transaction: VersionedTransaction, get_size: Callable[[Pubkey], int]) -> int:
@@ -48,22 +51,37 @@ def compute_overhead(transaction: VersionedTransaction, get_size: Callable[[Pubk
 
 
 def _read_allocation(instruction: CompiledInstruction) -> tuple[int, int] | None:
-    """Return the index in the message and the size of the account that a system instruction allocates, if any."""
+    """Return the index in the message and the size of the account that a system instruction allocates.
+
+    Return None if the instruction is of another kind, or lacks that account.
+    """
     data = instruction.data
-    seed_end = 44 + int.from_bytes(data[36:44], "little")  # A seed follows the tag, an address and its own length.
-    match int.from_bytes(data[:4], "little"):
+    # A seed follows the tag, an address and its own length.
+    seed_length_offset = _TAG_BYTES + _ADDRESS_BYTES
+    seed_end = seed_length_offset + _U64_BYTES + _read_u64(data, seed_length_offset)
+    # The instructions that create an account have its lamports before its size.
+    match int.from_bytes(data[:_TAG_BYTES], "little"):
         case 0:  # CreateAccount
-            position, offset = 1, 12
+            account_position = 1
+            size_offset = _TAG_BYTES + _U64_BYTES
         case 3:  # CreateAccountWithSeed
-            position, offset = 1, seed_end + 8
+            account_position = 1
+            size_offset = seed_end + _U64_BYTES
         case 8:  # Allocate
-            position, offset = 0, 4
+            account_position = 0
+            size_offset = _TAG_BYTES
         case 9:  # AllocateWithSeed
-            position, offset = 0, seed_end
+            account_position = 0
+            size_offset = seed_end
         case 13:  # CreateAccountAllowPrefund
-            position, offset = 0, 12
+            account_position = 0
+            size_offset = _TAG_BYTES + _U64_BYTES
         case _:
             return None
-    if position >= len(instruction.accounts):
+    if account_position >= len(instruction.accounts):
         return None
-    return instruction.accounts[position], int.from_bytes(data[offset : offset + 8], "little")
+    return instruction.accounts[account_position], _read_u64(data, size_offset)
+
+
+def _read_u64(data: bytes, offset: int) -> int:
+    return int.from_bytes(data[offset : offset + _U64_BYTES], "little")

@@ -26,6 +26,7 @@ def describe_own_account(chain: SolanaChain, reader: bytes, address: str) -> obj
 
 
 def _read_token_owner(account: Account) -> bytes | None:
+    """Return the address that owns a token account, or None for any other kind of account."""
     data = account.data
     has_extensions = len(data) != _MULTISIG_BYTES and data.startswith(_TOKEN_ACCOUNT_TYPE, _TOKEN_ACCOUNT_BYTES)
     if account.owner in _TOKEN_PROGRAMS and (len(data) == _TOKEN_ACCOUNT_BYTES or has_extensions):
