@@ -7,6 +7,7 @@ One Byzantine, hung or dead executor must not keep bundles from committing. With
 from sequencer.testing import Checker, Devnet, wait_until
 
 ROLLUPS = "alpha,beta,gamma:transfer:executors=3"
+WAIT_SECONDS = 120
 
 
 def is_suspended(devnet: Devnet) -> bool:
@@ -29,7 +30,7 @@ def main() -> None:
         print("Killing the other executors.")
         devnet.kill("gamma-0")
         devnet.kill("gamma-2")
-        wait_until(lambda: is_suspended(devnet), 120, "gamma to be suspended")
+        wait_until(lambda: is_suspended(devnet), WAIT_SECONDS, "gamma to be suspended")
         checker.wait_for_commits(["alpha", "beta"])
 
         print("Restarting them.")

@@ -9,10 +9,11 @@ const CREATE2_DEPLOYER = "0x4e59b44847b379578588920cA78FbF26c0B4956C";
 const INCLUDED = "sequencer/api/contracts/artifacts";
 const UNISWAP = "node_modules/@uniswap";
 const GOLD_RESERVE = parseEther("100000");
+const DEVNET_MNEMONIC = "test test test test test test test test test test test junk";
 
 export const client = await Client.connect(process.env.SEQUENCER_RPC ?? "http://127.0.0.1:8600");
 export const connect = (rollup: string): PublicClient => createPublicClient({ transport: http(`${client.url}/evm/${rollup}`) });
-export const getAccount = (addressIndex: number) => mnemonicToAccount(`${"test ".repeat(11)}junk`, { addressIndex });
+export const getAccount = (addressIndex: number) => mnemonicToAccount(DEVNET_MNEMONIC, { addressIndex });
 const account = getAccount(0);
 
 /** Describes a contract that has the same address on every rollup. */
@@ -29,12 +30,16 @@ export function call(rollup: string, { abi, address }: Contract, functionName: s
   return { rollup, account, to: address, data: encodeFunctionData({ abi, functionName, args }) };
 }
 
+/** Sends the legs as one bundle, and throws unless it commits. */
 export async function commit(...legs: TransactionRequest[]): Promise<void> {
   const { id, status, reason } = await client.sendBundle(legs);
   if (status !== "committed") throw new Error(`bundle ${id} aborted: ${reason}`);
 }
 
-/** Deploys what the rollups lack, and opens new pools in which gold costs 1 on `cheap` and 2 on `dear`. */
+/**
+ * Deploys what the rollups lack, and opens new pools in which gold costs 1 on `cheap` and 2 on `dear`.
+ * Returns the contracts, and the chain ids of both rollups.
+ */
 export async function openMarkets(cheap: string, dear: string) {
   const [cheapId, dearId] = await Promise.all([cheap, dear].map((rollup) => connect(rollup).getChainId()));
   const owner = account.address;
@@ -52,11 +57,13 @@ export async function openMarkets(cheap: string, dear: string) {
   }
 
   const addLiquidity = (rollup: string, price: bigint) => {
-    const amounts = [GOLD_RESERVE, price * GOLD_RESERVE, 0n, 0n];
+    const amounts = [GOLD_RESERVE, price * GOLD_RESERVE];
+    const minimumAmounts = [0n, 0n];
+    const deadline = maxUint256;
     return [
       call(rollup, gold, "approve", router.address, maxUint256),
       call(rollup, cash, "approve", router.address, maxUint256),
-      call(rollup, router, "addLiquidity", gold.address, cash.address, ...amounts, owner, maxUint256),
+      call(rollup, router, "addLiquidity", gold.address, cash.address, ...amounts, ...minimumAmounts, owner, deadline),
     ];
   };
   await commit(call(cheap, cash, "approve", arbitrage.address, maxUint256), ...addLiquidity(cheap, 1n));
