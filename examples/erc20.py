@@ -6,14 +6,12 @@ messages, and know nothing about the token.
 
 from __future__ import annotations
 
-import json
-from collections.abc import Callable
-
 import trio
 
 from examples.bridge import connect
 from examples.l1_tokens.client import OPERATOR_KEY, WAIT_SECONDS, ClaimKind, EscrowClient, deploy_on_anvil
 from examples.l1_tokens.compiler import compile_contracts
+from examples.reporting import Checklist, Log, make_log, report_result
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import DEFAULT_FREEZE_DELAY_SECONDS, Bridge, L1Error
 from sequencer.sdk.evm import derive_key, get_address, load_contract
@@ -23,6 +21,7 @@ ERIN_KEY = derive_key(3)
 ERIN = get_address(ERIN_KEY)
 ROLLUPS = ("evm-a", "evm-b")
 UNIT = 10**18
+"""The base units in one token."""
 
 
 def make_devnet(rollups: tuple[str, ...] = ROLLUPS) -> Devnet:
@@ -44,17 +43,23 @@ async def freeze(bridge: Bridge) -> None:
                 raise
 
 
-async def run(devnet: Devnet, escrow_code: bytes, log: Callable[[str], object]) -> dict[str, bool]:
-    """Go through the steps, and return for each whether the balances were the expected ones."""
-    checks: dict[str, bool] = {}
+async def read_balances(gold: EscrowClient) -> dict[str, int]:
+    """Return Erin's base units on each rollup and on the "L1", and those that the "escrow" holds."""
+    balances = {rollup: await gold.get_balance(rollup, ERIN) for rollup in ROLLUPS}
+    balances["L1"] = await gold.get_l1_balance(ERIN)
+    balances["escrow"] = await gold.get_l1_balance(gold.escrow)
+    return balances
+
+
+async def run(devnet: Devnet, escrow_code: bytes, log: Log) -> Checklist:
+    """Deposit, move, withdraw and exit, and return for each step whether the balances were the expected ones."""
+    checks = Checklist(log)
 
     async def check(name: str, expected: dict[str, int]) -> None:
-        balances = {rollup: await gold.get_balance(rollup, ERIN) for rollup in ROLLUPS}
-        balances["L1"] = await gold.get_l1_balance(ERIN)
-        balances["escrow"] = await gold.get_l1_balance(gold.escrow)
-        checks[name] = all(balances[place] == amount * UNIT for place, amount in expected.items())
-        text = ", ".join(f"{place}: {balances[place] / UNIT:g}" for place in expected)
-        log(f"  {'ok' if checks[name] else 'FAILED':<7}{text}")
+        balances = await read_balances(gold)
+        passed = all(balances[place] == tokens * UNIT for place, tokens in expected.items())
+        description = ", ".join(f"{place}: {balances[place] / UNIT:g}" for place in expected)
+        checks.record(name, passed, description)
 
     async with connect(devnet, "val0") as bridge:
         log("Erin has 100 gold on the L1. Somebody deploys an escrow for that token.")
@@ -92,16 +97,13 @@ async def run(devnet: Devnet, escrow_code: bytes, log: Callable[[str], object]) 
 def main(is_json: bool = False) -> int:
     """Run the example and return its exit status."""
     find_anvil()
-    log: Callable[[str], object] = (lambda line: None) if is_json else print
+    log = make_log(is_json)
     log("Compiling the contracts.")
     escrow_code = compile_contracts()["TokenEscrow"]
     log("Starting anvil and two validators.")
     with make_devnet() as devnet:
         checks = trio.run(run, devnet, escrow_code, log)
-    is_passed = all(checks.values())
-    if is_json:
-        print(json.dumps({"passed": is_passed, "checks": checks}))
-    return 0 if is_passed else 1
+    return report_result(checks.to_json(), is_json)
 
 
 if __name__ == "__main__":

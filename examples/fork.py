@@ -8,15 +8,13 @@ Run: `sequencer example fork`, or `python -m examples.fork`.
 
 from __future__ import annotations
 
-import json
 import sys
-from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 
 import trio
 
-from examples.flashswap import LOAN, POOL_GOLD, TRADER, UNIT, Market, deploy_market, find_chains
+from examples.flashswap import LOAN, TRADER_KEY, UNIT, Market, deploy_market, find_chains
+from examples.reporting import Log, make_log, report_result
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing import Devnet
@@ -27,39 +25,47 @@ ROLLUPS = "evm-a:evm,evm-b:evm"
 async def deploy(url: str) -> Market:
     """Deploy the market to the upstream chains."""
     async with EvmClient(url) as evm:
-        return await deploy_market(evm, find_chains(evm))
+        home, remote = find_chains(evm)
+        return await deploy_market(evm, home, remote)
 
 
-async def trade(market: Market, upstream_url: str, fork_url: str, log: Callable[[str], object]) -> dict[str, object]:
+async def trade(market: Market, upstream_url: str, fork_url: str, log: Log) -> dict[str, object]:
     """Trade on the forks, and check the balances there and on the upstream chains."""
-    async with EvmClient(upstream_url) as upstream, EvmClient(fork_url) as evm:
-        forked, (first, second) = replace(market, evm=evm), market.chains
-        before = await forked.report(log)
-        log(f"\nOne transaction borrows {LOAN // UNIT} gold on the fork of {first}, and sells it on that of {second}.")
-        data = encode_call("trade(uint256,uint256)", second, LOAN)
-        await evm.transact(Call(first, market.flash_swap, data, key=TRADER))
-        gold, dollars = await forked.report(log)
+    async with EvmClient(upstream_url) as upstream_client, EvmClient(fork_url) as fork_client:
+        upstream_market = replace(market, evm=upstream_client)
+        forked_market = replace(market, evm=fork_client)
+        before = await forked_market.report(log)
+
+        log(
+            f"\nOne transaction borrows {LOAN // UNIT} gold on the fork of {market.home},"
+            f" and sells it on that of {market.remote}."
+        )
+        data = encode_call("trade(uint256,uint256)", market.remote, LOAN)
+        await fork_client.transact(Call(market.home, market.flash_swap, data, key=TRADER_KEY))
+        fork_after = await forked_market.report(log)
+
         log("\nOn the upstream chains:")
-        is_untouched = await replace(market, evm=upstream).report(log) == before
-    profit = dollars[0].trader
-    passed = is_untouched and profit > 0 and [each.pool for each in gold] == [POOL_GOLD - LOAN, POOL_GOLD + LOAN]
+        upstream_after = await upstream_market.report(log)
+
+    profit = fork_after.home_dollars.trader
+    passed = upstream_after == before and profit > 0 and fork_after.has_loan_moved
     log(f"\nBoth forks must change, and neither upstream. Check: {'passed' if passed else 'FAILED'}.")
     return {"passed": passed, "profit": str(profit)}
 
 
 def main(is_json: bool = False) -> int:
     """Run the example and return its exit status."""
-    log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
+    log = make_log(is_json)
     log("Starting two upstream chains, each with a pool of gold and dollars.")
     with Devnet(validators=1, rollups=ROLLUPS, profile="development", strict=False) as upstream:
         market = trio.run(deploy, upstream.ready["rpc"])
-        options = [word for each in upstream.ready["rollups"] for word in ("--fork", "{name}={eth_rpc}".format(**each))]
+        options = []
+        for rollup in upstream.ready["rollups"]:
+            options += ["--fork", f"{rollup['name']}={rollup['eth_rpc']}"]
         log(f"\nsequencer devnet {' '.join(options)}")
         with Devnet(rollups=ROLLUPS, profile="development", options=options, strict=False) as fork:
             result = trio.run(trade, market, upstream.ready["rpc"], fork.ready["rpc"], log)
-    if is_json:
-        print(json.dumps(result))
-    return 0 if result["passed"] else 1
+    return report_result(result, is_json)
 
 
 if __name__ == "__main__":

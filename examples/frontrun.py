@@ -9,14 +9,12 @@ Run: `sequencer example frontrun`, or `python -m examples.frontrun`.
 
 from __future__ import annotations
 
-import json
 import random
 import sys
-from collections.abc import Callable
 from dataclasses import asdict, dataclass
-from functools import partial
 from pathlib import Path
 
+from examples.reporting import Log, make_log, report_result
 from sequencer.sdk import (
     Account,
     Address,
@@ -38,6 +36,8 @@ PLAIN_SWAPS = 5
 DEFAULT_ENCRYPTED_SWAPS = 10
 AMOUNTS = range(2_000_000, 3_000_000)
 SLIPPAGE_PERCENT = 1
+BUNDLES_PER_ATTACK = 2
+"""A purchase before the victim's swap, and a sale after it."""
 ATTACKER_FUNDS = 100_000_000
 """Of each asset, and in fee units."""
 
@@ -58,13 +58,25 @@ class Tally:
     """The sequencing fees of the attacks, in fee units."""
 
 
+@dataclass(frozen=True, slots=True)
+class AttackerState:
+    """The attacker's account at one height."""
+
+    sequence: int
+    assets: int
+    """The sum of its gold and silver."""
+    fee_balance: int
+
+
 class Market:
     """The victim's connection to the attacker's node. Reads are proven at the height of the latest receipt."""
 
     def __init__(self, client: SyncClient, attacker: Address) -> None:
         accounts = {entry.name: Account(entry.seed, entry.name) for entry in client.get_dev_accounts()}
         self._client = client
-        self._victim, self._sponsor, self._attacker = accounts["load0"], accounts["load1"], attacker
+        self._victim = accounts["load0"]
+        self._sponsor = accounts["load1"]
+        self._attacker = attacker
         self._height = 0
 
     def fund_attacker(self) -> None:
@@ -72,33 +84,47 @@ class Market:
         self._send(self._sponsor, [operation("transfer", asset, self._attacker, ATTACKER_FUNDS) for asset in ASSETS])
 
     def trade(self, count: int, encrypt: bool) -> Tally:
-        """Send swaps one after another. They are random, because encryption cannot hide what is easy to guess."""
+        """Send `count` swaps one after another, and return what the victim and the attacker have lost and gained."""
         before = self._read_attacker()
         shortfalls = [self._swap(encrypt) for _ in range(count)]
-        sequences, gain, fees = (new - old for new, old in zip(self._read_attacker(), before, strict=True))
-        return Tally(count, shortfalls.count(0), sum(shortfalls), sequences // 2, gain, -fees)
+        after = self._read_attacker()
+        return Tally(
+            swaps=count,
+            as_quoted=shortfalls.count(0),
+            victim_loss=sum(shortfalls),
+            attacks=(after.sequence - before.sequence) // BUNDLES_PER_ATTACK,
+            attacker_gain=after.assets - before.assets,
+            attacker_fees=before.fee_balance - after.fee_balance,
+        )
 
     def _swap(self, encrypt: bool) -> int:
-        """Return by how much the output fell short of the quote."""
-        (asset_in, asset_out), amount = random.sample(ASSETS, 2), random.choice(AMOUNTS)
-        reserves = [self._read(make_reserve_key(*pair)) for pair in ((asset_in, asset_out), (asset_out, asset_in))]
-        quote = compute_amount_out(reserves[0], reserves[1], amount)
+        """Send one swap, and return by how much its output fell short of the quote."""
+        # The swap is random, because encryption cannot hide what is easy to guess.
+        asset_in, asset_out = random.sample(ASSETS, 2)
+        amount = random.choice(AMOUNTS)
+        reserve_in = self._read(make_reserve_key(asset_in, asset_out))
+        reserve_out = self._read(make_reserve_key(asset_out, asset_in))
+        quote = compute_amount_out(reserve_in, reserve_out, amount)
         balance_key = make_balance_key(asset_out, self._victim.address)
         expected = self._read(balance_key) + quote
         min_out = quote * (100 - SLIPPAGE_PERCENT) // 100
         self._send(self._victim, [operation("swap", asset_in, asset_out, amount, min_out)], encrypt)
         return expected - self._read(balance_key)
 
-    def _read_attacker(self) -> tuple[int, int, int]:
-        """Return its sequence number, assets and fee balance after everything that is in its lane now."""
+    def _read_attacker(self) -> AttackerState:
+        """Return the attacker's state after all the bundles that it has sent so far."""
+        # This empty bundle follows them in the attacker's lane, so its receipt has a height that includes them.
         self._send(self._sponsor, [])
-        sequence = self._prove("sequence", address=self._attacker, nonce_key=0)
-        assets = sum(self._read(make_balance_key(asset, self._attacker)) for asset in ASSETS)
-        return sequence, assets, self._prove("fee_balance", address=self._attacker)
+        return AttackerState(
+            sequence=self._prove("sequence", address=self._attacker, nonce_key=0),
+            assets=sum(self._read(make_balance_key(asset, self._attacker)) for asset in ASSETS),
+            fee_balance=self._prove("fee_balance", address=self._attacker),
+        )
 
     def _send(self, account: Account, operations: list[Operation], encrypt: bool = False) -> None:
         builder = BundleBuilder(self._client.genesis).add_leg(ROLLUP, account, operations)
-        self._height = self._client.transact(builder, account, encrypt=encrypt).height
+        receipt = self._client.transact(builder, account, encrypt=encrypt)
+        self._height = receipt.height
 
     def _read(self, key: str) -> int:
         return self._prove("state", rollup=ROLLUP, key=key)
@@ -116,32 +142,33 @@ def describe(tally: Tally) -> str:
     )
 
 
-def run(devnet: Devnet, swaps: int, log: Callable[[str], object]) -> dict[str, object]:
+def run(devnet: Devnet, swaps: int, log: Log) -> dict[str, object]:
     """Send the plain swaps and `swaps` encrypted ones, and return the result."""
     genesis = Genesis.from_bytes(Path(devnet.ready["genesis"]).read_bytes())
-    attacker = next(each.public_key for each in genesis.validators if each.name == ATTACKER)
+    attacker = next(validator.public_key for validator in genesis.validators if validator.name == ATTACKER)
     with SyncClient(devnet.get_url(ATTACKER), genesis) as client:
         market = Market(client, attacker)
         market.fund_attacker()
         log(f"{ATTACKER} sandwiches swaps of gold and silver. The victim accepts {SLIPPAGE_PERCENT}% of slippage.")
         log(f"\nThe victim sends {PLAIN_SWAPS} plain swaps to {ATTACKER}.")
-        log(describe(plain := market.trade(PLAIN_SWAPS, encrypt=False)))
+        plain = market.trade(PLAIN_SWAPS, encrypt=False)
+        log(describe(plain))
         log(f"\nThe victim sends {swaps} encrypted swaps to {ATTACKER}.")
-        log(describe(encrypted := market.trade(swaps, encrypt=True)))
-    passed = plain.attacker_gain > 0 and plain.victim_loss > 0
-    passed &= encrypted.attacks > 0 and encrypted.attacker_gain <= 0 and encrypted.as_quoted == swaps
+        encrypted = market.trade(swaps, encrypt=True)
+        log(describe(encrypted))
+    is_plain_exploited = plain.attacker_gain > 0 and plain.victim_loss > 0
+    is_encrypted_safe = encrypted.attacks > 0 and encrypted.attacker_gain <= 0 and encrypted.as_quoted == swaps
+    passed = is_plain_exploited and is_encrypted_safe
     log(f"\nFront-running check: {'passed' if passed else 'FAILED'}.")
     return {"passed": passed, "plain": asdict(plain), "encrypted": asdict(encrypted)}
 
 
 def main(is_json: bool = False, swaps: int = DEFAULT_ENCRYPTED_SWAPS) -> int:
     """Run the example and return its exit status."""
-    log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
+    log = make_log(is_json)
     with Devnet(rollups=ROLLUP, byzantine={ATTACKER: "sandwiching_validator"}, strict=False) as devnet:
         result = run(devnet, swaps, log)
-    if is_json:
-        print(json.dumps(result))
-    return 0 if result["passed"] else 1
+    return report_result(result, is_json)
 
 
 if __name__ == "__main__":

@@ -9,15 +9,13 @@ Run: `sequencer example mixed`, or `python -m examples.mixed`. With `--geth`, ge
 
 from __future__ import annotations
 
-import json
 import sys
-from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
 from typing import NamedTuple
 
 import trio
 
+from examples.reporting import Log, make_log, report_result
 from sequencer.sdk import Account, BundleBuilder, explain_abort, make_balance_key, operation
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, Outcome, derive_key, get_address, load_contract
@@ -99,7 +97,7 @@ async def deploy_token(evm: EvmClient, rollups: list[str]) -> bytes:
     return address
 
 
-async def run(devnet: Devnet, log: Callable[[str], object]) -> dict[str, object]:
+async def run(devnet: Devnet, log: Log) -> dict[str, object]:
     """Send the bundles through the validator, and return the result."""
     async with EvmClient(devnet.ready["rpc"]) as evm:
         accounts = {account.name: Account(account.seed) for account in await evm.client.get_dev_accounts()}
@@ -137,15 +135,13 @@ async def run(devnet: Devnet, log: Callable[[str], object]) -> dict[str, object]
 
 def main(is_json: bool = False, uses_geth: bool = False) -> int:
     """Run the example and return its exit status."""
-    log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
+    log = make_log(is_json)
     external = f"{EXTERNAL}:{'geth' if uses_geth else 'evm'}:executors=1"
     with Devnet(
         validators=1, rollups=f"{external},{EMBEDDED}:evm,{BUILT_IN}:transfer,{DATA}:data", strict=False
     ) as devnet:
         result = trio.run(run, devnet, log)
-    if is_json:
-        print(json.dumps(result))
-    return 0 if result["passed"] else 1
+    return report_result(result, is_json)
 
 
 if __name__ == "__main__":

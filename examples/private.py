@@ -11,14 +11,13 @@ from __future__ import annotations
 import json
 import shlex
 import sys
-from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from secrets import token_bytes
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from examples.clients import private_ledger
+from examples.reporting import Log, make_log, report_result
 from examples.session import describe_outcome
 from sequencer import sdk
 from sequencer.sdk import private
@@ -29,6 +28,9 @@ GOLD = 7
 SHARES = 4_217
 INITIAL_SHARES = 10_000
 OVERDRAFT = 10**15
+"""More than anybody has of either asset."""
+PRIVATE_LEG = 1
+"""The index of a swap's leg on `dark`."""
 
 
 class Trade(NamedTuple):
@@ -41,7 +43,7 @@ class Trade(NamedTuple):
 
 def read_payment(bundle: sdk.Bundle, opening: bytes) -> tuple[bytes, int]:
     """Return the recipient and the amount of a swap's private leg, or raise `VerificationError`."""
-    leg = bundle.legs[1]
+    leg = bundle.legs[PRIVATE_LEG]
     payment = private_ledger.parse_payment(private.disclose(leg.entries[0], opening))
     if payment is None:
         raise sdk.VerificationError("the entry is not a payment")
@@ -58,9 +60,10 @@ class Traders:
         self._accounts = {entry.name: sdk.Account(entry.seed) for entry in client.get_dev_accounts()}
 
     def read_account(self, name: str) -> dict[str, int]:
-        """Return a private account, which only its owner can read."""
+        """Return the `balance` and the `sequence` of a private account, which only its owner can read."""
         query = private.SealedQuery(self.keys[name], self._public_key, "get_account")
-        return dict(query.open(self.client.query("dark", private.SEALED_QUERY, query.request)))
+        sealed_answer = self.client.query("dark", private.SEALED_QUERY, query.request)
+        return dict(query.open(sealed_answer))
 
     def read_gold(self, name: str) -> int:
         """Return a public balance."""
@@ -96,21 +99,24 @@ class Traders:
         return Trade(bundle, sealed.opening, receipt)
 
 
-def run(devnet: Devnet, traders: Traders, log: Callable[[str], object]) -> dict[str, object]:
+def send_swap(traders: Traders, log: Log, *, gold: int, shares: int) -> Trade:
+    """Send one swap, log its outcome and return it."""
+    trade = traders.swap(gold=gold, shares=shares)
+    log(f"  The swap {describe_outcome(trade.receipt)}")
+    return trade
+
+
+def run(devnet: Devnet, traders: Traders, log: Log) -> dict[str, object]:
     """Send the three swaps, and return what each party has seen."""
     initial_gold = traders.read_gold("bob")
-    reasons = []
-    for title, gold, shares in (
-        ("Bob offers more shares than he has.", GOLD, OVERDRAFT),
-        ("Alice offers more gold than she has.", OVERDRAFT, SHARES),
-        (f"Alice pays {GOLD} gold on alpha, and Bob pays {SHARES:,} shares on dark.", GOLD, SHARES),
-    ):
-        log(title)
-        trade = traders.swap(gold=gold, shares=shares)
-        log(f"  The swap {describe_outcome(trade.receipt)}")
-        reasons.append(trade.receipt.reason)
+    log("Bob offers more shares than he has.")
+    share_overdraft = send_swap(traders, log, gold=GOLD, shares=OVERDRAFT)
+    log("Alice offers more gold than she has.")
+    gold_overdraft = send_swap(traders, log, gold=OVERDRAFT, shares=SHARES)
+    log(f"Alice pays {GOLD} gold on alpha, and Bob pays {SHARES:,} shares on dark.")
+    trade = send_swap(traders, log, gold=GOLD, shares=SHARES)
 
-    leg = trade.bundle.legs[1]
+    leg = trade.bundle.legs[PRIVATE_LEG]
     entry = leg.entries[0]
     block = devnet.call("val0", "seq_getBlock", height=trade.receipt.height, items=True)
     paid_gold = traders.read_gold("bob") - initial_gold
@@ -130,19 +136,20 @@ def run(devnet: Devnet, traders: Traders, log: Callable[[str], object]) -> dict[
     log(f"  A payment of {disclosed:,} shares to 0x{recipient.hex()[:16]}… {describe_outcome(audited)}")
 
     checks = (
-        reasons[0].startswith("NO:dark:REVERT"),
-        reasons[1].startswith("NO:alpha:"),
+        share_overdraft.receipt.reason.startswith("NO:dark:REVERT"),
+        gold_overdraft.receipt.reason.startswith("NO:alpha:"),
         audited.status is sdk.Status.COMMIT,
         entry.hex() in json.dumps(block),
         paid_gold == GOLD,
         balances == {"alice": SHARES, "bob": INITIAL_SHARES - SHARES, "stranger": 0},
     )
+    reasons = [swap.receipt.reason for swap in (share_overdraft, gold_overdraft, trade)]
     return {"passed": all(checks), "reasons": reasons, "balances": balances, "disclosed": disclosed}
 
 
 def main(is_json: bool = False) -> int:
     """Run the example and return its exit status."""
-    log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
+    log = make_log(is_json)
     keys = {name: sdk.Ed25519Signer(token_bytes(32)) for name in ("alice", "bob", "stranger")}
     with TemporaryDirectory() as directory:
         public_key = private.create_secret(directory)
@@ -152,9 +159,7 @@ def main(is_json: bool = False) -> int:
         devnet = Devnet(validators=1, rollups="alpha,dark:client:executors=1", clients={"dark": command}, strict=False)
         with devnet, devnet.client() as client:
             result = run(devnet, Traders(client, public_key, keys), log)
-    if is_json:
-        print(json.dumps(result))
-    return 0 if result["passed"] else 1
+    return report_result(result, is_json)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Let an agent rebalance a portfolio across two rollups, and restart it while its first bundle is outstanding.
 
 A new account receives gold on one rollup. Its owner wants half of the value to stay there, and a quarter each in
-silver and copper on another rollup. That takes exactly two bundles. `rebalancer.py` contains the agent.
+silver and copper on another rollup. That takes exactly two bundles. `markets/rebalancer.py` contains the agent.
 
 Run: `sequencer example rebalance`, or `python -m examples.rebalance http://127.0.0.1:8600`.
 """
@@ -24,42 +24,65 @@ from sequencer.sdk import Account, Client, LocalError, operation
 
 GOLD = 20_000
 GOLD_PRICE = 1_000
+"""The value of one unit of gold. It is large, so that the other prices can be whole numbers too."""
+INITIAL_VALUE = GOLD * GOLD_PRICE
+MAX_LOSS_PERCENT = 2
 FEE_BUDGET = 2_000_000
+EXPECTED_BUNDLES = 2
+"""One buys the silver, and one the copper."""
 
 
 async def estimate_prices(client: Client, rollup: str) -> dict[str, int]:
-    """Return prices near the pools', which earlier trades may have moved. A real owner needs an independent source."""
+    """Return each asset's price when a quarter of the gold is sold for it, or raise `LocalError` if pools are missing.
+
+    Earlier trades may have moved the pools, so the example cannot fix the prices. A real owner needs an independent
+    source of them.
+    """
     pools = await fetch_pools(client, ("copper", "gold", "silver"))
     prices = {"gold": GOLD_PRICE}
     for asset in ("silver", "copper"):
-        route = find_route(Order(Holding(rollup, "gold"), Holding(rollup, asset), GOLD // 4), pools)
+        order = Order(source=Holding(rollup, "gold"), target=Holding(rollup, asset), amount=GOLD // 4)
+        route = find_route(order, pools)
         if route is None:
             raise LocalError("this example needs the pools of a new devnet; run: sequencer devnet")
-        prices[asset] = GOLD_PRICE * route.order.amount // route.amount_out
+        prices[asset] = GOLD_PRICE * order.amount // route.amount_out
     return prices
+
+
+async def create_owner(session: ExampleSession, rollup: str) -> Account:
+    """Return a new account, to which Alice has given fee units and gold on a rollup."""
+    owner = Account(secrets.token_bytes(32))
+    await session.send(session.make_builder().add_payment(session.alice, owner.address, FEE_BUDGET))
+    gift = operation("transfer", "gold", owner.address, GOLD)
+    await session.send(session.make_builder().add_leg(rollup, session.alice, [gift]))
+    return owner
+
+
+def make_policy(gold_rollup: str, pool_rollup: str, prices: Mapping[str, int]) -> Policy:
+    """Return the owner's instructions to the agent."""
+    return Policy(
+        targets={
+            Holding(gold_rollup, "gold"): Fraction(1, 2),
+            Holding(pool_rollup, "silver"): Fraction(1, 4),
+            Holding(pool_rollup, "copper"): Fraction(1, 4),
+        },
+        prices=prices,
+        tolerance=Fraction(5, 100),
+        max_slippage=Fraction(3, 100),
+        loss_budget=INITIAL_VALUE * MAX_LOSS_PERCENT // 100,
+        fee_budget=FEE_BUDGET,
+    )
 
 
 async def run(session: ExampleSession) -> dict[str, object]:
     """Fund a new account, rebalance it with one restart, and check its balances and the number of bundles."""
-    client, owner = session.client, Account(secrets.token_bytes(32))
-    market = session.find_rollup("swap")
-    home = session.find_rollup("burn", exclude=(market,))
-    await session.send(session.make_builder().add_payment(session.alice, owner.address, FEE_BUDGET))
-    gift = operation("transfer", "gold", owner.address, GOLD)
-    await session.send(session.make_builder().add_leg(home, session.alice, [gift]))
-    session.log(f"A new account has {GOLD:,} gold on {home}.")
-    policy = Policy(
-        targets={
-            Holding(home, "gold"): Fraction(1, 2),
-            Holding(market, "silver"): Fraction(1, 4),
-            Holding(market, "copper"): Fraction(1, 4),
-        },
-        prices=await estimate_prices(client, market),
-        tolerance=Fraction(5, 100),
-        max_slippage=Fraction(3, 100),
-        loss_budget=GOLD * GOLD_PRICE // 50,
-        fee_budget=FEE_BUDGET,
-    )
+    client = session.client
+    pool_rollup = session.find_rollup("swap")
+    gold_rollup = session.find_rollup("burn", exclude=(pool_rollup,))
+    owner = await create_owner(session, gold_rollup)
+    session.log(f"A new account has {GOLD:,} gold on {gold_rollup}.")
+    prices = await estimate_prices(client, pool_rollup)
+    policy = make_policy(gold_rollup, pool_rollup, prices)
 
     with TemporaryDirectory() as directory, trio.fail_after(MAX_WAIT_SECONDS):
         path = Path(directory) / "journal.json"
@@ -71,20 +94,27 @@ async def run(session: ExampleSession) -> dict[str, object]:
             progress = await agent.run()
         session.log(f"A second agent resumes from the journal and runs until {progress.value}.\n")
 
-    balances = {each: await session.get_balance(each.rollup, each.asset, owner) for each in policy.targets}
+    balances = {holding: await session.get_balance(holding.rollup, holding.asset, owner) for holding in policy.targets}
     for holding, balance in balances.items():
         session.log(f"  {holding}: {balance:,} (target {float(policy.targets[holding]):.0%})")
     account = await client.get_account(owner.address)
-    bundles, fees, loss = (
-        account.sequences[policy.nonce_key],
-        FEE_BUDGET - account.fee_balance,
-        GOLD * GOLD_PRICE - sum(amount * policy.prices[each.asset] for each, amount in balances.items()),
+    bundle_count = account.sequences[policy.nonce_key]
+    fees = FEE_BUDGET - account.fee_balance
+    final_value = sum(balance * prices[holding.asset] for holding, balance in balances.items())
+    loss = INITIAL_VALUE - final_value
+    session.log(
+        f"  {bundle_count} bundles cost {fees:,} in fees and changed the value by {-loss / GOLD_PRICE:+,.0f} gold."
     )
-    session.log(f"  {bundles} bundles cost {fees:,} in fees and changed the value by {-loss / GOLD_PRICE:+,.0f} gold.")
-    passed = was_resumed and progress is Progress.BALANCED and is_balanced(policy, balances) and bundles == 2
-    passed &= fees <= agent.journal.fees and loss <= agent.journal.losses
+
+    is_rebalanced = progress is Progress.BALANCED and is_balanced(policy, balances)
+    journal_covers_costs = fees <= agent.journal.fees and loss <= agent.journal.losses
+    passed = was_resumed and is_rebalanced and bundle_count == EXPECTED_BUNDLES and journal_covers_costs
     session.log(f"\nRebalancing check: {'passed' if passed else 'FAILED'}.")
-    return {"passed": passed, "bundles": bundles, "balances": {str(each): value for each, value in balances.items()}}
+    return {
+        "passed": passed,
+        "bundles": bundle_count,
+        "balances": {str(holding): balance for holding, balance in balances.items()},
+    }
 
 
 def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:

@@ -13,6 +13,7 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from fractions import Fraction
+from typing import NamedTuple
 
 import trio
 
@@ -27,32 +28,63 @@ ASSETS = ("copper", "gold", "silver")
 AMOUNT = 20_000
 
 
-async def trade(session: ExampleSession, fill: Route | Quote, bob: SolverClient) -> tuple[int, int]:
-    """Send a fill that tolerates no slippage, and return what Alice paid and received."""
-    alice, holdings = session.alice, (fill.order.source, fill.order.target)
-    before = [await session.get_balance(each.rollup, each.asset, alice) for each in holdings]
+class Trade(NamedTuple):
+    """The amounts that Alice has paid and received in one bundle."""
+
+    paid: int
+    received: int
+
+
+async def trade(session: ExampleSession, fill: Route | Quote, bob: SolverClient) -> Trade:
+    """Send a fill that tolerates no slippage. Return what Alice paid and received, which is nothing if it aborts."""
+    alice = session.alice
+    source = fill.order.source
+    target = fill.order.target
+    source_before = await session.get_balance(source.rollup, source.asset, alice)
+    target_before = await session.get_balance(target.rollup, target.asset, alice)
+
     account = await session.client.get_account(alice.address)
-    genesis, sequence = session.client.genesis, account.sequences[0]
-    bundle = build_fill(genesis, alice.address, fill, fill.amount_out, sequence, int(time.time()))
+    bundle = build_fill(
+        genesis=session.client.genesis,
+        trader=alice.address,
+        fill=fill,
+        min_out=fill.amount_out,
+        sequence=account.sequences[0],
+        timestamp=int(time.time()),
+    )
     if isinstance(fill, Quote):
         await bob.fill(bundle, alice.sign(bundle))
         receipt = await session.client.wait_for_final(bundle.id)
     else:
         receipt = await session.client.send_and_wait(sign_bundle(bundle, [alice]))
-    session.report(BundleResult(receipt, ()))
-    after = [await session.get_balance(each.rollup, each.asset, alice) for each in holdings]
-    paid, received = before[0] - after[0], after[1] - before[1]
-    session.log(f"  Alice paid {paid:,} {holdings[0]} and received {received:,} {holdings[1]}.")
-    return paid, received
+    session.report(BundleResult(receipt, failures=()))
+
+    source_after = await session.get_balance(source.rollup, source.asset, alice)
+    target_after = await session.get_balance(target.rollup, target.asset, alice)
+    result = Trade(paid=source_before - source_after, received=target_after - target_before)
+    session.log(f"  Alice paid {result.paid:,} {source} and received {result.received:,} {target}.")
+    return result
+
+
+async def choose_fill(session: ExampleSession, order: Order, bob: SolverClient) -> Route | Quote:
+    """Return the best route or Bob's quote, whichever pays more. Raise `LocalError` if there is neither."""
+    quote = await bob.quote(order)
+    pools = await fetch_pools(session.client, ASSETS)
+    fill = find_best_fill(order, pools, quotes=[quote] if quote else [])
+    if fill is None:
+        raise LocalError("this example needs the pools of a new devnet; run: sequencer devnet")
+    return fill
 
 
 async def run(session: ExampleSession) -> dict[str, object]:
     """Start Bob's solver, and trade while it runs."""
-    home = session.find_rollup("burn", exclude=(session.find_rollup("swap"),))
-    order = Order(Holding(home, "gold"), Holding(home, "copper"), AMOUNT)
-    solver = Solver(session.client.genesis, session.bob, {}, {order.target: 10 * AMOUNT})
+    pool_rollup = session.find_rollup("swap")
+    gold_rollup = session.find_rollup("burn", exclude=(pool_rollup,))
+    order = Order(source=Holding(gold_rollup, "gold"), target=Holding(gold_rollup, "copper"), amount=AMOUNT)
+    solver = Solver(session.client.genesis, session.bob, rates={}, limits={order.target: 10 * AMOUNT})
     async with trio.open_nursery() as nursery:
-        async with SolverClient(await SolverServer(solver, session.client).start(nursery)) as bob:
+        url = await SolverServer(solver, session.client).start(nursery)
+        async with SolverClient(url) as bob:
             result = await sell(session, order, solver, bob)
         nursery.cancel_scope.cancel()
     return result
@@ -60,31 +92,30 @@ async def run(session: ExampleSession) -> dict[str, object]:
 
 async def sell(session: ExampleSession, order: Order, solver: Solver, bob: SolverClient) -> dict[str, object]:
     """Fill an order through pools, fail to fill it at the old price, and fill it with a solver."""
-    client, pair = session.client, (order.source, order.target)
-
-    async def choose() -> Route | Quote:
-        quote = await bob.quote(order)
-        fill = find_best_fill(order, await fetch_pools(client, ASSETS), [quote] if quote else [])
-        if fill is None:
-            raise LocalError("this example needs the pools of a new devnet; run: sequencer devnet")
-        return fill
-
     session.log(f"Alice sells {AMOUNT:,} {order.source} for {order.target}. Bob, a solver, has no offer yet.")
-    route = await choose()
+    route = await choose_fill(session, order, bob)
     hops = route.hops if isinstance(route, Route) else ()
     for hop in hops:
         session.log(f"  {hop.rollup}: {hop.asset_in} buys {hop.amount_out:,} {hop.asset_out}")
     routed = await trade(session, route, bob)
+
     session.log("\nShe demands the same output again, but her trade has moved the price.")
     stale = await trade(session, route, bob)
-    offer = (await choose()).amount_out + 1
-    solver.rates = {pair: Fraction(offer, AMOUNT)}
+
+    new_route = await choose_fill(session, order, bob)
+    offer = new_route.amount_out + 1
+    solver.rates = {(order.source, order.target): Fraction(offer, AMOUNT)}
     session.log(f"\nBob now offers {offer:,}, which is more than the pools pay. He signs last.")
-    quote = await choose()
+    quote = await choose_fill(session, order, bob)
     solved = await trade(session, quote, bob)
 
-    passed = bool(hops) and isinstance(quote, Quote) and stale == (0, 0)
-    passed &= routed == (AMOUNT, route.amount_out) and solved == (AMOUNT, offer)
+    passed = (
+        bool(hops)
+        and routed == Trade(paid=AMOUNT, received=route.amount_out)
+        and stale == Trade(paid=0, received=0)
+        and isinstance(quote, Quote)
+        and solved == Trade(paid=AMOUNT, received=offer)
+    )
     session.log(f"\nRouting check: {'passed' if passed else 'FAILED'}.")
     return {"passed": passed, "hops": len(hops), "routed": routed, "stale": stale, "solved": solved}
 

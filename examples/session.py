@@ -6,7 +6,6 @@ An example is an async function that takes an `ExampleSession`, logs its steps a
 
 from __future__ import annotations
 
-import json
 import sys
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import nullcontext
@@ -15,12 +14,14 @@ from typing import TypeAlias
 
 import trio
 
+from examples.reporting import Log, make_log, report_result
 from sequencer.sdk import (
     Account,
     BundleBuilder,
     Client,
     LocalError,
     ResponseError,
+    Rollup,
     RollupKind,
     Status,
     VerifiedReceipt,
@@ -48,11 +49,11 @@ def describe_outcome(receipt: VerifiedReceipt) -> str:
     return f"aborted at height {receipt.height}. {explain_abort(receipt.reason)}"
 
 
-def get_two_chains(evm: EvmClient) -> list[tuple[int, str]]:
-    """Return the chain ids and names of the first two embedded EVM rollups, or raise `LocalError`."""
+def get_two_chains(evm: EvmClient) -> tuple[Rollup, Rollup]:
+    """Return the first two embedded EVM rollups, or raise `LocalError`."""
     if len(evm.rollups) < 2:
         raise LocalError("this example needs two embedded EVM rollups; start a network with `sequencer devnet --evm`")
-    return [(each.chain_id, each.name) for each in evm.rollups[:2]]
+    return evm.rollups[0], evm.rollups[1]
 
 
 async def find_error(evm: EvmClient, legs: list[Call]) -> str:
@@ -84,7 +85,7 @@ class ExampleSession:
 
     client: Client
     accounts: Mapping[str, Account]
-    log: Callable[[str], object]
+    log: Log
     executors: Mapping[str, str] = field(default_factory=dict)
     """Maps an external rollup to the URL of one of its executors, because validators do not have its state."""
 
@@ -109,17 +110,18 @@ class ExampleSession:
             is_wanted = kind in (None, rollup.kind) and rollup.name not in exclude
             if is_wanted and operation in find_standard_operations(rollup):
                 return rollup.name
-        needed = (
-            f"{'another' if exclude else 'one'} {kind.value + ' ' if kind else ''}rollup that supports {operation!r}"
+        quantity = "another" if exclude else "one"
+        noun = f"{kind.value} rollup" if kind else "rollup"
+        raise LocalError(
+            f"this example needs {quantity} {noun} that supports {operation!r}; run: sequencer devnet {DEVNET_OPTIONS}"
         )
-        raise LocalError(f"this example needs {needed}; run: sequencer devnet {DEVNET_OPTIONS}")
 
     async def get_amount(self, rollup: str, key: str) -> int:
         """Return the amount under a key, or 0 if the key is absent."""
         return int(await self.get_value(rollup, key) or 0)
 
     async def get_value(self, rollup: str, key: str) -> str | None:
-        """Return the JSON form of a key's value, which includes the session's bundles.
+        """Return the JSON form of a key's value after the session's bundles, or None if the key is absent.
 
         Raises:
             ResponseError: The node is behind, or it does not execute the rollup and no executor is known.
@@ -169,9 +171,9 @@ class ExampleSession:
         """Log a bundle's outcome and the certificate that proves it."""
         receipt = sent.receipt
         self.log(f"  0x{receipt.bundle_id.hex()[:16]}…: {describe_outcome(receipt)}")
-        signers = len(receipt.signers)
         self.log(
-            f"  receipt verified against {signers} signatures on the commitment of height {receipt.certified_height}"
+            f"  receipt verified against {len(receipt.signers)} signatures"
+            f" on the commitment of height {receipt.certified_height}"
         )
         for failure in sent.failures:
             self.log(f"  {failure}")
@@ -185,13 +187,11 @@ def run_example(
 ) -> int:
     """Run an example and return its exit status. With `is_json`, print only the result object."""
     result = trio.run(_run, example, urls, is_json, executors or {})
-    if is_json:
-        print(json.dumps(result))
-    return 0 if result["passed"] else 1
+    return report_result(result, is_json)
 
 
 def run_as_script(example: Example) -> int:
-    """Run an example against the URLs in the command-line arguments."""
+    """Run an example against the URLs in the command-line arguments, and return its exit status."""
     return run_example(example, sys.argv[1:] or [DEFAULT_URL])
 
 
@@ -203,4 +203,5 @@ async def _run(
         accounts = {entry.name: Account(entry.seed, entry.name) for entry in await client.get_dev_accounts()}
         if not set(ACCOUNT_NAMES) <= accounts.keys():
             raise LocalError("the examples need the accounts alice and bob; start a network with `sequencer devnet`")
-        return await example(ExampleSession(client, accounts, (lambda line: None) if is_json else print, executors))
+        session = ExampleSession(client=client, accounts=accounts, log=make_log(is_json), executors=executors)
+        return await example(session)

@@ -8,11 +8,9 @@ Run: `sequencer example solana [--geth] [--wasmd PATH]`.
 
 from __future__ import annotations
 
-import json
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -20,6 +18,7 @@ from typing import NamedTuple
 
 import trio
 
+from examples.reporting import Log, make_log, report_result
 from sequencer.sdk import (
     Account,
     BundleBuilder,
@@ -39,12 +38,13 @@ GOLD = 7
 TOKENS = 5
 """What Bob pays on each other rollup. On an Ethereum rollup, the unit is wei."""
 OVERDRAFT = 10**15
-NAMES = ("alice", "bob")
+"""More than anybody has of gold or tokens."""
 ETHEREUM_KEYS = {"alice": derive_key(0), "bob": derive_key(1)}
 ETHEREUM_GAS = 60_000
 REFUSING_ADDRESS = (9).to_bytes(20)
 """The BLAKE2 precompile, which fails unless its input has 213 bytes."""
 WAIT_SECONDS = 120.0
+POLL_SECONDS = 0.1
 
 
 class Balances(NamedTuple):
@@ -72,14 +72,14 @@ class Swaps:
         with devnet.client() as client:
             self._accounts = {entry.name: Account(entry.seed) for entry in client.get_dev_accounts()}
 
-    async def run(self, log: Callable[[str], object] = print) -> dict[str, object]:
+    async def run(self, log: Log = print) -> dict[str, object]:
         """Commit a swap, abort one on each rollup, commit another, and return the result. This can be repeated."""
         aborts = []
         async with EvmClient(self._devnet.list_urls()) as evm:
             self.expected = self.expected or await self.read_balances(evm)
             log(f"In one bundle, Alice pays {GOLD} gold on {BUILT_IN}, and Bob pays {TOKENS} on each other rollup.")
             log(describe_balances(self.expected))
-            for failing in ("", *self.rollups, ""):
+            for failing in (None, *self.rollups, None):
                 reason = await self.send(evm, failing)
                 if reason:
                     aborts.append(reason)
@@ -94,17 +94,14 @@ class Swaps:
         final = {rollup: held._asdict() for rollup, held in balances.items()}
         return {"passed": passed, "aborts": aborts, "balances": final}
 
-    async def send(self, evm: EvmClient, failing: str = "") -> str:
-        """Send a swap whose leg on the rollup `failing` cannot succeed. Return the reason if it aborts, or else ""."""
+    async def send(self, evm: EvmClient, failing: str | None = None) -> str:
+        """Send a swap, and return why it has aborted, or an empty string if it has committed.
+
+        If `failing` names a rollup, the leg on that rollup cannot succeed.
+        """
         alice = self._accounts["alice"]
         bob = self._accounts["bob"]
-        builder = BundleBuilder(evm.client.genesis)
-        gold = OVERDRAFT if failing == BUILT_IN else GOLD
-        builder.add_leg(BUILT_IN, alice, [operation("transfer", "gold", bob.address, gold)])
-        for rollup, demo in self._clients.items():
-            tokens = OVERDRAFT if failing == rollup else TOKENS
-            payment = demo.sign_payment("bob", "alice", tokens, sequence=self._commits, memo=make_binding(bob.address))
-            builder.add_transactions(rollup, bob, [payment], gas=demo.PAYMENT_GAS)
+        builder = self._make_builder(evm, failing)
         fees: dict[str, int] = {}
         if self._ethereum:
             calls = [make_ether_payment(rollup, fails=rollup == failing) for rollup in self._ethereum]
@@ -118,11 +115,30 @@ class Swaps:
             receipt = await evm.client.transact(builder, payer=alice, signers=[bob], seconds=WAIT_SECONDS)
             reason = receipt.reason
         if not reason:
-            self._commits += 1
-            for rollup, held in self.expected.items():
-                paid = -GOLD if rollup == BUILT_IN else TOKENS
-                self.expected[rollup] = Balances(held.alice + paid, held.bob - paid - fees.get(rollup, 0))
+            self._record_commit(fees)
         return reason
+
+    def _make_builder(self, evm: EvmClient, failing: str | None) -> BundleBuilder:
+        """Return a builder with the swap's legs on the built-in rollup and on the client rollups."""
+        alice = self._accounts["alice"]
+        bob = self._accounts["bob"]
+        builder = BundleBuilder(evm.client.genesis)
+        gold = OVERDRAFT if failing == BUILT_IN else GOLD
+        builder.add_leg(BUILT_IN, alice, [operation("transfer", "gold", bob.address, gold)])
+        for rollup, demo in self._clients.items():
+            tokens = OVERDRAFT if failing == rollup else TOKENS
+            payment = demo.sign_payment("bob", "alice", tokens, sequence=self._commits, memo=make_binding(bob.address))
+            builder.add_transactions(rollup, bob, [payment], gas=demo.PAYMENT_GAS)
+        return builder
+
+    def _record_commit(self, fees: Mapping[str, int]) -> None:
+        """Apply one swap, and Bob's fees for it on each rollup, to the expected balances."""
+        self._commits += 1
+        for rollup, held in self.expected.items():
+            alice_gain = -GOLD if rollup == BUILT_IN else TOKENS
+            self.expected[rollup] = Balances(
+                alice=held.alice + alice_gain, bob=held.bob - alice_gain - fees.get(rollup, 0)
+            )
 
     async def _read_fees(self, evm: EvmClient, hashes: Sequence[bytes]) -> dict[str, int]:
         """Return the wei that Bob has paid for gas on each Ethereum rollup."""
@@ -137,16 +153,20 @@ class Swaps:
         deadline = trio.current_time() + WAIT_SECONDS
         while trio.current_time() < deadline:
             with suppress(ResponseError, UnreachableError):  # A client may be restarting.
-                if (balances := await self.read_balances(evm)) == self.expected:
+                balances = await self.read_balances(evm)
+                if balances == self.expected:
                     return balances
-            await trio.sleep(0.1)
+            await trio.sleep(POLL_SECONDS)
         return await self.read_balances(evm)
 
     async def read_balances(self, evm: EvmClient) -> dict[str, Balances]:
         """Return the balances on each rollup."""
         balances = {}
         for rollup in self.rollups:
-            balances[rollup] = Balances(*[await self._read_balance(evm, rollup, name) for name in NAMES])
+            balances[rollup] = Balances(
+                alice=await self._read_balance(evm, rollup, "alice"),
+                bob=await self._read_balance(evm, rollup, "bob"),
+            )
         return balances
 
     async def _read_balance(self, evm: EvmClient, rollup: str, name: str) -> int:
@@ -181,7 +201,7 @@ def load_demo(chain: str) -> ModuleType:
 
 def main(is_json: bool = False, uses_geth: bool = False, wasmd: Path | None = None) -> int:
     """Run the example and return its exit status."""
-    log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
+    log = make_log(is_json)
     clients = {"solana": load_demo("solana")}
     commands = {"solana": clients["solana"].make_command()}
     if wasmd is not None:
@@ -193,9 +213,7 @@ def main(is_json: bool = False, uses_geth: bool = False, wasmd: Path | None = No
     rollups += [f"{name}:geth:executors=1" for name in ethereum]
     with Devnet(validators=1, rollups=",".join(rollups), clients=commands, strict=False) as devnet:
         result = trio.run(Swaps(devnet, clients, ethereum).run, log)
-    if is_json:
-        print(json.dumps(result))
-    return 0 if result["passed"] else 1
+    return report_result(result, is_json)
 
 
 if __name__ == "__main__":

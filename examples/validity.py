@@ -13,13 +13,13 @@ import json
 import secrets
 import subprocess
 import sys
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import trio
 
+from examples.reporting import Checklist, Log, make_log, report_result
 from sequencer.node.toolkit import build_prover
 from sequencer.sdk import (
     Account,
@@ -34,10 +34,24 @@ from sequencer.sdk import (
 )
 from sequencer.testing import Devnet, wait_until
 
-NORTH, SOUTH = "north", "south"
+NORTH = "north"
+SOUTH = "south"
 FAULTY = ("north-0", "north-1")
-PAYMENTS, SENT, STOLEN = 70, 40, 500
+PAYMENTS = 70
+"""More payments than fit into one batch."""
+SENT = 40
+"""The gold of the honest transfer."""
+STOLEN = 500
+"""The gold of the forged transfer."""
 WAIT_SECONDS = 120
+
+
+class StepCounts(NamedTuple):
+    """How many of a rollup's steps are final, provisional and void."""
+
+    final: int
+    provisional: int
+    void: int
 
 
 def make_devnet() -> Devnet:
@@ -46,82 +60,114 @@ def make_devnet() -> Devnet:
         f"{NORTH}:transfer:executors=3:security=validity:gas_per_second=50000000,"
         f"{SOUTH}:transfer:executors=1:security=validity"
     )
-    return Devnet(
-        1, rollups, byzantine=dict.fromkeys(FAULTY, "forged_transfers"), options=["--durability", "os"], strict=False
-    )
+    byzantine = dict.fromkeys(FAULTY, "forged_transfers")
+    return Devnet(validators=1, rollups=rollups, byzantine=byzantine, options=["--durability", "os"], strict=False)
 
 
 @dataclass
-class Story:
-    """The steps of the example, and the results of their checks."""
+class Scenario:
+    """The steps of the example. Erin and the thief have new accounts, so Bob pays their fees."""
 
     devnet: Devnet
     client: Client
-    log: Callable[[str], object]
-    checks: dict[str, bool] = field(default_factory=dict)
+    log: Log
+    checks: Checklist
+    alice: Account
+    bob: Account
+    erin: Account = field(default_factory=lambda: Account(secrets.token_bytes(32)))
+    thief: Account = field(default_factory=lambda: Account(secrets.token_bytes(32)))
 
-    def check(self, name: str, is_true: bool, text: str) -> None:
-        self.checks[name] = is_true
-        self.log(f"  {'ok' if is_true else 'FAILED':<7}{text}")
-
-    async def run(self) -> None:
-        client, south = self.client, (await self.client.fetch_genesis()).get_rollup_by_name(SOUTH).id
-        accounts = {each.name: Account(each.seed) for each in await client.get_dev_accounts()}
-        alice, bob = accounts["alice"], accounts["bob"]
-        erin, thief = Account(secrets.token_bytes(32)), Account(secrets.token_bytes(32))
-
+    async def send_transfers(self) -> bytes:
+        """Send an honest and a forged transfer to south, and return the id of the forged one's bundle."""
+        south_id = self.client.genesis.get_rollup_by_name(SOUTH).id
         self.log(f"Alice makes {PAYMENTS} payments on {NORTH}, and sends {SENT} gold to Erin on {SOUTH}.")
-        await self._pay_many(alice, bob)
-        honest = await self._pay(NORTH, alice, alice, operation("send", south, "gold", erin.address, SENT))
+        await self._pay_many(self.alice, self.bob)
+        honest = operation("send", south_id, "gold", self.erin.address, SENT)
+        honest_id = await self._pay(NORTH, honest, signer=self.alice, payer=self.alice)
+
         self.log(f"A thief who has no gold sends {STOLEN} to {SOUTH}, and {' and '.join(FAULTY)} certify YES.")
-        forged = await self._pay(NORTH, thief, bob, operation("send", south, "gold", thief.address, STOLEN))
-        steps = [(await client.get_receipt(each)).steps[NORTH] for each in (honest, forged)]
-        is_held = steps == [StepStatus.PROVISIONAL] * 2 and self._get_gold(erin) == self._get_gold(thief) == 0
-        self.check("held", is_held, "both transfers have committed, but are provisional, and neither has arrived")
+        forged = operation("send", south_id, "gold", self.thief.address, STOLEN)
+        forged_id = await self._pay(NORTH, forged, signer=self.thief, payer=self.bob)
 
-        events = await self._prove(NORTH)
-        batches = sum(event.get("event") == "folded" for event in events)
-        self.check("folded", batches > 1 and _list_proofs(events) == [[NORTH]], f"one proof covers {batches} batches")
-        await trio.to_thread.run_sync(wait_until, lambda: self._get_gold(erin) > 0, WAIT_SECONDS, "Erin's gold")
-        self.check("released", self._get_gold(erin) == SENT, f"Erin has received {SENT} gold")
-        is_void = await client.wait_for_steps(forged, WAIT_SECONDS) == {NORTH: StepStatus.VOID}
-        self.check("void", is_void and self._get_gold(thief) == 0, "the thief's step is void, and he has received none")
-        slashed = tuple(each.name for each in await client.get_slashings())
-        self.check("slashed", slashed == FAULTY, "both executors who certified it have lost their bonds")
-
-        self.log(f"\nErin pays Bob on {SOUTH}. Alice pays him on {NORTH} with an escape, which needs no executor.")
-        await self._pay(SOUTH, erin, bob, operation("transfer", "gold", bob.address, SENT))
-        await self._pay(NORTH, alice, alice, operation("transfer", "gold", bob.address, 1), escape=True)
-        events = await self._prove(NORTH, SOUTH)
-        starts = [event["first_segments"] for event in events if event.get("event") == "accepted"]
-        is_one = _list_proofs(events) == [[NORTH, SOUTH]] and starts == [[0, 0]]
-        self.check(
-            "aggregated", is_one, "one proof covers both rollups from the genesis, with both ends of the transfer"
+        receipts = [await self.client.get_receipt(bundle_id) for bundle_id in (honest_id, forged_id)]
+        are_provisional = all(receipt.steps[NORTH] == StepStatus.PROVISIONAL for receipt in receipts)
+        is_held = are_provisional and self._get_gold(self.erin) == self._get_gold(self.thief) == 0
+        self.checks.record(
+            "held", is_held, "both transfers have committed, but are provisional, and neither has arrived"
         )
-        progress = await client.get_security()
-        counts = [(each.final_steps, each.provisional_steps, each.void_steps) for each in progress]
-        self.check("final", counts == [(PAYMENTS + 3, 0, 1), (2, 0, 0)], "all steps are final, and only one is void")
+        return forged_id
+
+    async def prove_north(self, forged_id: bytes) -> None:
+        """Check that a proof of north releases the honest transfer and makes the forged one void."""
+        events = await self._prove(NORTH)
+        batch_count = len(_select_events(events, "folded"))
+        proofs = _select_events(events, "accepted")
+        is_folded = batch_count > 1 and len(proofs) == 1 and proofs[0]["rollups"] == [NORTH]
+        self.checks.record("folded", is_folded, f"one proof covers {batch_count} batches")
+
+        await trio.to_thread.run_sync(wait_until, lambda: self._get_gold(self.erin) > 0, WAIT_SECONDS, "Erin's gold")
+        self.checks.record("released", self._get_gold(self.erin) == SENT, f"Erin has received {SENT} gold")
+
+        steps = await self.client.wait_for_steps(forged_id, WAIT_SECONDS)
+        is_void = steps == {NORTH: StepStatus.VOID} and self._get_gold(self.thief) == 0
+        self.checks.record("void", is_void, "the thief's step is void, and he has received none")
+        slashed = tuple(slashing.name for slashing in await self.client.get_slashings())
+        self.checks.record("slashed", slashed == FAULTY, "both executors who certified it have lost their bonds")
+
+    async def prove_both(self) -> None:
+        """Make one more payment on each rollup, and check that a single proof makes both rollups final."""
+        self.log(f"\nErin pays Bob on {SOUTH}. Alice pays him on {NORTH} with an escape, which needs no executor.")
+        erin_payment = operation("transfer", "gold", self.bob.address, SENT)
+        await self._pay(SOUTH, erin_payment, signer=self.erin, payer=self.bob)
+        alice_payment = operation("transfer", "gold", self.bob.address, 1)
+        await self._pay(NORTH, alice_payment, signer=self.alice, payer=self.alice, escape=True)
+
+        events = await self._prove(NORTH, SOUTH)
+        proofs = _select_events(events, "accepted")
+        is_aggregated = (
+            len(proofs) == 1 and proofs[0]["rollups"] == [NORTH, SOUTH] and proofs[0]["first_segments"] == [0, 0]
+        )
+        self.checks.record(
+            "aggregated",
+            is_aggregated,
+            "one proof covers both rollups from the genesis, with both ends of the transfer",
+        )
+
+        counts = [
+            StepCounts(final=rollup.final_steps, provisional=rollup.provisional_steps, void=rollup.void_steps)
+            for rollup in await self.client.get_security()
+        ]
+        expected = [
+            # North has the first payments, both transfers and Alice's last payment.
+            StepCounts(final=PAYMENTS + 3, provisional=0, void=1),
+            # South has the arrival of the honest transfer, and Erin's payment.
+            StepCounts(final=2, provisional=0, void=0),
+        ]
+        self.checks.record("final", counts == expected, "all steps are final, and only one is void")
 
     def _get_gold(self, account: Account) -> int:
+        """Return an account's gold on south, as that rollup's executor reports it."""
         key = make_balance_key("gold", account.address)
-        return int(self.devnet.call(f"{SOUTH}-0", "seq_getState", WAIT_SECONDS, rollup=SOUTH, key=key)["value"] or 0)
+        state = self.devnet.call(f"{SOUTH}-0", "seq_getState", WAIT_SECONDS, rollup=SOUTH, key=key)
+        return int(state["value"] or 0)
 
     async def _pay_many(self, payer: Account, recipient: Account) -> None:
         """Send the payments as escapes, which need not wait for each other's verdicts."""
         builder = BundleBuilder(self.client.genesis)
         builder.add_leg(NORTH, payer, [operation("transfer", "gold", recipient.address, 1)])
         account = await self.client.get_account(payer.address)
-        sequences = range(account.sequences[0], account.sequences[0] + PAYMENTS)
-        signed = [
-            sign_bundle(builder.build(payer, each, account.height, decide_within=0), [payer]) for each in sequences
-        ]
+        first_sequence = account.sequences[0]
+        signed = []
+        for sequence in range(first_sequence, first_sequence + PAYMENTS):
+            bundle = builder.build(payer, sequence, account.height, decide_within=0)
+            signed.append(sign_bundle(bundle, [payer]))
         await self.client.send_many(signed)
         await self.client.wait_for_final(signed[-1].id, WAIT_SECONDS)
 
     async def _pay(
-        self, rollup: str, signer: Account, payer: Account, payment: Operation, escape: bool = False
+        self, rollup: str, payment: Operation, *, signer: Account, payer: Account, escape: bool = False
     ) -> bytes:
-        """Return the id of a bundle with one payment, once it has committed."""
+        """Send a bundle with one payment. Return its id once it has committed, or raise `RuntimeError` if it aborts."""
         builder = BundleBuilder(self.client.genesis).add_leg(rollup, signer, [payment])
         receipt = await self.client.transact(builder, payer, [signer], escape=escape, seconds=WAIT_SECONDS)
         if receipt.status is not Status.COMMIT:
@@ -135,40 +181,47 @@ class Story:
         arguments += ["--json", "--rpc", self.devnet.get_url("val0"), "--dir", str(self.devnet.directory / "prover")]
         for name in self.devnet.executors:
             arguments += ["--executor", self.devnet.get_url(name)]
-        events, output = [], b""
+        command = [sys.executable, "-m", "sequencer", *arguments]
+        events = []
+        incomplete_line = b""
         async with trio.open_nursery() as nursery:
-            run = partial(trio.run_process, [sys.executable, "-m", "sequencer", *arguments], stdout=subprocess.PIPE)
-            process = await nursery.start(run)
+            process = await nursery.start(partial(trio.run_process, command, stdout=subprocess.PIPE))
             assert isinstance(process, trio.Process)
             assert process.stdout is not None
             async for chunk in process.stdout:
-                *lines, output = (output + chunk).split(b"\n")
+                *lines, incomplete_line = (incomplete_line + chunk).split(b"\n")
                 for line in lines:
-                    events.append(json.loads(line))
-                    self.log(events[-1]["message"])
+                    event = json.loads(line)
+                    self.log(event["message"])
+                    events.append(event)
         return events
 
 
-def _list_proofs(events: list[dict[str, Any]]) -> list[list[str]]:
-    return [event["rollups"] for event in events if event.get("event") == "accepted"]
+def _select_events(events: list[dict[str, Any]], name: str) -> list[dict[str, Any]]:
+    return [event for event in events if event.get("event") == name]
+
+
+async def run(devnet: Devnet, log: Log) -> Checklist:
+    """Send the transfers, run the prover twice, and return the results of the checks."""
+    checks = Checklist(log)
+    async with Client(devnet.list_urls()) as client:
+        await client.fetch_genesis()
+        accounts = {entry.name: Account(entry.seed) for entry in await client.get_dev_accounts()}
+        scenario = Scenario(devnet, client, log, checks, alice=accounts["alice"], bob=accounts["bob"])
+        forged_id = await scenario.send_transfers()
+        await scenario.prove_north(forged_id)
+        await scenario.prove_both()
+    return checks
 
 
 def main(is_json: bool = False) -> int:
     """Run the example and return its exit status."""
-    log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
+    log = make_log(is_json)
     build_prover()
     log(f"Starting a validator and the executors of {NORTH} and {SOUTH}. Two of {NORTH}'s three are dishonest.")
-
-    async def run(devnet: Devnet) -> dict[str, bool]:
-        async with Client(devnet.list_urls()) as client:
-            await (story := Story(devnet, client, log)).run()
-        return story.checks
-
     with make_devnet() as devnet:
-        checks = trio.run(run, devnet)
-    if is_json:
-        print(json.dumps({"passed": all(checks.values()), "checks": checks}))
-    return 0 if all(checks.values()) else 1
+        checks = trio.run(run, devnet, log)
+    return report_result(checks.to_json(), is_json)
 
 
 if __name__ == "__main__":
