@@ -118,7 +118,10 @@ class AddressBook:
         self.version += 1
 
     def _make_room(self, new: Entry) -> bool:
-        """Return whether an entry fits. In a full book, it replaces one that is not known to work."""
+        """Return whether an entry fits. In a full book, it replaces one that is not known to work.
+
+        A public entry does not fit if its source or its subnet has reached its limit.
+        """
         others = [entry for entry in self._list_unpinned() if entry.record.peer_id != new.record.peer_id]
         if new.scope is Scope.PUBLIC:  # All nodes of a private network may share one subnet.
             if sum(entry.source == new.source for entry in others) >= MAX_ENTRIES_PER_SOURCE:

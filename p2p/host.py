@@ -104,7 +104,10 @@ class Host:
     async def dial(
         self, peer: RemoteHost, serve: ConnectionHandler, on_failure: Callable[[str], None] = lambda reason: None
     ) -> bool:
-        """Connect to `peer`, serve the connection until it ends, and return whether it became usable."""
+        """Connect to `peer`, serve the connection until it ends, and return whether it became usable.
+
+        `on_failure` gets the reason for a failure. If the peer's own dial was faster, return False without calling it.
+        """
         connection = None
         reason = "timed out"
         with trio.move_on_after(DIAL_SECONDS) as timeout:

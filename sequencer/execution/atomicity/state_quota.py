@@ -143,7 +143,11 @@ def _is_first_change(system: Journal, arguments: tuple[Argument, ...]) -> bool:
 def check_prepaid_room(
     bundle: Bundle, read_amount: Callable[[str], int], quotas: Quotas, security: SecurityConfig
 ) -> Rejection | None:
-    """Return a rejection if the bundle opens a nonce key or sends a transfer for which the state has no room."""
+    """Return a rejection if the bundle opens a nonce key or sends a transfer for which the state has no room.
+
+    Exits need no room in the system state. That covers a send from a secured rollup, and a funded payer's nonce key 0
+    if the bundle has an exit.
+    """
     for _, destination in bundle.sends:
         if destination not in security.destinations:
             continue  # The operation fails with the true cause, which is that the rollup has no balances.

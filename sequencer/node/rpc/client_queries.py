@@ -74,7 +74,10 @@ class ClientQueries:
         raise RpcError(ErrorCode.UNAVAILABLE, f"{problem}; ask for less, or use another executor")
 
     async def _call(self, method: str, params: list[Any]) -> object:
-        """Return the result of a query, or the `RpcError` that describes its failure."""
+        """Return the result of a query, or the `RpcError` that describes its failure.
+
+        Raise `UnreachableError` if no connection to the client can be made.
+        """
         try:
             return await self._connection.query(method, params)
         except ResponseError as error:

@@ -300,7 +300,10 @@ class Speculation:
         return run
 
     def _predict_status(self, prediction: Prediction, state: SpeculationPass) -> Status:
-        """Predict COMMIT unless a verdict is NO, an awaited rollup is suspended or a dependency aborts (A13, A16)."""
+        """Predict COMMIT unless a verdict is NO, an awaited rollup is suspended or a dependency aborts (A13, A16).
+
+        An item that is no longer pending gives ABORT. A pending escape always gives COMMIT (W3).
+        """
         if prediction.entry.status is not Status.PENDING:
             return Status.ABORT
         if is_escape(prediction.bundle, self._engine.amended_genesis.item_rules.secured_kinds):

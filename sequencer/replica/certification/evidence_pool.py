@@ -195,7 +195,10 @@ class EvidencePool:
             self._add(evidence)
 
     def _verify_and_publish(self, evidence: Evidence) -> list[Effect]:
-        """Store and broadcast locally built evidence if it is new and valid."""
+        """Store and broadcast locally built evidence if it is new and valid.
+
+        If evidence of a peer's votes fails verification, ban that peer instead.
+        """
         # mutant: evidence_dropped.1
         if not self._is_wanted(evidence):
             return []
@@ -259,7 +262,10 @@ class EvidencePool:
         return False
 
     def _report(self, signed: SignedDigest, now: Instant) -> list[Effect]:
-        """Broadcast a suspicious signature once, subject to the rate limit."""
+        """Broadcast a suspicious signature once, subject to the rate limit.
+
+        If the signature is invalid, ban the peer that sent it instead.
+        """
         sent = self._reported.setdefault(signed.signer, deque(maxlen=MAX_REPORTS_PER_WINDOW))
         is_full = len(sent) == MAX_REPORTS_PER_WINDOW and now.mono_ms < sent[0][2] + REPORT_WINDOW_MS
         is_sent = any(entry[:2] == (signed.kind, signed.number) for entry in sent)

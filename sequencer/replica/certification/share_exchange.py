@@ -115,7 +115,10 @@ class ShareExchange:
         self._synced.pop(height, None)
 
     def on_shares(self, peer: ValidatorIndex, message: DecryptionShares, now: Instant) -> bool:
-        """Verify or buffer a member's own shares. Return whether the step loop needs to run."""
+        """Verify or buffer a member's own shares. Return whether the step loop needs to run.
+
+        Shares are dropped if their block is executed, if they are already buffered, or if the member's buffer is full.
+        """
         height = message.height
         size = len(message.shares)
         if self._is_current(height):

@@ -60,7 +60,7 @@ class ForgingServer(Behaviour):
         return replace(message, blocks=self._corrupt_blocks(message.blocks), oldest=oldest)
 
     def _corrupt_snapshot(self, message: SnapshotOffer | SnapshotChunk) -> PeerMessage:
-        """Corrupt a chunk, or the chunk digests, certificate or height in a manifest."""
+        """Corrupt a chunk, or the chunk digests, certificate or height in a manifest. Some offers stay valid."""
         if isinstance(message, SnapshotChunk):
             return replace(message, data=self.rng.choice((b"", message.data[:-1] + b"?", message.data[1:])))
         manifest = message.manifest

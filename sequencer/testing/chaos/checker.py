@@ -587,7 +587,8 @@ class Checker:
     async def _find_unverified(self) -> list[str]:
         """Verify the receipts of a sample of the committed bundles, and describe the first that fails, if any.
 
-        The sample spans the run, so that it covers different committees and upgrades.
+        The sample spans the run, so that it covers different committees and upgrades. Nothing is verified once the run
+        has a violation.
         """
         if self.violations:
             return []

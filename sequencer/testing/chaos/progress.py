@@ -399,7 +399,11 @@ class ProgressMonitor:
 
 
 def _must_answer(endpoint: Endpoint, situation: Situation) -> bool:
-    """Return whether an endpoint is probed. That of a rollup may depend on other nodes, unlike a node's own."""
+    """Return whether an endpoint is probed, which happens only during faults.
+
+    A node's own endpoint must answer if the node is correct. That of a rollup may depend on other nodes, so its node
+    must be connected and the rollup must not be stopped.
+    """
     promises = situation.promises
     if not situation.faults:
         return False

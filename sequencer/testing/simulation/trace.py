@@ -134,7 +134,10 @@ class ActionRecorder(Observer):
 
 
 def _identify(message: PeerMessage) -> tuple[int, bytes]:
-    """Return the view, height or position and the digest of the object that a message concerns."""
+    """Return the view, height or position and the digest of the object that a message concerns.
+
+    A message that concerns no single object gives 0 and no bytes.
+    """
     match message:
         case Vote() | Certificate():
             return message.view, message.digest

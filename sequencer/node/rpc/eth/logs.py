@@ -111,7 +111,7 @@ async def _search_recent_block(chain: EthChain, matcher: LogMatcher, number: int
 
 
 async def get_logs(chain: EthChain, params: api.LogParams) -> list[Json]:
-    """Return all matching logs, or an error if the range is too wide, has too many, or is partly pruned."""
+    """Return all matching logs. Raise an error if the range is invalid, too wide or partly pruned, or has too many."""
     criteria = params.filter
     matcher = LogMatcher(params.filter)
     if criteria.block_hash is not None:

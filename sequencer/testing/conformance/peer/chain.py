@@ -226,7 +226,7 @@ class ScriptedChain:
         return finalization, certificate
 
     def answer(self, request: wire.PeerMessage) -> wire.PeerMessage | None:
-        """Return a correct validator's response, or None if the message needs none."""
+        """Return a correct validator's response, or None if the message needs none or asks for an unknown header."""
         match request:
             case wire.SyncRequest(first, limit):
                 blocks = self.blocks[max(first, 1) - 1 :][:limit]

@@ -75,7 +75,10 @@ class Miner:
         return self.settings, [self._backend.get_latest_state(rollup).root for rollup in rollups]
 
     async def submit(self, item: bytes) -> Accepted | Rejection:
-        """Accept an item, and wait for it if it is mined automatically. Hardhat's tests rely on that wait."""
+        """Accept an item, or return why it is refused.
+
+        Wait up to `MAX_SEND_SECONDS` for a new item if it is mined automatically. Hardhat's tests rely on that wait.
+        """
         bundle = check_mined_item(item, self._node.amended_genesis.item_rules)
         if isinstance(bundle, Rejection):
             return bundle
