@@ -195,7 +195,7 @@ def _add_system_constraints(constraints: Constraints) -> None:
 
 
 def _add_encoding_examples(examples: Examples) -> None:
-    """Add values at the edges of the subset of MessagePack that the protocol allows."""
+    """Add the simplest operations, and values at the edges of the subset of MessagePack that the protocol allows."""
 
     def argument(encoding: str) -> _RawObject:
         """Return the operation `put` with one argument, whose encoding is given in hex."""
@@ -203,6 +203,8 @@ def _add_encoding_examples(examples: Examples) -> None:
 
     type_rule = "objects#encoding.1"
     form_rule = "objects#encoding.2"
+    examples.accept("An operation without arguments", _make_put(), rules="objects#operation")
+    examples.accept("An operation with one small integer", _make_put(7), rules="objects#operation")
     examples.accept("The largest integer", _make_put(U64_MAX), rules=f"{type_rule} {form_rule}")
     largest = _make_put("é" * 64, bytes(1_024), *range(6))
     examples.accept("An operation with arguments of the largest sizes", largest, rules=form_rule)
@@ -310,6 +312,8 @@ def _list_payload_cases() -> list[Case]:
         "an item of 65,537 bytes": encode([b"a", bytes(65_537)]),
     }
     return [
+        Case("An empty array has no items", "objects#batch", {"payload": to_wire([])}),
+        Case("An array of one byte string has one item", "objects#batch", {"payload": to_wire([b"a"])}),
         Case(
             "A well-formed payload has its items, even invalid ones", "objects#batch", {"payload": to_wire([b"a", b""])}
         ),
@@ -399,7 +403,14 @@ def _make_upgrade(*, second_committee_size: int, is_closing: bool = True) -> Gen
 
 
 def _add_valid_features(examples: Examples) -> None:
-    """Add a valid genesis for each optional feature."""
+    """Add a minimal genesis, and then a valid one for each optional feature."""
+    smallest = replace(samples.SMALL_GENESIS, validators=samples.list_validators(1))
+    examples.accept("A genesis with one validator and one rollup", smallest)
+    examples.accept(
+        "A genesis with every kind of rollup",
+        GENESIS,
+        rules="objects#genesis.1 objects#genesis.3 objects#genesis.5 objects#genesis.6 objects#genesis.7",
+    )
     examples.accept(
         "An upgrade whose committees differ from its founders",
         _make_upgrade(second_committee_size=63),
@@ -410,11 +421,6 @@ def _add_valid_features(examples: Examples) -> None:
         "A continuation after a closing block",
         _continue(_with_security(), is_closing=True),
         rules="objects#genesis.19 U3",
-    )
-    examples.accept(
-        "A genesis with every kind of rollup",
-        GENESIS,
-        rules="objects#genesis.1 objects#genesis.3 objects#genesis.5 objects#genesis.6 objects#genesis.7",
     )
     examples.accept("An optimistic rollup", _with_security(), rules="objects#genesis.20 objects#genesis.22")
     examples.accept(

@@ -54,8 +54,8 @@ def _list_encryption_cases() -> Iterator[Case]:
         keys = [to_hex(get_decryption_key(holder)) for holder in holders]
         return Case(name, "H1 H2", given | {"message": to_hex(message), "seed": to_hex(SEED), "secret_keys": keys})
 
-    yield case("Three of four shares decrypt, and one key holds two", holders=HOLDERS, threshold=3, message=MESSAGE)
     yield case("A single share decrypts an empty message", holders=[0], threshold=1, message=b"")
+    yield case("Three of four shares decrypt, and one key holds two", holders=HOLDERS, threshold=3, message=MESSAGE)
 
 
 def _run_verification(given: Json) -> Json:

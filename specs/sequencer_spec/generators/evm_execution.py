@@ -10,6 +10,7 @@ from eth_hash.auto import keccak
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import (
     CURVE_ORDER,
+    LEGACY_TYPE,
     MIN_BASE_FEE,
     PAYER_MARKER_ADDRESS,
     EvmCondition,
@@ -181,6 +182,19 @@ class _Scenario:
             raise AssertionError(f"the statuses are {statuses} in the case: {self._name}")
         is_negative = any(status != "COMMIT" for status in statuses)
         return Case(self._name, self._rules, given | render_results(code_results), is_negative)
+
+
+def _list_simplest_cases() -> Iterator[Case]:
+    """Yield a block without items, one with a transaction, and one with a bundle."""
+    yield _Scenario("An empty block soon after the genesis seals nothing", rules="A33.1").to_case()
+
+    scenario = _Scenario("One transfer commits, and its rollup seals a block", rules="A32.3 A33.1")
+    scenario.send(ON_901)
+    yield scenario.to_case()
+
+    scenario = _Scenario("A bundle commits on both rollups", rules="A32.3 A33.2")
+    scenario.bundle(ON_901, ON_902)
+    yield scenario.to_case()
 
 
 def _make_l1_genesis(**parameters: Any) -> Genesis:
@@ -511,12 +525,8 @@ def _list_execution_cases() -> Iterator[Case]:
         "Transfers of each type burn the base fee and pay the capped priority fee", rules="A32.3 A33.1 A33.2 A34.1"
     )
     scenario.send(tipped)
-    scenario.send(replace(tipped, type=0, nonce=1))
+    scenario.send(replace(tipped, type=LEGACY_TYPE, nonce=1))
     scenario.send(make_transaction(type=1, nonce=2, data=b"\0\1"))
-    yield scenario.to_case()
-
-    scenario = _Scenario("A bundle commits on both rollups", rules="A32.3 A33.2")
-    scenario.bundle(ON_901, ON_902)
     yield scenario.to_case()
 
     scenario = _Scenario(
@@ -714,18 +724,19 @@ def _list_sealing_cases() -> Iterator[Case]:
 
 
 def _list_cases() -> Iterator[Case]:
-    yield _make_inbox_case()
-    yield _make_l1_message_case()
-    yield from _list_plaintext_cases()
-    yield from _list_declared_gas_cases()
-    yield from _list_delegation_cases()
-    yield from _list_base_fee_cases()
-    yield from _list_call_cases()
+    yield from _list_simplest_cases()
     yield from _list_execution_cases()
     yield from _list_admission_cases()
     yield from _list_condition_cases()
     yield from _list_resource_cases()
     yield from _list_sealing_cases()
+    yield from _list_base_fee_cases()
+    yield from _list_delegation_cases()
+    yield from _list_call_cases()
+    yield from _list_plaintext_cases()
+    yield from _list_declared_gas_cases()
+    yield _make_inbox_case()
+    yield _make_l1_message_case()
 
 
 def _list_alias_cases() -> Iterator[Case]:

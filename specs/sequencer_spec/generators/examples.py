@@ -26,10 +26,14 @@ class Examples:
     def __init__(self, rules: str = "") -> None:
         self.valid: list[Example] = []
         self.invalid: list[Example] = []
+        self.sample: Any = None
+        """The valid value from which further cases are derived. It is the first, unless another `is_sample`."""
         self._default_rules = rules
 
-    def accept(self, subject: str, value: Any, *, rules: str = "") -> None:
+    def accept(self, subject: str, value: Any, *, rules: str = "", is_sample: bool = False) -> None:
         """Add a value that the handler must report as valid."""
+        if is_sample or not self.valid:
+            self.sample = value
         self.valid.append(Example(subject, rules or self._default_rules, value))
 
     def reject(self, subject: str, value: Any, *, rules: str = "") -> None:

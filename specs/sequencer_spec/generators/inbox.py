@@ -76,6 +76,8 @@ def _list_cases() -> Iterator[Case]:
     paid = deposit(rollup=1, recipient=fill(2), gwei=5)
     forced = force(b"x")
     each_kind = (paid, forced, checkpoint(epoch=0, height=9), FREEZE)
+    yield case("A block without entries has no range", entries=[])
+    yield case("One deposit is one range", entries=[copies(paid)])
     yield case("One entry of each kind", entries=[copies(entry) for entry in each_kind])
     yield case("A range has at most 64 entries", entries=[copies(paid, count=129)])
     yield case(

@@ -41,12 +41,12 @@ def _list_messages() -> Iterator[Case]:
         parts = [part for piece in rest for part in ([to_hex(encode(SIGNATURE)), 128], [to_hex(piece), 1])]
         return {"stream": stream, "parts": [[to_hex(first), 1], *parts]}
 
+    yield Case("An empty response suits any epoch", "E6", give(messages.Batches(1, ())))
     batch = replace(BATCH, header=replace(BATCH.header, epoch=3))
     yield Case("A response has the epoch of its batches", "E6", give(messages.Batches(1, (batch,))))
     yield Case(
         "A response has the epoch of its headers", "E6", give(messages.BlockHeaders((replace(HEADER, epoch=3),)))
     )
-    yield Case("An empty response suits any epoch", "E6", give(messages.Batches(1, ())))
     largest = replace(FINALIZATION, digest=fill(1), signer_bitmap=b"\xff" * 16, signatures=(SIGNATURE,) * 128)
 
     def make_hello_case(name: str, *, certificates: int, is_valid: bool) -> Case:

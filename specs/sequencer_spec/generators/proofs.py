@@ -65,6 +65,7 @@ from sequencer_spec.types.commitment import (
 from sequencer_spec.types.committee import make_committee
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.item import (
+    INVALID_ITEM_KIND,
     SYSTEM_ITEM_KIND,
     EvmBundle,
     SignedBundle,
@@ -340,7 +341,7 @@ def _add_valid_receipts(examples: Examples, good: Receipt, late: Receipt) -> Non
 
 def _add_receipts_without_position(examples: Examples, good: Receipt, late: Receipt) -> None:
     """Add receipts that prove an outcome, but not where the item was ordered."""
-    bare = replace(good, kind=0, envelope=None, legs=())
+    bare = replace(good, kind=INVALID_ITEM_KIND, envelope=None, legs=())
     examples.accept("A receipt without a position", bare, rules="objects#proof-files.12 objects#proof-files.14")
     examples.reject(
         "A receipt with legs but no position", replace(bare, legs=good.legs), rules="objects#proof-files.12"
@@ -350,7 +351,7 @@ def _add_receipts_without_position(examples: Examples, good: Receipt, late: Rece
     )
     examples.reject(
         "A receipt without a position that starts early",
-        replace(late, kind=0, envelope=None, legs=()),
+        replace(late, kind=INVALID_ITEM_KIND, envelope=None, legs=()),
         rules="objects#proof-files.12",
     )
     examples.reject(
@@ -541,10 +542,12 @@ def _list_absences() -> Examples:
     good = gap(before=3, after=5)
     from_three = {namespace: leaves for namespace, leaves in LEAVES.items() if namespace >= 3}
     examples = Examples()
+    examples.accept("The absence of all namespaces from an empty block", gap(leaves={}), rules="objects#proof-files.21")
     examples.accept(
         "A gap between consecutive entries",
         good,
         rules="objects#proof-files.17 objects#proof-files.18 objects#proof-files.22",
+        is_sample=True,
     )
     examples.accept(
         "A gap before the first entry",
@@ -552,7 +555,6 @@ def _list_absences() -> Examples:
         rules="objects#proof-files.17 objects#proof-files.19",
     )
     examples.accept("A gap after the last entry", gap(before=6), rules="objects#proof-files.17 objects#proof-files.20")
-    examples.accept("The absence of all namespaces from an empty block", gap(leaves={}), rules="objects#proof-files.21")
 
     renamed = replace(_prove_entry(3), namespace=2)
     examples.reject(
@@ -618,10 +620,10 @@ def _list_states() -> Examples:
     root_rule = "objects#proof-files.24"
     good = _prove_state("kv/3")
     examples = Examples(rules=f"{bucket_rule} {root_rule}")
-    examples.accept("A proof through three branches", _prove_state("kv/0", _make_deep_state()))
     examples.accept("A proof of an amount", good)
     examples.accept("A proof of bytes", _prove_state("kv/color"))
     examples.accept("A proof that a key is absent", _prove_state("kv/none"))
+    examples.accept("A proof through three branches", _prove_state("kv/0", _make_deep_state()), is_sample=True)
 
     examples.reject("A value that differs from the bucket's", _prove_state("kv/3", value=9), rules=bucket_rule)
     examples.reject("A claim that a listed key is absent", _prove_state("kv/3", value=None), rules=bucket_rule)
@@ -690,8 +692,17 @@ def _list_effects() -> Examples:
     examples = Examples(
         rules="objects#proof-files.27 objects#proof-files.28 objects#proof-files.29 objects#proof-files.30"
     )
-    examples.accept("A transaction that changed another chain", _prove_effects(_seal(transaction.raw, index=2), remote))
+    examples.accept(
+        "A transaction at whose height the other chain sealed no block",
+        _prove_effects(source),
+        rules="objects#proof-files.28",
+    )
     examples.accept("A transaction that is alone in its blocks", good)
+    examples.accept(
+        "A transaction that changed another chain",
+        _prove_effects(_seal(transaction.raw, index=2), remote),
+        is_sample=True,
+    )
     examples.accept(
         "A transaction at index 130, whose key in the trie has two bytes",
         _prove_effects(_seal(transaction.raw, index=130)),
@@ -700,11 +711,6 @@ def _list_effects() -> Examples:
     examples.accept(
         "A transaction beside an external EVM rollup, whose block the file omits",
         _make_input_with_external_evm(good),
-        rules="objects#proof-files.28",
-    )
-    examples.accept(
-        "A transaction at whose height the other chain sealed no block",
-        _prove_effects(source),
         rules="objects#proof-files.28",
     )
     examples.accept(
@@ -837,7 +843,7 @@ def _list_certificates() -> Examples:
 
 
 def get_sample_file(layout: Any) -> Any:
-    """Return the first valid file of a format."""
+    """Return a typical valid file of a format."""
     if layout is Receipt:
         return prove_outcome(SWAP)
     listers = {
@@ -848,7 +854,7 @@ def get_sample_file(layout: Any) -> Any:
         CertificateFile: _list_certificates,
     }
     examples = listers[layout]()
-    return examples.valid[0].value
+    return examples.sample
 
 
 def _describe_inclusion(proof: InclusionProof | Receipt, _: Genesis) -> Json:
@@ -886,7 +892,8 @@ def _make_handler(
 ) -> Handler:
     """Return the handler of one file format. `describe` returns what a valid file proves, and `facts` documents that.
 
-    An example is a file or a whole input. The first valid file is also tampered with and given longer chains.
+    An example is a file or a whole input. The sample, or the first valid file if the sample is a whole input, is also
+    tampered with and given longer chains.
     """
 
     @samples.report_validity
@@ -898,7 +905,8 @@ def _make_handler(
 
     def list_cases() -> list[Case]:
         examples = list_examples()
-        good = next(example.value for example in examples.valid if isinstance(example.value, layout))
+        candidates = [examples.sample, *(example.value for example in examples.valid)]
+        good = next(value for value in candidates if isinstance(value, layout))
         examples.extend(invalid=list_tamperings("A file", "objects#proof-files", good, f"{layout.__name__}.chain"))
         if layout is not CertificateFile:
             add_longer_chains(examples, good, is_complete=layout is Receipt)
@@ -954,12 +962,13 @@ def _list_data_cases() -> list[Case]:
     prove = partial(_prove_data, receipts=abort_receipts + commit_receipts)
 
     examples = Examples(rules=root_rule)
+    examples.accept("A proof that nothing was published", prove(receipts=[]))
+    examples.accept("A proof of one committed bundle", prove(committed, receipts=commit_receipts))
     examples.accept(
         "A proof of one aborted and one committed bundle",
         prove(aborted, committed),
         rules=f"{entry_rule} {id_rule} {root_rule}",
     )
-    examples.accept("A proof that nothing was published", prove(receipts=[]))
     examples.reject("A proof for another rollup", prove(aborted, committed, rollup=ALPHA), rules=entry_rule)
     examples.reject("A proof with a forged empty receipt root", prove(receipt_root=EMPTY_ROOT), rules=entry_rule)
     shortened = replace(committed, legs=(transfer.digest, replace(post, entries=(b"first",))))

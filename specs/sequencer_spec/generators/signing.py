@@ -8,6 +8,7 @@ from nacl.bindings import crypto_core_ed25519_add, crypto_scalarmult_ed25519_bas
 
 from sequencer_spec.encoding import U64_MAX, decode, encode, require
 from sequencer_spec.ethereum import EvmCondition, EvmTerms, Transaction, compute_binding
+from sequencer_spec.execution.evm.items import ConditionKind
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, list_certificate_rows
@@ -106,7 +107,7 @@ def _list_binding_cases() -> list[Case]:
     second = {**first, "chain_id": 902, "nonce": str(U64_MAX - 1), "value": str(2**256 - 1), "data": "0xa9059cbb00"}
     storage = {
         "chain_id": 901,
-        "kind": 5,
+        "kind": ConditionKind.STORAGE.value,
         "value": to_hex(fill(1)),
         "address": "0x" + "cc" * 20,
         "slot": to_hex(fill(2)),
@@ -118,13 +119,15 @@ def _list_binding_cases() -> list[Case]:
         "legs": [first, second],
     }
     changes: dict[str, Json] = {
+        "A bundle of one leg has a binding": {"legs": [first]},
         "Two legs without conditions have an extra of zero": {},
         "The order of the legs changes the binding": {"legs": [second, first]},
-        "A bundle of one leg has a binding": {"legs": [first]},
         "A contract creation has an empty recipient": {"legs": [{**first, "to": "0x", "data": "0x6000"}, second]},
         "The deadline changes the binding": {"valid_until": str(U64_MAX)},
         "The network changes the binding": {"network_id": to_hex(fill(1))},
-        "Conditions are hashed into extra": {"conditions": [storage, {**storage, "chain_id": 902, "kind": 6}]},
+        "Conditions are hashed into extra": {
+            "conditions": [storage, {**storage, "chain_id": 902, "kind": ConditionKind.BALANCE.value}]
+        },
     }
     return [Case(name, "A30", {**base, **change}) for name, change in changes.items()]
 

@@ -108,9 +108,10 @@ def _list_tree_proof_cases() -> list[Case]:
     entries = tuple(_make_state(9).items())
     ((bitmap, digests),) = good.levels
     examples = Examples(rules="objects#state-tree.1")
+    examples.accept("A proof of absence from the empty state", _make_bucket())
+    examples.accept("A proof of the only key of a state", _make_bucket(("kv/0", 1)))
     examples.accept("A proof of a present key", good)
     examples.accept("A proof of absence that ends in an empty subtree", replace(good, entries=()))
-    examples.accept("A proof of absence from the empty state", _make_bucket())
     examples.accept("A bucket of eight entries at depth 0", _make_bucket(*entries[:8]))
     examples.accept("A bucket of nine entries at depth 64", _make_bucket(*entries, depth=64))
 
@@ -171,6 +172,8 @@ def _list_state_updates() -> Iterator[Case]:
         return Case(name, "objects#state-tree", {"updates": updates})
 
     keys = list(_make_state(400))
+    yield case("An empty update leaves the state empty", updates=[write([])])
+    yield case("Deleting the only key empties the state again", updates=[write(keys[:1]), delete(keys[:1])])
     yield case(
         "A bucket splits at nine entries and joins at eight",
         updates=[write(keys[:8]), write(keys[:9]), delete(keys[:1])],
@@ -213,7 +216,9 @@ def _list_claim_updates() -> list[Case]:
         for number in range(1, 31)
     ]
     removals = [claim[:CLAIM_KEY_BYTES] for claim in claims]
-    histories = {
+    histories: dict[str, list[list[bytes]]] = {
+        "An empty update leaves the tree empty": [[]],
+        "Removing the only claim empties the tree again": [claims[:1], removals[:1]],
         "A page splits at 15 claims and joins at 14": [claims[:14], claims[14:15], removals[:1]],
         "A branch forgets a child that becomes empty": [claims, removals[:15], removals[15:]],
     }

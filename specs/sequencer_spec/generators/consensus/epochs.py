@@ -33,13 +33,6 @@ def _notarize_closing(scenario: Scenario, *, view: int = 1) -> BlockHeader:
 
 def _add_closing_blocks(suite: Suite) -> None:
     """Add cases for which block closes the epoch."""
-    scenario = suite.case("A validator that cannot reach its L1 votes and proposes", "B7.1", leads=2, has_l1=True)
-    block = scenario.propose_block(view=1)
-    scenario.expect("notarize")
-    scenario.certify(NOTARIZE, block)
-    scenario.expect("finalize")
-    scenario.wait(500)
-    scenario.expect_block(parent_view=1)
 
     def add_vote(subject: str, *, offset_ms: int, flags: int, vote: str) -> None:
         name = f"A block {subject} gets a {vote} vote"
@@ -72,6 +65,14 @@ def _add_closing_blocks(suite: Suite) -> None:
     scenario.expect_silence()
     scenario.commit(time_ms=scenario.root.time_ms + EPOCH_MS, flags=FLAG_CLOSING)
     scenario.expect("commitment_vote")
+
+    scenario = suite.case("A validator that cannot reach its L1 votes and proposes", "B7.1", leads=2, has_l1=True)
+    block = scenario.propose_block(view=1)
+    scenario.expect("notarize")
+    scenario.certify(NOTARIZE, block)
+    scenario.expect("finalize")
+    scenario.wait(500)
+    scenario.expect_block(parent_view=1)
 
 
 def _add_suffix_blocks(suite: Suite) -> None:

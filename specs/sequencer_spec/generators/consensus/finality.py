@@ -109,6 +109,8 @@ def _list_finality() -> Iterator[Case]:
 
 def _list_finalizations() -> Iterator[Case]:
     """Yield cases in which finalizations extend the chain, also after a restart or a snapshot."""
+    yield _make_case("A header alone makes no block final", "C4", steps=[_headers(1)], is_negative=True)
+    yield _make_case("A header and its finalization make a block final", "C4", steps=[_headers(1), _finalize(1)])
     yield _make_case(
         "Blocks become final when the last header arrives, with their own finalizations",
         "C4",

@@ -11,8 +11,12 @@ from sequencer_spec.draws.functions import draw_batch_order, draw_leader_schedul
 from sequencer_spec.encoding import decode
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill, to_wire
+from sequencer_spec.types.attestation import RootAttestation, VerdictList
 from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.committee import Committee, Validator
+from sequencer_spec.types.inbox import InboxItem
+from sequencer_spec.types.item import SYSTEM_ITEM_KIND, SignedBundle
+from sequencer_spec.types.staking import ACCUSATION_KIND
 
 
 def _read_committee(given: Json) -> Committee:
@@ -181,7 +185,9 @@ def _list_throttling() -> Iterator[Case]:
     """Yield cases for lane 1 in a spam window of the heights 5 to 68."""
     chain = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32}
 
-    def items(count: int, rejection: str | None = None, *, kind: int = 1, lane: int = 1, height: int = 50) -> Json:
+    def items(
+        count: int, rejection: str | None = None, *, kind: int = SignedBundle.KIND, lane: int = 1, height: int = 50
+    ) -> Json:
         return {"height": height, "lane": lane, "kind": kind, "rejection": rejection, "count": count}
 
     def case(name: str, *ordered: Json, **changes: int) -> Case:
@@ -197,6 +203,9 @@ def _list_throttling() -> Iterator[Case]:
         }
         return Case(name, "L9.1 L9.3", given)
 
+    yield case("An empty window throttles no lane")
+    yield case("One admitted bundle does not throttle its lane", items(1))
+    yield case("One expired bundle alone throttles its lane", items(1, "EXPIRED"))
     yield case("One useless item in ten does not throttle a lane", items(9), items(1, "EXPIRED"))
     yield case("One useless item in nine throttles a lane", items(8), items(1, "EXPIRED"), items(50, lane=0))
     yield case("Spam at the first height of the window throttles a lane", items(1, "EXPIRED", height=5))
@@ -207,29 +216,37 @@ def _list_throttling() -> Iterator[Case]:
         items(1, "EXPIRED", height=69),
     )
 
-    effective = items(1, kind=2, lane=0)
+    effective = items(1, kind=VerdictList.KIND, lane=0)
     yield case(
         "Redundancy within the allowance does not throttle a lane",
         effective,
-        items(1, "DUPLICATE", kind=2),
-        items(1, "STALE", kind=4),
+        items(1, "DUPLICATE", kind=VerdictList.KIND),
+        items(1, "STALE", kind=RootAttestation.KIND),
     )
     yield case(
         "A redundant range or accusation within the allowance does not throttle a lane",
-        items(1, kind=9, lane=0),
-        items(1, "STALE", kind=8),
-        items(1, "DUPLICATE", kind=9),
+        items(1, kind=ACCUSATION_KIND, lane=0),
+        items(1, "STALE", kind=InboxItem.KIND),
+        items(1, "DUPLICATE", kind=ACCUSATION_KIND),
     )
-    yield case("Redundancy beyond the allowance throttles a lane", effective, items(3, "STALE", kind=2))
-    yield case("A forged certificate is not exempt and throttles a lane", effective, items(1, "BAD_SIGNATURE", kind=2))
+    yield case("Redundancy beyond the allowance throttles a lane", effective, items(3, "STALE", kind=VerdictList.KIND))
+    yield case(
+        "A forged certificate is not exempt and throttles a lane",
+        effective,
+        items(1, "BAD_SIGNATURE", kind=VerdictList.KIND),
+    )
     yield case(
         "Displacement of encrypted bundles within the allowance does not throttle a lane",
-        items(2, kind=6, lane=0),
-        items(1, "DECRYPTION_FULL", kind=6),
-        items(1, "GAS_FULL", kind=6),
-        items(1, "SEQUENCE_GAP", kind=6),
+        items(2, kind=SYSTEM_ITEM_KIND, lane=0),
+        items(1, "DECRYPTION_FULL", kind=SYSTEM_ITEM_KIND),
+        items(1, "GAS_FULL", kind=SYSTEM_ITEM_KIND),
+        items(1, "SEQUENCE_GAP", kind=SYSTEM_ITEM_KIND),
     )
-    yield case("Displacement beyond the allowance throttles a lane", effective, items(3, "DECRYPTION_FULL", kind=6))
+    yield case(
+        "Displacement beyond the allowance throttles a lane",
+        effective,
+        items(3, "DECRYPTION_FULL", kind=SYSTEM_ITEM_KIND),
+    )
     yield case("A sequence gap of a plain bundle throttles a lane", effective, items(1, "SEQUENCE_GAP"))
 
     yield case("Spam in the previous epoch does not throttle a lane", items(1, "EXPIRED", height=50), epoch_start=50)

@@ -39,6 +39,8 @@ def _list_backoffs() -> Iterator[Case]:
         given = {"validators": validators, "unfinalized": unfinalized, "finalizations": finalizations}
         return Case(name, "T1.1 T6", given, is_negative)
 
+    yield case("An empty list of finalizations has no timeouts")
+    yield case("A prompt finalization keeps the timeout of 300 ms", finalize(latency_ms=10))
     yield case(
         "The timeout of a large committee grows every 4 views",
         finalize(nullified=3, latency_ms=900),
@@ -109,6 +111,8 @@ def _list_penalties() -> Iterator[Case]:
     def case(name: str, reports: list[Json], *, is_negative: bool = False) -> Case:
         return Case(name, "L8", {"validators": 4, "reports": reports}, is_negative)
 
+    yield case("An empty list of reports has no penalties", [])
+    yield case("A lane that is late once is penalized for 64 blocks", late_at(0))
     yield case("Penalties double from 64 up to 4,096 blocks", late_at(0, 64, 192, 448, 960, 1_984, 4_032, 8_128))
     yield case("An offence during a penalty has no effect", late_at(0, 63), is_negative=True)
     yield case("A penalty is remembered until a period of its own length has passed", late_at(0, 127))
@@ -169,6 +173,8 @@ def _list_batching() -> Iterator[Case]:
         return Case(name, rules, {"validators": validators, "parameters": parameters, "steps": steps}, is_negative)
 
     small = {"items": [10]}
+    yield case("No batch is created without items", "L1", {"items": []}, is_negative=True)
+    yield case("The first item forms a batch at once", "L1", small)
     yield case(
         "Waiting items close a batch at once when they reach the target",
         "L1 O5.1",

@@ -23,6 +23,11 @@ ADMISSION = Suite()
 LIMITS = Suite(has_executors=True)
 
 
+@ADMISSION.case("a signed and funded bundle of one leg is admitted", "A3")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(ALPHA))
+
+
 @ADMISSION.case("bytes that are no item are inadmissible, and execution continues", "A3.2 A4.1 A4.2 A4.3")
 def _(scenario: Scenario) -> None:
     invalid_msgpack = b"\xc1"

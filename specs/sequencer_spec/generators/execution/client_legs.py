@@ -56,6 +56,11 @@ def _read_cursor(scenario: Scenario) -> Cursor:
 CLIENT_LEGS = Suite(_make_genesis, executes=LEDGER)
 
 
+@CLIENT_LEGS.case("a bundle of one client leg commits", "A58.1")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(execute())
+
+
 @CLIENT_LEGS.case("a client leg has only transactions and their declared gas", "A58.1")
 def _(scenario: Scenario) -> None:
     valid = execute()

@@ -13,7 +13,7 @@ from typing import Any
 from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.ethereum import MIN_BASE_FEE, PAYER_MARKER_ADDRESS, EvmCondition, Transaction
+from sequencer_spec.ethereum import LEGACY_TYPE, MIN_BASE_FEE, PAYER_MARKER_ADDRESS, EvmCondition, Transaction
 from sequencer_spec.execution.evm.items import ConditionKind
 from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.execution.evm.snapshots import get_log
@@ -106,6 +106,11 @@ def _impersonate(sender: bytes, **changes: Any) -> Transaction:
     return replace(pay(ONE, r=int.from_bytes(sender)), **changes)
 
 
+@DEVELOPMENT.case("a transaction commits without any test control", "A43.1")
+def _(scenario: Scenario) -> None:
+    transact(scenario, pay(ONE))
+
+
 @DEVELOPMENT.case("an idle rollup seals blocks only with its call group or at a mining interval", "A43.1")
 def _(scenario: Scenario) -> None:
     scenario.advance(4)
@@ -174,7 +179,7 @@ def _(scenario: Scenario) -> None:
 
 def _send_without_chain_id(scenario: Scenario, expect: str) -> None:
     """Add such a transaction without conditions, which always fails, and then once for each rollup."""
-    unprotected = replace(pay(ONE), type=0, chain_id=None, priority_fee=pay(ONE).max_fee)
+    unprotected = replace(pay(ONE), type=LEGACY_TYPE, chain_id=None, priority_fee=pay(ONE).max_fee)
     transact(scenario, unprotected, expect="WRONG_CHAIN")
     transact(scenario, unprotected, _require_time(TWO, 0), _require_time(ONE, 0), expect=expect)
     transact(scenario, unprotected, _require_time(ONE, 0), expect=expect)

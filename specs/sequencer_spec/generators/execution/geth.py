@@ -17,6 +17,12 @@ def _publish(scenario: Scenario, nonce: int, gas: int = 50_000) -> None:
     scenario.bundle(make_plain_leg(pay(GETH, nonce, gas=gas), rollup=GETH))
 
 
+@GETH_BLOCKS.case("a plain wrapper with one payment commits", "A38")
+def _(scenario: Scenario) -> None:
+    _publish(scenario, nonce=0)
+    scenario.advance()
+
+
 @GETH_BLOCKS.case("a block takes the items of its second, and is sealed once they are decided", "A38.1 A49.1")
 def _(scenario: Scenario) -> None:
     _publish(scenario, nonce=0)

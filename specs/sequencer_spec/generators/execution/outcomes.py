@@ -129,19 +129,19 @@ def _(scenario: Scenario) -> None:
 # External rollups
 
 
+@EXTERNAL.case("a partly external bundle has no effect until a YES is certified", "A8.1 A9.7 A11.4 A11.5 A17.2 A17.3")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.hold(at=3)
+    scenario.advance(2)
+    scenario.yes(bundle)
+
+
 @EXTERNAL.case("entries are published in the order of the decisions", "A23.1")
 def _(scenario: Scenario) -> None:
     waiting = scenario.bundle(leg(FEED, entries=[b"ordered first"]), put(DELTA))
     scenario.advance()
     scenario.bundle(leg(FEED, entries=[b"decided first"]))
     scenario.yes(waiting)
-
-
-@EXTERNAL.case("a partly external bundle has no effect until a YES is certified", "A8.1 A9.7 A11.4 A11.5 A17.2 A17.3")
-def _(scenario: Scenario) -> None:
-    bundle = scenario.hold(at=3)
-    scenario.advance(2)
-    scenario.yes(bundle)
 
 
 @EXTERNAL.case("a re-evaluation that leaves a bundle undecided has no effect", "A11.4 A8.11")
@@ -380,6 +380,12 @@ def _(scenario: Scenario) -> None:
 
 
 # Certificates
+
+
+@CERTIFICATES.case("one certified YES commits a bundle of one leg", "A9")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(put(DELTA))
+    scenario.yes(bundle)
 
 
 @CERTIFICATES.case("a verdict counts only for the inputs that it assumes", "A9.5 A15")

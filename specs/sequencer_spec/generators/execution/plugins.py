@@ -32,6 +32,11 @@ def _run(scenario: Scenario, *operations: Operation, expect: str = "COMMIT") -> 
     scenario.bundle(put(BETA), leg(ALPHA, *operations), expect=expect)
 
 
+@PLUGINS.case("an operation of a plug-in writes a key", "A40")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(leg(ALPHA, op("write", "kv/a", 1)))
+
+
 @PLUGINS.case("a node needs no plug-in of an external rollup, not even to deliver to it", "A40.2")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)), put(DELTA))

@@ -51,6 +51,11 @@ def _continue(
     scenario.upgrade(genesis)
 
 
+@UPGRADES.case("a recovery continues an empty chain with one new validator", "U4.1")
+def _(scenario: Scenario) -> None:
+    _continue(scenario)
+
+
 @UPGRADES.case("new validators keep or get their stakes, and old ones unbond", "U4.1 U4.2", epoch_ms=1_000, **_STAKING)
 def _(scenario: Scenario) -> None:
     scenario.advance(2)

@@ -109,6 +109,12 @@ def _submit(scenario: Scenario, proof: ValidityProof, *, final_segments: dict[Ro
         assert scenario.state.proven[rollup].final == count
 
 
+@VALIDITY.case("one payment commits with a certified YES", "Z1.1")
+def _(scenario: Scenario) -> None:
+    payment = scenario.bundle(PAY)
+    scenario.yes(payment)
+
+
 @VALIDITY.case("a bundle that is not one payment is inadmissible", "Z1.1")
 def _(scenario: Scenario) -> None:
     transfer = PAY.operations[0]

@@ -11,6 +11,7 @@ from eth_hash.auto import keccak
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import (
     CURVE_ORDER,
+    LEGACY_TYPE,
     MARKER_ADDRESS,
     MIN_BASE_FEE,
     PAYER_MARKER_ADDRESS,
@@ -208,7 +209,7 @@ def list_bad_entries(rollup: RollupId) -> list[BadEntry]:
             data=sign_payment(to=b"", data=bytes(49_153), gas=2_000_000),
         ),
         BadEntry("another chain id", reason="WRONG_CHAIN", data=sign_payment(chain_id=get_chain_id(ONE))),
-        BadEntry("no chain id", reason="WRONG_CHAIN", data=sign_payment(type=0, chain_id=None)),
+        BadEntry("no chain id", reason="WRONG_CHAIN", data=sign_payment(type=LEGACY_TYPE, chain_id=None)),
         BadEntry("the courier as the sender", reason="BAD_SIGNATURE", data=from_courier.raw),
         BadEntry("a bundle marker", reason="BAD_BINDING", data=sign_marked(MARKER_ADDRESS)),
         BadEntry("a payer marker", reason="BAD_BINDING", data=sign_marked(PAYER_MARKER_ADDRESS)),
@@ -287,6 +288,11 @@ def _refuse(scenario: Scenario, legs: Sequence[Leg], reason: str = "INVALID_WRAP
 
 
 WRAPPERS = Suite(make_ethereum_genesis, executes=REMOTE)
+
+
+@WRAPPERS.case("a plain wrapper with one payment commits without a verdict", "A47.3")
+def _(scenario: Scenario) -> None:
+    publish(scenario, pay(REMOTE))
 
 
 @WRAPPERS.case("a leg must have the format of its rollup, and kind 7 is the only form of embedded legs", "A36.1")

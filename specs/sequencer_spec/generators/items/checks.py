@@ -8,6 +8,7 @@ from typing import Any
 from sequencer_spec.encoding import U64_MAX, encode
 from sequencer_spec.ethereum import (
     CURVE_ORDER,
+    LEGACY_TYPE,
     MARKER_ADDRESS,
     MIN_BASE_FEE,
     PAYER_MARKER_ADDRESS,
@@ -15,6 +16,7 @@ from sequencer_spec.ethereum import (
     EvmTerms,
     Transaction,
 )
+from sequencer_spec.execution.evm.items import ConditionKind
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows
@@ -396,7 +398,7 @@ BY_ALICE = make_transaction()
 BY_BOB = make_transaction("bob", chain_id=902)
 TOO_HEAVY = replace(BY_BOB, gas=2**24 + 1 - BY_ALICE.gas)
 """Together with `BY_ALICE`, it has one gas more than an item may have."""
-CONDITION = EvmCondition(chain_id=902, kind=4, value=(1_900_000_000).to_bytes(32))
+CONDITION = EvmCondition(chain_id=902, kind=ConditionKind.MAX_TIMESTAMP.value, value=(1_900_000_000).to_bytes(32))
 CONDITIONAL_TERMS = replace(TERMS, conditions=(CONDITION,))
 INITCODE = b"\0\1" * 17
 CALLDATA = b"\0\1" * 10
@@ -437,7 +439,7 @@ def _list_accepted_transactions() -> Iterator[Case]:
     case = partial(_case, reason=None, rules="A29.1")
     yield case("A plain transaction of type 2", _send(gas=21_000), rules="A29.1 A30.2")
     yield case("A plain transaction of type 1", _send(type=1, access_list=((bytes(20), (fill(1),)),)))
-    yield case("A legacy transaction with a chain id", _send(type=0))
+    yield case("A legacy transaction with a chain id", _send(type=LEGACY_TYPE))
     yield case("A creation with exactly its intrinsic gas", _send(to=b"", data=INITCODE, gas=53_344))
     yield case("A transaction of type 4 with exactly its intrinsic gas", _delegate(authorization, gas=46_000))
     yield case("An authorization with an invalid signature", _delegate(authorization._replace(y_parity=255)))
@@ -471,7 +473,7 @@ def _list_accepted_transactions() -> Iterator[Case]:
 def _list_malformed_transactions() -> Iterator[Case]:
     """Yield items with a wrong encoding, a field beyond its limit, or too little gas."""
     plain = sign_as_sender(BY_ALICE)
-    legacy = sign_as_sender(make_transaction(type=0))
+    legacy = sign_as_sender(make_transaction(type=LEGACY_TYPE))
     bound, _ = bind(TERMS, BY_ALICE, BY_BOB)
     case = partial(_case, reason="MALFORMED", rules="A29.1")
     yield case("An item without transactions", _wrap(), rules="A29")
@@ -521,7 +523,7 @@ def _list_unsuitable_transactions() -> Iterator[Case]:
     """Yield well-formed items with a wrong chain, too much gas or too low a fee. A29.2 orders these checks."""
     geth_conditions = (CONDITION._replace(chain_id=903),)
     case = partial(_case, reason="WRONG_CHAIN")
-    yield case("A legacy transaction without a chain id", _send(type=0, chain_id=None), rules="A29.1")
+    yield case("A legacy transaction without a chain id", _send(type=LEGACY_TYPE, chain_id=None), rules="A29.1")
     yield case("A transaction for a geth rollup", _send(chain_id=903), rules="A29.1")
     yield case("An oversized transaction for an unknown chain", _send(chain_id=1, gas=2**24 + 1), rules="A29.2")
     item = _wrap(sign_as_sender(BY_ALICE), terms=replace(TERMS, conditions=geth_conditions))

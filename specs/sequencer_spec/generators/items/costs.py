@@ -38,6 +38,8 @@ def _list_bundles() -> Iterator[Case]:
     def case(name: str, *, rules: str, legs: list[Leg], genesis: Genesis = unsecured) -> Case:
         return Case(name, rules, {"genesis": to_wire(genesis), "bundle": to_wire(samples.make_bundle(*legs))})
 
+    yield case("A bundle of one empty leg uses no priced resource", rules="A3 A54", legs=[leg(ALPHA)])
+    yield case("A bundle of one small write has no excess size", rules="A3", legs=[leg(ALPHA, op("set", "kv/a", 1))])
     large = leg(ALPHA, HeightWindow(1, 9), *[op("set", "kv/a", bytes(1_024))] * 4, access={"kv/a": READ})
     yield case("Each element of a leg adds to the excess size", rules="A3", legs=[large])
     wrapped = leg(REMOTE, op("transact", 50_000), entries=[b"?"])

@@ -8,7 +8,8 @@ from typing import Any
 import rlp
 
 from sequencer_spec.encoding import decode, encode
-from sequencer_spec.ethereum import CURVE_ORDER, EvmCondition, EvmTerms, Transaction
+from sequencer_spec.ethereum import CURVE_ORDER, LEGACY_TYPE, EvmCondition, EvmTerms, Transaction
+from sequencer_spec.execution.evm.items import ConditionKind
 from sequencer_spec.generators import inbox, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.encrypted_bundles import make_outer
@@ -104,7 +105,7 @@ def _list_transaction_cases() -> Iterator[Case]:
 
     accepted = {
         "A nonce of 2^64 - 2": _raw(nonce=2**64 - 2),
-        "A legacy transaction of over 255 bytes": _raw(type=0, data=bytes(300)),
+        "A legacy transaction of over 255 bytes": _raw(type=LEGACY_TYPE, data=bytes(300)),
         "A value of 128": _raw(value=128),
         "A call with 49,153 bytes of data": _raw(data=bytes(49_153), gas=2_000_000),
         "The greatest s": replace(signed, s=CURVE_ORDER // 2).raw,
@@ -136,7 +137,7 @@ def _list_transaction_cases() -> Iterator[Case]:
     for subject, raw in malformed.items():
         yield _case(subject, _plain(raw), rules="A29.1", reason="MALFORMED")
     for nonce in range(4):  # Both parities occur.
-        item = _plain(_raw(type=0, chain_id=0, nonce=nonce))
+        item = _plain(_raw(type=LEGACY_TYPE, chain_id=0, nonce=nonce))
         yield _case(f"A legacy transaction for chain 0 with nonce {nonce}", item, rules="A29.1", reason="WRONG_CHAIN")
 
 
@@ -164,11 +165,15 @@ def _list_development_cases() -> Iterator[Case]:
     signed = sign_as_sender(make_transaction())
     yield case("an impersonated sender of 2^160", _plain(replace(signed, v=0, r=2**160, s=0).raw), reason="MALFORMED")
     yield case("a false signature with a small r", _plain(replace(signed, v=0, r=5).raw), reason="MALFORMED")
-    condition = EvmCondition(chain_id=901, kind=4, value=fill(0xFF))
+    condition = EvmCondition(chain_id=901, kind=ConditionKind.MAX_TIMESTAMP.value, value=fill(0xFF))
     yield case(
         "a transaction for chain 1 with a condition on 901", _plain(_raw(chain_id=1), condition), reason="WRONG_CHAIN"
     )
-    unprotected = (EvmBundle.KIND, EvmTerms(valid_until=1, conditions=(condition,)), [_raw(type=0, chain_id=None)])
+    unprotected = (
+        EvmBundle.KIND,
+        EvmTerms(valid_until=1, conditions=(condition,)),
+        [_raw(type=LEGACY_TYPE, chain_id=None)],
+    )
     yield case("a leg without a chain id", unprotected, reason="WRONG_CHAIN")
     cheap_legs = bind_legs(_DEVELOPMENT, make_transaction(), make_transaction(chain_id=902, max_fee=1))
     yield case("a fee of 1 wei on an external rollup", _sign(*cheap_legs, genesis=_DEVELOPMENT), reason="UNDERPRICED")

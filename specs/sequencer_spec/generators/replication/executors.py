@@ -54,7 +54,12 @@ def _read(rollup: int) -> Leg:
 
 
 def _add_predicted_writes(suite: Suite) -> None:
-    """Add cases in which a bundle is affordable only if an earlier one is predicted to abort."""
+    """Add cases in which a bundle is affordable by itself, or only if an earlier one is predicted to abort."""
+    scenario = suite.case("A single affordable bundle gets a YES", "A14.1", RollupScenario("verdict"))
+    only = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    scenario.expect_verdicts(yes=[only])
+
     for kind, changes in {"an external": {}, "a secured": OPTIMISTIC}.items():
         name = f"Each verdict on {kind} rollup sees the writes of the predicted commits alone"
         scenario = suite.case(name, "A9.3 A9.4 A14.1 A14.4 A14.5", RollupScenario("verdict", own=changes))

@@ -157,7 +157,11 @@ def _make_deposits(network: Network, rollup: int) -> bytes:
 
 
 def _add_predecessors(suite: Suite) -> None:
-    """Add cases in which the predecessors of a bundle are late, replaced or expired."""
+    """Add cases in which a bundle has no predecessors, or late, replaced or expired ones."""
+    network = Network()
+    scenario = suite.case("A single bundle is batched", "I13.2", _start(network))
+    _resend(scenario, _make_items(network, 1))
+
     name = "Bundles that arrive out of order are batched once their predecessors have run"
     network = Network()
     scenario = suite.case(name, "I13.2", _start(network))

@@ -33,7 +33,8 @@ CLAIMS = (
 
 
 def list_cases() -> Iterator[Case]:
-    """Yield the cases in the order of the rules."""
+    """Yield the simplest cases, and then the others in the order of the rules."""
+    yield from _list_simplest_cases()
     yield from _list_digest_cases()
     yield from _list_checkpoint_cases()
     yield from _list_quorum_cases()
@@ -45,6 +46,17 @@ def list_cases() -> Iterator[Case]:
     yield from _list_exit_cases()
     yield from _list_refund_cases()
     yield from _list_handover_cases()
+
+
+def _list_simplest_cases() -> Iterator[Case]:
+    """Yield cases with one successful call."""
+    scenario = Scenario("A first checkpoint without entries or claims is accepted", rules="B1.1")
+    scenario.post()
+    yield scenario.to_case()
+
+    scenario = Scenario("One deposit becomes the first entry of the inbox", rules="B3.1")
+    scenario.deposit(gwei=100)
+    yield scenario.to_case()
 
 
 def _change(value: Any) -> Any:

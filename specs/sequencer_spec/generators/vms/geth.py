@@ -240,6 +240,9 @@ def _list_failure_cases() -> Iterator[Case]:
 
 
 def _list_cases() -> Iterator[Case]:
+    yield _make_case("A block without wrappers has no transactions", wrapped=[], codes=[])
+    payment = wrappers.make_plain_leg(pay(GETH), rollup=GETH)
+    yield _make_case("A plain wrapper adds its one payment", wrapped=[[payment]], codes=[_ACCEPTED])
     yield from _list_invalid_transaction_cases()
     yield from _list_bundle_cases()
     yield from _list_advance_cases()

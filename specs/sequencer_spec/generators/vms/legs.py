@@ -47,6 +47,11 @@ def _make_unusual_genesis(**options: Any) -> Genesis:
     return replace(genesis, rollups=(genesis.get_rollup(ALPHA), make_rollup(BETA, "beta", "amm", state)))
 
 
+@LEGS.case("a leg without operations commits", "A4")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(leg(BETA))
+
+
 @LEGS.case("every operation refuses a surplus argument", "A4")
 def _(scenario: Scenario) -> None:
     for operation in (

@@ -46,6 +46,12 @@ STEPS = Suite(make_secured_genesis, executes=DELTA)
 # Steps
 
 
+@STEPS.case("a committed bundle becomes the first step", "W2.2")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(put(DELTA))
+    scenario.yes(bundle)
+
+
 @STEPS.case("items with disjoint keys wait for each other, and become steps in order", "W2.1 W2.2 W2.3 W5.4 W6.1")
 def _(scenario: Scenario) -> None:
     first = scenario.bundle(put(DELTA, "kv/a"))
