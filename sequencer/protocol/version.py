@@ -7,7 +7,7 @@ from sequencer.protocol.errors import DecodeError
 
 PROTOCOL_VERSION = 20
 """It rises with every change to a rule or an encoding. A node runs only a genesis of this version."""
-OLDEST_PREDECESSOR_VERSION = 18
+OLDEST_PREDECESSOR_VERSION = 19
 """The earliest version whose networks this program can continue."""
 
 
@@ -20,11 +20,11 @@ class ProtocolVersionError(DecodeError):
 
     def __init__(self, version: int | None) -> None:
         needed = "17 or earlier" if version is None else version
-        super().__init__(
-            "genesis.protocol_version",
-            f"the network uses protocol version {needed}, but this program has version {PROTOCOL_VERSION}; "
-            "use a release that has the network's version",
-        )
+        problem = f"the network uses protocol version {needed}, but this program has version {PROTOCOL_VERSION}"
+        remedy = "use a release that has the network's version"
+        if version == 18:
+            remedy = "upgrade the network through release 0.4.0, and until then use release 0.3.0"
+        super().__init__("genesis.protocol_version", f"{problem}; {remedy}")
         self.version = version
 
 

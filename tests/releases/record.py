@@ -1,4 +1,4 @@
-"""Record the files that every later release must be able to continue: `python -m tests.releases.record`.
+"""Record the files that the next release must be able to continue: `python -m tests.releases.record`.
 
 A validator and an executor run a small network until it halts for an upgrade. Its state has a transfer on the
 executor's rollup, ether on an EVM rollup, stake that is unbonding, and a bundle that still waits for a rollup without

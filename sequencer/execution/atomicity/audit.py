@@ -11,7 +11,7 @@ from msgspec import structs
 
 from sequencer.execution.security.step_log import StepLog, StepLogRecord
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import WireStruct, cached_property, peek_first_field
+from sequencer.protocol.codec import WireStruct, cached_property
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.attestation import (
     BundleVerdict,
@@ -20,7 +20,7 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.primitives import Digest, Height
-from sequencer.protocol.results.proofs import CERTIFICATE_FORMAT, decode_certificate_file, encode_certificate_file
+from sequencer.protocol.results.proofs import decode_certificate_file, encode_certificate_file
 from sequencer.vm.evaluation import RollupResult
 
 AUDITED_HEIGHTS = 1_024
@@ -73,7 +73,7 @@ class Auditor:
     """Checks the certificates of one external rollup that this node executes."""
 
     def __init__(self, record: AuditRecord) -> None:
-        self.disputes = [dispute for dispute in record.disputes if _is_readable(dispute.certificate_file)]
+        self.disputes = list(record.disputes)
         self.steps = StepLog(record.steps)
         """Empty unless the rollup is secured."""
         self._roots = dict(record.roots)
@@ -85,11 +85,10 @@ class Auditor:
         under their block's hash. Snapshots omit them.
         """
         for file, *bundle_ids in record.verdicts:
-            if _is_readable(file):
-                certificate = decode_certificate_file(file)
-                for verdict in certificate.verdicts:
-                    if verdict.bundle_id in bundle_ids:
-                        self.add_verdict(verdict, certificate)
+            certificate = decode_certificate_file(file)
+            for verdict in certificate.verdicts:
+                if verdict.bundle_id in bundle_ids:
+                    self.add_verdict(verdict, certificate)
 
     def make_record(self) -> AuditRecord:
         """Return an immutable copy of the current state."""
@@ -158,8 +157,3 @@ class Auditor:
         repeats = sum(dispute.offence == offence for dispute in self.disputes)
         if freezes or repeats < MAX_REPEATED_DISPUTES or not named.issuperset(certificate.signers):
             self.disputes.append(Dispute(encode_certificate_file(certificate), offence))
-
-
-def _is_readable(certificate_file: bytes) -> bool:
-    """Return whether a file has the current format. An executor of release 0.3.0 has stored another one."""
-    return peek_first_field(certificate_file) == CERTIFICATE_FORMAT

@@ -68,8 +68,8 @@ class ParticipantRecord(WireStruct, frozen=True):
     """In log order."""
     known_tick: U64 | None
     """The tick at which an external rollup's final assumption became known, which starts its grace period (A13)."""
-    certificates: Annotated[tuple[BundleVerdict, ...], Meta(max_length=MAX_CERTIFICATES_PER_PARTICIPANT + 1)]
-    """The certified verdicts in log order. Each has a different assumption. Release 0.3.0 could store one more."""
+    certificates: Annotated[tuple[BundleVerdict, ...], Meta(max_length=MAX_CERTIFICATES_PER_PARTICIPANT)]
+    """The certified verdicts in log order. Each has a different assumption."""
 
 
 class PendingRecord(WireStruct, frozen=True, dict=True):

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.directory.capacity import BUDGETS_KEY
-from sequencer.execution.directory.operations import list_rollups, make_executor_record_key
+from sequencer.execution.directory.operations import make_executor_record_key
 from sequencer.execution.security.rewards import REWARDS_PREFIX
 from sequencer.execution.security.uploads import DEPOSITS_KEY
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.committees import read_committee
 from sequencer.execution.staking.genesis import map_genesis_stakes
-from sequencer.protocol.chain.genesis import Genesis, Predecessor, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Predecessor
 from sequencer.protocol.chain.staking import HOST_ROLES
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Validator
@@ -23,28 +23,11 @@ from sequencer.protocol.primitives import ReadState
 from sequencer.protocol.version import PROTOCOL_VERSION
 
 
-def check_geth_rollups(protocol_version: int, rollups: Iterable[Rollup]) -> None:
-    """Raise `VerificationError` if a network of version 18 has a geth rollup.
-
-    Such a chain lacks the contracts of EIP-7002 and EIP-7251, without which geth builds no block under the Osaka rules.
-    """
-    names = [rollup.name for rollup in rollups if rollup.is_geth]
-    if protocol_version == 18 and names:
-        problem = f"the geth rollups of release 0.3.0 ({', '.join(names)}) cannot switch to the Osaka rules"
-        remedy = "stay on 0.3.0 and remove any plan with its `sequencer node upgrade --cancel`, or start a new network"
-        raise VerificationError(f"genesis.rollups: {problem}; {remedy}", check="continuation.rollups")
-
-
 def make_predecessor(export: VerifiedExport, *, is_recovery: bool) -> Predecessor:
-    """Return what the genesis of a continuation records about the exported network.
-
-    Raises:
-        VerificationError: The network has a rollup that this release cannot continue.
-    """
+    """Return what the genesis of a continuation records about the exported network."""
     old = export.genesis
     read = export.system.get
     first_epoch = export.commitment.epoch + export.commitment.is_closing
-    check_geth_rollups(old.protocol_version, (entry.rollup for entry, _ in list_rollups(read, old, first_epoch)))
     current = read_committee(read, old, first_epoch)
     following = read_committee(read, old, first_epoch + 1)
     unused_id = ledger.read_amount(read, ledger.VALIDATOR_IDS_KEY)

@@ -1,7 +1,7 @@
 """The plan of an upgrade, and the genesis that every node derives from it at the halt (U3).
 
 `check_plan` reads no state, and `derive_genesis` accepts every state. No user can therefore make an upgrade fail after
-the operators have agreed on it. The one exception is a geth rollup that has registered under protocol version 18.
+the operators have agreed on it.
 
 For example, a plan has `last_epoch=7` and `parameters={"fee_base": 500}`. Each node stops after the closing block of
 epoch 7 and exports its state. From the plan and that export, all derive the same genesis: the old one with the new fee,
@@ -15,7 +15,7 @@ from dataclasses import replace
 import msgspec
 
 from sequencer.execution.continuation.export import VerifiedExport
-from sequencer.execution.continuation.genesis import check_geth_rollups, make_predecessor
+from sequencer.execution.continuation.genesis import make_predecessor
 from sequencer.execution.staking.genesis import count_genesis_supply
 from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES, Genesis, RegistrationRules, Rollup
 from sequencer.protocol.codec import U32, U64, U64_MAX
@@ -74,7 +74,6 @@ def check_plan(plan: UpgradePlan, genesis: Genesis) -> None:
     if genesis.pins:
         problem = "a network with a forked rollup cannot be continued; copy its changes with anvil_dumpState"
         raise _make_error("genesis_hash", problem)
-    check_geth_rollups(genesis.protocol_version, genesis.rollups)
     if plan.protocol_version > PROTOCOL_VERSION:
         plan = msgspec.structs.replace(plan, parameters={})
     draft = _apply_changes(plan, genesis)

@@ -7,8 +7,6 @@ rollup_quotas    the sum of the state quotas, in bytes
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.state.journal import Journal
@@ -36,18 +34,6 @@ def reserve(system: Journal, genesis: Genesis, request: RollupRequest) -> None:
         if rate > free_gas:
             expected = f"at most {free_gas} further gas per second, until an upgrade raises --registered-gas"
             raise Revert("QUOTA_FULL", expected, str(rate))
-    _add(system, request)
-
-
-def recount(system: Journal, requests: Collection[RollupRequest]) -> None:
-    """Record the capacity of validators that these rollups reserve together, whatever the registration rules allow."""
-    for key in (_PLACES_KEY, BUDGETS_KEY, _QUOTAS_KEY):
-        system.set(key, None)
-    for request in requests:
-        _add(system, request)
-
-
-def _add(system: Journal, request: RollupRequest) -> None:
     system.add(_PLACES_KEY, request.places)
     system.add(BUDGETS_KEY, int(request.is_embedded_evm))
     system.add(_QUOTAS_KEY, request.state_quota)

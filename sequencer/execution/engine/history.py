@@ -13,7 +13,6 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from sequencer.execution.atomicity.pending_record import PendingRecord
-from sequencer.execution.engine.version_18 import read_detached_entry
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -80,8 +79,6 @@ class StateVersion:
         for entry in self.entries:
             if entry.namespace == namespace:
                 return entry
-        if detached := read_detached_entry(self.system.get, namespace):
-            return detached
         raise HeightNotRetainedError(f"rollup {namespace} had not started at height {self.header.height}")
 
 

@@ -27,7 +27,7 @@ from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.directory.operations import read_amended_genesis
 from sequencer.execution.engine.baseline import BASELINE_KEY, Baseline, BaselineState, compute_baseline_root
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
-from sequencer.execution.engine.version_18 import read_detached_entry, read_snapshot_size
+from sequencer.execution.engine.stored_size import read_stored_size
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.directory import MAX_DIRECTORY_ENTRIES
@@ -280,7 +280,7 @@ def _find_omitted(
 
 
 def _is_large(system: StateTree, namespace: RollupId, max_inline_bytes: int) -> bool:
-    return read_snapshot_size(system.get, namespace) > max_inline_bytes
+    return read_stored_size(system.get, namespace) > max_inline_bytes
 
 
 def extract_external_state(snapshot: bytes, rollup: RollupId, storage: StateStorage) -> ExternalSnapshot | None:
@@ -336,8 +336,7 @@ def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesi
     if (system := snapshot.namespaces[0].state) is not None:
         if compute_baseline_root(snapshot.baseline) != system.get(BASELINE_KEY):
             return "baseline: the states do not match the system state"
-        listed = read_amended_genesis(system.get, genesis).item_rules.executor_sets
-        external = {rollup for rollup in listed if read_detached_entry(system.get, rollup) is None}
+        external = set(read_amended_genesis(system.get, genesis).item_rules.executor_sets)
     without_state = [namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None]
     if without_state != sorted(external):
         return "namespaces.state: must be omitted for exactly the external rollups"

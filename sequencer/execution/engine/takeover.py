@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity.meters import reset_prices
 from sequencer.execution.atomicity.open_block import OpenBlock
-from sequencer.execution.engine.version_18 import convert_registrations
 from sequencer.execution.staking.genesis import register_validators, retire_validators
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.directory import DIRECTORY_KEY
@@ -23,7 +22,6 @@ def take_over(amended_genesis: Genesis, block: OpenBlock, header: BlockHeader) -
         current, following = amended_genesis.predecessor.committees
         retire_validators(system, current + following, amended_genesis.first_epoch)
         register_validators(system, amended_genesis)
-    convert_registrations(system, amended_genesis)
     reset_prices(amended_genesis, system)
     system.set(DIRECTORY_KEY, amended_genesis.directory_digest or None)  # It covers quotas and plug-in versions.
     block.table.apply_blocking_limit(block.tick)

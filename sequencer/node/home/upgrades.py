@@ -48,7 +48,10 @@ def get_upgrade_directory(home: Path, genesis: Genesis) -> Path:
 
 
 def read_predecessors(home: Path, genesis: Genesis) -> list[Genesis]:
-    """Return the predecessors of `genesis`, newest first, up to the first one whose file is missing or damaged."""
+    """Return the predecessors of `genesis`, newest first.
+
+    The list ends before the first one whose file is missing, damaged or too old for this release to read.
+    """
     predecessors: list[Genesis] = []
     while genesis.predecessor is not None:
         path = get_upgrade_directory(home, genesis) / PREDECESSOR_FILE

@@ -9,17 +9,14 @@ import pytest
 from msgspec import msgpack
 
 from sequencer.execution.continuation.export import Export, VerifiedExport, make_export, verify_export
-from sequencer.execution.continuation.genesis import continue_genesis, verify_continuation
+from sequencer.execution.continuation.genesis import verify_continuation
 from sequencer.execution.continuation.plan import UpgradePlan, check_plan, derive_genesis
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.execution.security.uploads import DEPOSITS_KEY, Uploads
 from sequencer.protocol.chain.block import FLAG_CLOSING
-from sequencer.protocol.chain.directory import Listing, RollupRequest, make_listing_key
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS, Genesis
-from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND
-from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.protocol.items.assets import make_fee_balance_key
@@ -28,7 +25,6 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.protocol.version import PROTOCOL_VERSION, ProtocolVersionError
 from sequencer.vm.interface import BlockContext
-from tests.support.core import geth_rollup
 from tests.support.core.execution import ALICE, BOB, make_child, sign_certificate
 from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS
 
@@ -175,38 +171,11 @@ def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_conti
     assert upgrade(ExecutionEngine(earlier)).amended_genesis.network_id == earlier.hash != GENESIS.hash
 
 
-def test_U3_plan_for_a_genesis_with_geth_rollups_is_refused_only_under_version_18() -> None:
-    check_plan(make_plan(geth_rollup.GENESIS), geth_rollup.GENESIS)
-    earlier = replace(geth_rollup.GENESIS, protocol_version=18)
-    with pytest.raises(VerificationError, match=r"\(gamma, delta\) cannot switch to the Osaka rules"):
-        check_plan(make_plan(earlier), earlier)
-
-
-def test_U3_geth_rollup_that_registered_under_version_18_stops_an_upgrade_and_a_recovery() -> None:
-    earlier = replace(GENESIS, protocol_version=18)
-    export = verify(halt(ExecutionEngine(earlier)), earlier)
-    request = RollupRequest("team", "geth", (bytes(32),), gas_per_second=MIN_GAS_PER_SECOND)
-    listing_key = make_listing_key(earlier.rollups[-1].id + 1)
-    state = export.system.update({"rollups": 1, listing_key: encode(Listing(request, 5_000))})
-    system, *others = export.snapshot.namespaces
-    export = replace(export, snapshot=replace(export.snapshot, namespaces=(replace(system, state=state), *others)))
-
-    with pytest.raises(VerificationError, match=r"\(team\) cannot switch"):
-        derive_genesis(make_plan(earlier), export)
-    with pytest.raises(VerificationError, match=r"\(team\) cannot switch"):
-        continue_genesis(GENESIS, export)
-
-
-def test_U2_continuation_of_version_18_loses_the_joint_limit_in_both_sets_of_parameters() -> None:
-    continuation = upgrade(ExecutionEngine(GENESIS)).amended_genesis
-    fields = msgpack.decode(continuation.to_bytes())
-    fields[0] = 18
-    *_, first_parameters, _ = fields[Genesis.__struct_fields__.index("predecessor")]
-    for parameters in (fields[Genesis.__struct_fields__.index("parameters")], first_parameters):
-        parameters.insert(27, 256)
-    earlier = Genesis.from_predecessor_bytes(msgpack.encode(fields))
-    assert earlier.parameters == continuation.parameters
-    assert earlier.predecessor == continuation.predecessor
+def test_genesis_of_release_0_3_0_is_refused_and_names_the_release_that_can_continue_it() -> None:
+    data = replace(GENESIS, protocol_version=18).to_bytes()
+    for read in (Genesis.from_bytes, Genesis.from_predecessor_bytes):
+        with pytest.raises(ProtocolVersionError, match=r"through release 0\.4\.0"):
+            read(data)
 
 
 @pytest.mark.parametrize(("first_field", "version"), [(PROTOCOL_VERSION + 1, PROTOCOL_VERSION + 1), ("name", None)])
