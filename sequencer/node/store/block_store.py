@@ -117,14 +117,14 @@ class BlockStore:
             opened.callback(self._writer.close)
             self._index = self._open_index()
             opened.callback(self._index.close)
-            self._index_tail()
+            self._index_from(self._index.get_indexed_end() or FrameLocation(0, 0, 0))
             self._remove_orphan_files()
-            # The index can cover unsynced frames, so a power loss can leave a hole before the indexed end.
-            hole = self._writer.rotate_if_damaged()
             self._check = None if self._index.is_checked else IndexCheck(self.index_path)
             if self._check is not None:
                 opened.callback(self._check.close)
             self.check_unordered_batches()
+            # The index can cover unsynced frames, so a power loss can leave a hole before the indexed end.
+            hole = self._writer.find_hole()
             if hole is not None:
                 self._copy_frames_after(hole)
             self._opened = opened.pop_all()
@@ -133,8 +133,10 @@ class BlockStore:
         """Copy the intact frames behind a hole, because the node relies on them and a rebuilt index lacks them."""
         # The hole can span several frames that were never synced, and their loss does not count as damage.
         with closing(FileReader(self.directory)) as reader:
-            intact = [location for location in self._index.get_frames_after(hole) if reader.read(location) is not None]
-        self._copy_frames(intact)
+            frames = [reader.read(location) for location in self._index.get_frames_after(hole)]
+        # A start looks for holes only in the newest file, so a new file must not exist without the copies.
+        self._writer.rotate_with(encode_frame(frame.kind, frame.body) for frame in frames if frame is not None)
+        self._index_from(FrameLocation(self._writer.number, 0, 0))
 
     def _open_index(self) -> BlockIndex:
         if self._damage_marker.exists():
@@ -168,9 +170,8 @@ class BlockStore:
         remove_file(self._damage_marker)
         return BlockIndex(self.index_path, is_protected=self._disk.protects_index)
 
-    def _index_tail(self) -> None:
-        """Index the frames that the index lacks, and truncate a corrupt tail of the active file."""
-        start = self._index.get_indexed_end() or FrameLocation(0, 0, 0)
+    def _index_from(self, start: FrameLocation) -> None:
+        """Index the frames from `start` on, and truncate a corrupt tail of the active file."""
         for number, frames, size, has_bad_sector in iterate_files_from(self.directory, start):
             offset = start.offset if number == start.file else 0
             valid_bytes = frames[-1].offset + frames[-1].length if frames else offset

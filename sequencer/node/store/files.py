@@ -6,7 +6,7 @@ Only the newest file, the active one, is written. Older files are immutable unti
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
@@ -101,18 +101,23 @@ class FileWriter:
         self.number += 1
         self._created += 1
         self._file = AppendFile(get_file_path(self._directory, self.number), self._disk, is_padded=True)
-        self._end = 0
+        self._end = self._file.size
         return True
 
-    def rotate_if_damaged(self) -> FrameLocation | None:
-        """Start a new file if a scan of the active one would stop before its end, and return where it would stop."""
+    def rotate_with(self, frames: Iterable[bytes]) -> None:
+        """Start a new file that begins with these frames. After a crash, it has all of them or does not exist.
+
+        The buffer must be empty, and the active file must not be.
+        """
+        self._disk.replace(get_file_path(self._directory, self.number + 1), *frames)
+        self.rotate_if_full(force=True)
+
+    def find_hole(self) -> FrameLocation | None:
+        """Return where a scan of the active file would stop, or None if it would reach the end."""
         with wrap_os_errors("read", self._file.path):
             data = try_read(self._file.path.read_bytes) or b""
         scanned = FrameLocation(self.number, sum(frame.length for frame in scan_frames(data)), 0)
-        if scanned.offset >= self._end:
-            return None
-        self.rotate_if_full(force=True)
-        return scanned
+        return scanned if scanned.offset < self._end else None
 
     def truncate(self, size: int) -> None:
         """Truncate the active file to `size` bytes."""

@@ -315,3 +315,29 @@ def test_blocks_results_and_certificates_behind_a_damaged_frame_survive_a_later_
         assert [store.reader.get_block(height) for height in (1, 2, 3)] == chain.blocks
         assert store.reader.get_executed(3) == make_executed(chain.blocks[-1])
         assert store.reader.get_newest_certificate(3) == certificate
+
+
+class FailingDisk(Disk):
+    """Fails the first sync of the second block file, and loses what was written to it."""
+
+    def sync(self, descriptor: int, path: Path) -> None:
+        if path.name.startswith(get_file_path(path.parent, 2).name) and os.fstat(descriptor).st_size:
+            os.ftruncate(descriptor, 0)
+            raise OSError(errno.EIO, "the disk has lost power")
+        super().sync(descriptor, path)
+
+
+def test_blocks_behind_a_damaged_frame_survive_a_power_cut_while_they_are_copied(tmp_path: Path) -> None:
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
+    with closing(open_store(home)) as store:
+        for block in chain.grow(3):
+            store.perform([PersistBlock(block), StoreExecution(make_executed(block))])
+    corrupt_frame(home, "executed", 1)
+    with pytest.raises(StoreError):
+        BlockStore(home, FailingDisk())
+
+    open_store(home).close()
+    (home / "index.sqlite").unlink()
+    with closing(open_store(home)) as store:
+        assert [store.reader.get_block(height) for height in (1, 2, 3)] == chain.blocks
