@@ -10,13 +10,18 @@ from typing import TypeAlias
 import pytest
 
 from sequencer import __version__
+from sequencer.api.mnemonic import derive_key
 from sequencer.execution.staking.ledger import make_stake_key, read_stake
 from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.version import PROTOCOL_VERSION
 from tests.releases.record import AMOUNT, DIRECTORY, NODES, PAYEE, ContinuedNode
+from tests.support.tools import needs_engine
 
 ContinueNode: TypeAlias = Callable[[Path, str], ContinuedNode]
 RELEASES = sorted(path.parent for path in DIRECTORY.glob("*/genesis.bin"))
@@ -71,3 +76,28 @@ def test_K4_stake_that_was_unbonding_under_0_4_0_is_released_after_its_epochs(co
         node.run_block(is_closing=True)
     assert read_stake(engine.get_system_value, account).unbonding == 0
     assert engine.get_fee_balance(account) == balance + AMOUNT
+
+
+@needs_engine
+def test_U4_rollups_that_registered_under_an_earlier_release_keep_working(continue_node: ContinueNode) -> None:
+    """This network began with release 0.3.0, and release 0.4.0 recorded it after upgrading it."""
+    node = continue_node(DIRECTORY / "0.4.0/registered", "val0")
+    genesis = node.engine.amended_genesis
+    ledger, notes, team = (genesis.get_rollup_by_name(name) for name in ("ledger", "notes", "team"))
+    roots = node.engine.get_committed_entry(ledger.id)
+    payment = Transaction(
+        chain_id=team.chain_id, sender=get_address(derive_key(0)), to=PAYEE, value=1, gas=10**5, max_fee_per_gas=10**10
+    )
+
+    block = node.run_block(encode_evm_item([sign_transaction(payment, derive_key(0)).raw]))
+    assert [result.status for result in block.results] == [Status.COMMIT]
+    assert roots in block.exec_entries
+    assert node.engine.get_system_value(f"reserve/{ledger.id}/gold") == AMOUNT
+    assert (notes.state_quota, node.engine.get_state_value(notes.id, "kv/71")) == (1 << 30, bytes(1_000))
+    system = dict(node.engine.get_state(SYSTEM_NAMESPACE).iterate_entries())
+    assert (system["rollup_places"], system["rollup_budgets"], system["rollup_quotas"]) == (22, 1, 2 << 30)
+
+    restarted = node.engine.copy()
+    expected = node.run_block().commitment
+    restarted.begin(node.engine.header, [])
+    assert restarted.complete().commitment == expected
