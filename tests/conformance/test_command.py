@@ -75,7 +75,10 @@ def test_node_passes_a_case_of_every_handler_directly_and_as_an_adapter(
 ) -> None:
     for path in ROOT.glob("specs/vectors/*.json"):
         document = json.loads(path.read_text())
-        (tmp_path / path.name).write_text(json.dumps(document | {"cases": document["cases"][:1]}))
+        # A suite begins with trivial inputs, so the case of median size represents it.
+        by_size = sorted(document["cases"], key=lambda case: len(json.dumps(case["input"])))
+        typical = by_size[len(by_size) // 2]
+        (tmp_path / path.name).write_text(json.dumps(document | {"cases": [typical]}))
     write_vectors(tmp_path, "unknown", {"V1": 0})
     code = main(["conformance", "--json", "--regression", "--vectors", str(tmp_path), *arguments])
     assert (code, get_counts(json.loads(capsys.readouterr().out))) == (0, (len(read_vectors()), 0, 1))
