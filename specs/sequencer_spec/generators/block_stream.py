@@ -256,6 +256,7 @@ def _list_cases() -> list[Case]:
         build=certify,
     )
     examples = Examples()
+    examples.accept("A stream without messages", _give([]), rules="rpc#block-stream")
     examples.extend(signed, unsigned)
     _add_valid_streams(examples)
     _add_data_streams(examples)

@@ -351,6 +351,7 @@ def _add_leaf_examples(examples: Examples) -> None:
     """Add a proof of Alice's balances, and proofs that show a wrong leaf."""
     good = _prove(USD_CLAIMS, shown={ALPHA: 0, BETA: 2})
     on_alpha = good.balances[0]
+    examples.accept("A proof of one balance", _prove(USD_CLAIMS, shown={ALPHA: 0}))
     examples.accept("A proof of balances on two rollups", good)
     examples.reject("One account's leaf shown to another", replace(good, account=BOB))
     examples.reject("A leaf attributed to another rollup", _prove(USD_CLAIMS, shown={BETA: 0}))

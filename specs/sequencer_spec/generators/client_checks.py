@@ -267,6 +267,7 @@ def _list_age_cases() -> list[Case]:
         }
 
     examples = Examples(rules="E11.1")
+    examples.accept("A value from a block of this instant", give(public, ages_ms=[0]))
     examples.accept("A value of exactly the maximum age", give(public, ages_ms=[limit]))
     examples.accept("A value from a block that is ahead of the clock", give(public, ages_ms=[-500]))
     examples.accept("A value within a longer configured age", give(public, ages_ms=[limit + 1], max_age_ms=2 * limit))
@@ -302,6 +303,8 @@ def _list_fork_cases() -> Iterator[Case]:
 
     original = prove_key()
     rival = prove_key(value=2, signers=(1, 2, 3))
+    yield case("An empty list of certificates is no fork", files=[])
+    yield case("A single certificate is no fork", files=[original])
     yield case("Two certificates of one commitment are no fork", files=[original, prove_key(signers=(1, 2, 3))])
     yield case("Certificates of different heights are no fork", files=[original, prove_key(height=6)])
     yield case("Certificates of different epochs are no fork", files=[original, prove_key(value=2, epoch=1)])

@@ -174,6 +174,10 @@ def _make_decryption_case(
 
 def _list_decryption_cases() -> Iterator[Case]:
     """Yield valid shares of ciphertexts with and without a message, and then invalid shares."""
+    yield _make_decryption_case("An empty list of shares gives no message", rules="H2", shares={}, has_message=False)
+    yield _make_decryption_case(
+        "A single share is valid but gives no message", rules="H2.1", shares=_release(VALID, 0), has_message=False
+    )
     for indices in ((0, 1, 2), (3, 1, 0), (1, 2, 3), (0, 1, 2, 3)):
         shares = _release(VALID, *indices)
         yield _make_decryption_case(f"The shares {indices} decrypt", rules="H2.1 H2.2", shares=shares)

@@ -743,6 +743,7 @@ def _list_alias_cases() -> Iterator[Case]:
     def case(name: str, *, chain_id: int, address: bytes) -> Case:
         return Case(name, "A45.2", {"chain_id": str(chain_id), "address": to_hex(address)})
 
+    yield case("The zero address on chain 1", chain_id=1, address=bytes(20))
     yield case("Alice on 901", chain_id=901, address=ALICE)
     yield case("Alice on 902", chain_id=902, address=ALICE)
     yield case("The highest chain id", chain_id=2**53 - 1, address=BOB)

@@ -243,6 +243,9 @@ def _list_ends() -> Iterator[Case]:
         ends = [[to_wire(first), START_MS], [to_wire(second), now_ms]]
         return Case(name, "E12.1", {"genesis": to_wire(history.genesis), "ends": ends}, is_negative=second != first)
 
+    genesis = to_wire(history.genesis)
+    yield Case("An empty list of ends is no fork", "E12.1", {"genesis": genesis, "ends": []})
+    yield Case("A single end is no fork", "E12.1", {"genesis": genesis, "ends": [[to_wire(first), START_MS]]})
     yield case("The same end twice is no fork", second=first)
     yield case("Two different ends are a fork", second=rival)
     yield case(

@@ -94,6 +94,7 @@ def _list_manifests() -> list[Case]:
         }
 
     examples = Examples(rules="R2")
+    examples.accept("A manifest of one byte", give(size=1))
     examples.accept("A manifest of one full chunk", give(size=_CHUNK_BYTES))
     examples.reject("A manifest that lacks a chunk", give(size=_CHUNK_BYTES + 1))
     examples.reject("A manifest whose header has three lanes", give(size=1, header=replace(HEADER, cut=HEADER.cut[:3])))

@@ -67,6 +67,8 @@ def _case(name: str, *, rules: str, steps: list[Json], stream: str = "votes") ->
 
 def _list_framing_cases() -> Iterator[Case]:
     """Yield cases that cut the bytes of a stream into messages."""
+    yield _case("A stream without frames delivers nothing", rules="p2p#streams.4", steps=[])
+    yield _case("A single message is delivered", rules="p2p#streams.4", steps=[_data(_message(b"one"))])
     sent = _message(b"one") + _message(b"") + _message(b"three")
     yield _case("Messages in one frame are delivered in order", rules="p2p#streams.4", steps=[_data(sent)])
     yield _case(

@@ -52,6 +52,7 @@ def _list_bundle_cases() -> list[Case]:
     reference = types.Operation("transfer", ("usd", BOB, types.OutputReference(0, "amount")))
     access = (("kv/a", types.AccessMode.READ), ("kv/b", types.AccessMode.WRITE))
     bundles = {
+        "A bundle of one empty leg has an id and one signature": make_bundle(make_leg(operations=())),
         "A transfer has one signature, because the payer also signs the leg": make_bundle(),
         "The payer signs first, and each other signer once": make_bundle(
             make_leg(signer=BOB), make_leg(2), make_leg(signer=BOB), payer=CAROL

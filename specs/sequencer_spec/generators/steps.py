@@ -123,6 +123,7 @@ def _list_result_cases() -> Iterator[Case]:
         return _make_case(name, rules=rules, step=step, witness=_make_witness(_STATE, step), expect=expect)
 
     pay = op("transfer", "usd", BOB, 5)
+    yield case("A step of one empty leg keeps the root", rules="W9.1", legs=[_on_secured()])
     yield case("A transfer gives the next root", rules="W9.1 W9.3", legs=[_on_secured(NonceIs(ALICE, 0), pay)])
     yield case("A step has its own height", rules="W9.1", legs=[_on_secured(HeightWindow(5, 5), pay)])
     yield case("Legs on other rollups do not run", rules="W9.1", legs=[leg(ALPHA, op("nothing")), _on_secured(pay)])

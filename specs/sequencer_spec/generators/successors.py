@@ -219,6 +219,7 @@ def _add_trust_examples(examples: Examples, network: _Upgrades) -> None:
 def _list_cases() -> list[Case]:
     network = _Upgrades()
     examples = Examples()
+    examples.accept("A history without any step", network.give(), rules="U6")
     _add_predecessor_examples(examples, network)
     _add_certificate_examples(examples, network)
     _add_receipt_examples(examples, network)

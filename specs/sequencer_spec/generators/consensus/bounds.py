@@ -12,9 +12,17 @@ MIB = 1 << 20
 def list_cases() -> list[Case]:
     """Return the cases of `bound_steps`."""
     suite = Suite("bounds")
-    for add_cases in (_add_tables, _add_buffers, _add_shares, _add_haves):
+    for add_cases in (_add_ordinary_use, _add_tables, _add_buffers, _add_shares, _add_haves):
         add_cases(suite)
     return suite.list_cases()
+
+
+def _add_ordinary_use(suite: Suite) -> None:
+    """Add cases that stay far below every bound."""
+    suite.case("Without any step, a validator stays within the bounds", "I11.1")
+
+    scenario = suite.case("One notarization stays within the bounds", "I11.1")
+    scenario.certify(NOTARIZE, scenario.make_block(view=1))
 
 
 def _add_tables(suite: Suite) -> None:

@@ -17,6 +17,7 @@ from sequencer_spec.types.vote import VoteKind
 def list_cases() -> list[Case]:
     """Return the cases of `certificate_steps`."""
     suite = Suite()
+    suite.case("Without any step, a validator holds no certificate", "C1")
     _add_quorums(suite)
     _add_assembly(suite)
     _add_received(suite)

@@ -92,6 +92,7 @@ def _make_case(name: str, rules: str, *, steps: list[Json], is_negative: bool = 
 
 
 def _list_cases() -> Iterator[Case]:
+    yield _make_case("Without any step, a validator signs no commitment", "E2", steps=[])
     yield _make_case(
         "A signed height gets a vote, and two more votes certify it",
         "E2.1 E2.3",

@@ -21,6 +21,7 @@ BATCH = SignatureKind.BATCH_HEADER
 def list_cases() -> list[Case]:
     """Return the cases of `detection_steps`."""
     suite = Suite("evidence")
+    suite.case("Without any step, a validator has no evidence", "X1")
     _add_conflict(suite, "Notarize votes for two blocks", "X1", first=NOTARIZE, second=NOTARIZE)
     _add_conflict(suite, "Finalize votes for two blocks", "X2", first=FINALIZE, second=FINALIZE)
     _add_conflict(suite, "A nullify and then a finalize vote", "X3", first=NULLIFY, second=FINALIZE)

@@ -19,6 +19,7 @@ from sequencer_spec.types.block import Tip
 def list_cases() -> list[Case]:
     """Return the cases of `fetch_steps`."""
     suite = Suite("fetches")
+    suite.case("Without any step, a validator fetches nothing", "L6")
     _add_votes(suite)
     _add_concurrent_fetches(suite)
     _add_delivery(suite)

@@ -60,6 +60,7 @@ def _list_thresholds() -> Iterator[Case]:
         return Case(name, "G1.1", {"powers": powers, "signers": signers}, is_negative)
 
     large = 2**32 - 1
+    yield case("An empty set of signers is no quorum", powers=[1], signers=[], is_negative=True)
     yield case("A single validator is a quorum", powers=[1], signers=[0])
     yield case("Two of three validators are no quorum", powers=[1] * 3, signers=[0, 1], is_negative=True)
     yield case("One of four validators is no weak quorum", powers=[1] * 4, signers=[0], is_negative=True)

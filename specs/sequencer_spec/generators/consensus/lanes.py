@@ -22,6 +22,7 @@ from sequencer_spec.types.batch import Batch
 def list_cases() -> list[Case]:
     """Return the cases of `lane_steps`."""
     suite = Suite("lanes")
+    suite.case("Without any step, a validator creates no batch", "L1")
     _add_own_batches(suite)
     _add_sent_pushes(suite)
     _add_received_pushes(suite)
@@ -37,6 +38,10 @@ def list_cases() -> list[Case]:
 
 def _add_own_batches(suite: Suite) -> None:
     """Add cases for when a validator creates a batch."""
+    scenario = suite.case("A single item forms a batch", "L1.2")
+    scenario.submit(0)
+    scenario.expect("batch")
+
     scenario = suite.case(
         "The first items form a batch at once, which is durable before it is pushed", "L1.2 L1.3 L1.4 L2.1 X7.2"
     )

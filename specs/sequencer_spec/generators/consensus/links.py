@@ -48,6 +48,7 @@ def forward(scenario: Scenario, header: BlockHeader, *, signer: int, sender: int
 def list_cases() -> list[Case]:
     """Return the cases of `link_steps`."""
     suite = Suite("consensus links")
+    suite.case("Without any step, a validator reports no link", "F7")
     add_reports(suite)
     add_forwarding(suite)
     add_forwarded_proposals(suite)

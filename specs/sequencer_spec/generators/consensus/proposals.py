@@ -14,6 +14,7 @@ PROPOSES = "proposal notarize"
 def list_cases() -> list[Case]:
     """Return the cases of `proposal_steps`."""
     suite = Suite()
+    suite.case("Without any step, a validator proposes nothing", "P1")
     _add_parents(suite)
     _add_permissions(suite)
     _add_tips(suite)

@@ -13,6 +13,7 @@ from sequencer_spec.types.block import FinalizedBlock
 def list_cases() -> list[Case]:
     """Return the cases of `timer_steps`."""
     suite = Suite()
+    suite.case("Without any step, a validator does not time out", "T1")
     _add_deadlines(suite)
     _add_growth(suite)
     _add_inactivity(suite)

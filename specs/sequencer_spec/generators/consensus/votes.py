@@ -17,6 +17,7 @@ from sequencer_spec.types.block import FLAG_LAGGING, FLAG_RESERVED, FinalizedBlo
 def list_cases() -> list[Case]:
     """Return the cases of `vote_steps`."""
     suite = Suite()
+    suite.case("Without any step, a validator does not vote", "V1")
     _add_first_votes(suite)
     _add_parents(suite)
     _add_cuts(suite)

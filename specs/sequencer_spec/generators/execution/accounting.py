@@ -42,6 +42,16 @@ def move(source: int, destination: int, amount: int) -> tuple[Leg, Leg]:
     return leg(source, op("burn", "usd", amount)), leg(destination, op("mint", "usd", BOB, amount))
 
 
+@FEES.case("empty blocks charge no fee", "A17")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
+
+
+@FEES.case("a bundle of one empty leg pays a fee", "A17.1")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(leg(ALPHA))
+
+
 @FEES.case("the fee counts bytes, signers, work and prepaid bytes", "A17.1 A28.1", **PRIMES)
 def _(scenario: Scenario) -> None:
     read = op("read", "kv/n")
@@ -217,6 +227,11 @@ def _(scenario: Scenario) -> None:
 
 
 # Transfers and reserves. The reserve of delta is 1,000 usd.
+
+
+@TRANSFERS.case("empty blocks deliver nothing", "A19")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
 
 
 @TRANSFERS.case("a transfer is credited in the block of its bundle", "A19.1 A19.3 A19.5 A24.4 A24.5 A28.4 A2.2")

@@ -212,6 +212,16 @@ def _add_reader(scenario: Scenario, key: int, ancestors: int, expect: str = "PEN
     return scenario.bundle(leg(DELTA, access=access), expect=expect)
 
 
+@LIMITS.case("empty blocks take no slot", "A3")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
+
+
+@LIMITS.case("a single waiting bundle takes a slot", "A3")
+def _(scenario: Scenario) -> None:
+    scenario.hold(expect="PENDING")
+
+
 @LIMITS.case("a full backlog excludes only bundles that would wait", "A3.3", **_slots(2))
 def _(scenario: Scenario) -> None:
     holder = scenario.hold()

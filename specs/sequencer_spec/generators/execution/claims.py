@@ -24,6 +24,16 @@ def _withdraw(gwei: int, payee: bytes = PAYEE) -> Leg:
     return leg(ALPHA, op("withdraw", payee, gwei))
 
 
+@CLAIMS.case("an epoch without items ends with the claims of the genesis", "S5")
+def _(scenario: Scenario) -> None:
+    scenario.advance(2)
+
+
+@CLAIMS.case("an account sets its exit address", "S7.1")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(system_leg("set_exit", PAYEE))
+
+
 @CLAIMS.case("an exit address changes only its owner's claims and can be replaced", "S7.1 S2.3 S5.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("set_exit", PAYEE))

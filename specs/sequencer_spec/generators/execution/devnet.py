@@ -230,6 +230,16 @@ def _use_every_rollup(scenario: Scenario) -> None:
     scenario.advance(3)
 
 
+@DEVNET.case("empty blocks have a commitment for built-in and EVM rollups", "A11.5")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
+
+
+@DEVNET.case("one built-in write commits beside idle EVM rollups", "A11.5")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(ALPHA))
+
+
 @DEVNET.case("built-in and EVM rollups share one commitment", "A11.5 A32.4 A33.2 A46.1 A48.4", epoch_ms=4_000)
 def _(scenario: Scenario) -> None:
     _use_every_rollup(scenario)

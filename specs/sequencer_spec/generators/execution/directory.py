@@ -81,6 +81,16 @@ def _assert_segment(scenario: Scenario, segment: int, expect: str = "COMMIT") ->
     scenario.certify(make_true_assertion(scenario.state, NEW, segment), "assertion", expect=expect)
 
 
+@DIRECTORY.case("an epoch without items adds no rollup", "A50")
+def _(scenario: Scenario) -> None:
+    scenario.advance(2)
+
+
+@DIRECTORY.case("an account registers one data rollup", "A51")
+def _(scenario: Scenario) -> None:
+    register(scenario, "news", vm="data")
+
+
 @DIRECTORY.case("embedded rollups start with the next epoch", "A50.1 A50.2 A50.3 A51.3 A53.1")
 def _(scenario: Scenario) -> None:
     register(scenario, "news", vm="data")

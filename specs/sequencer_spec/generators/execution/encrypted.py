@@ -157,6 +157,18 @@ def list_cases() -> Iterator[Case]:
         yield Case(definition.name, definition.rules, given, blocks.is_negative)
 
 
+@_case("an empty block needs no shares", "H8")
+def _(blocks: Blocks) -> None:
+    blocks.execute()
+
+
+@_case("a single encrypted bundle and its plaintext commit", "H8.2")
+def _(blocks: Blocks) -> None:
+    plaintext = blocks.bundle(put(ALPHA))
+    blocks.add("encrypted: set kv/a to 1", blocks.encrypt(plaintext), plaintext="COMMIT")
+    blocks.execute()
+
+
 @_case("plaintexts run first and in order, and both bundles pay", "H4.2 H4.3 H5.1 H6.3 H8.1 H8.2 H9.2 H9.3")
 def _(blocks: Blocks) -> None:
     overtaken = blocks.bundle(leg(ALPHA, Equals("kv/a", None), signer=BOB), payer=BOB)

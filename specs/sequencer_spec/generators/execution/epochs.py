@@ -9,6 +9,11 @@ EPOCHS = Suite(epoch_ms=3_000)
 """Every third block is a closing one."""
 
 
+@EPOCHS.case("an epoch without items closes", "E1.4")
+def _(scenario: Scenario) -> None:
+    scenario.advance(2)
+
+
 @EPOCHS.case("the closing block records the next start and the committee after the next", "E1.1 E1.3 E1.4 E5.12")
 def _(scenario: Scenario) -> None:
     scenario.advance(2)

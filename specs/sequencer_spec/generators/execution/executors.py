@@ -9,6 +9,11 @@ from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, 
 EXECUTOR = Suite(has_executors=True, executes=DELTA)
 
 
+@EXECUTOR.case("empty blocks leave an executor's state unchanged", "A11")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
+
+
 @EXECUTOR.case("an executor applies a bundle only when it commits", "A11.1 A11.4")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("transfer", "usd", BOB, 5)), put(ALPHA))

@@ -17,6 +17,17 @@ INBOX = Suite(has_executors=True, has_l1=True)
 FORCED_ONLY = (U64_MAX, U64_MAX)
 
 
+@INBOX.case("empty blocks run no entry", "B4")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
+
+
+@INBOX.case("a range of one deposit credits its recipient", "B5.1")
+def _(scenario: Scenario) -> None:
+    with scenario.inbox_range():
+        scenario.entry(deposit(ALPHA, ALICE, 5), "deposit of 5 to alice on alpha")
+
+
 @INBOX.case("entries run at the position of their item", "B3.2 B4.9 B4.10 B5.1 B8.1")
 def _(scenario: Scenario) -> None:
     spend = leg(ALPHA, op("transfer", "eth", BOB, 2))

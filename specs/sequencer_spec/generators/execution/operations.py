@@ -38,6 +38,22 @@ def _add_order_case(code: str, *, precedes: str, where: str, legs: list[Leg]) ->
     _add_case(FAILURES, name, rules="atomicity#built-in-vms.1 A41.1", legs=legs, reverts=f"{code}@")
 
 
+# The simplest cases of each suite
+
+_add_case(OPERATIONS, "a leg without operations commits", rules=VM_RULES, legs=[leg(ALPHA)])
+_add_case(CONDITIONS, "a leg without conditions commits", rules=CONDITION_RULES, legs=[leg(ALPHA)])
+_add_case(
+    CONDITIONS, "a leg with one true condition commits", rules=CONDITION_RULES, legs=[leg(ALPHA, Equals("kv/n", 7))]
+)
+_add_case(FAILURES, "an empty leg has no revert code", rules="A41", legs=[leg(ALPHA)])
+_add_case(
+    FAILURES,
+    "a single failure gives its own code and position",
+    rules="A41.1",
+    legs=[leg(ALPHA, op("nothing"))],
+    reverts="UNKNOWN_OPERATION@legs[0].operations[0]",
+)
+
 # Operations on keys and values
 
 _add_operation_case(

@@ -9,6 +9,16 @@ from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, o
 PRICES = Suite(has_executors=True)
 
 
+@PRICES.case("empty blocks raise no price", "A54")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
+
+
+@PRICES.case("one small write pays the lowest price", "A54")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(GAMMA), max_price=1)
+
+
 @PRICES.case(
     "growth raises the price of one rollup's state, which falls with time", "A54.1 A54.2 A54.3 A54.4", rollup_room=1_600
 )

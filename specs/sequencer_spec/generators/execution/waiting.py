@@ -16,6 +16,11 @@ POOR_BOB = {ALICE: 10**9, BOB: 5000}
 """Fee balances with which Bob can pay a flat fee but no deposit."""
 
 
+@TIMEOUTS.case("empty blocks suspend no rollup", "A8")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
+
+
 @TIMEOUTS.case("a bundle without a verdict times out at its deadline", "A8.9 A13.1 A17.1 A17.3 A25.4")
 def _(scenario: Scenario) -> None:
     scenario.hold(within=6, expect="TIMEOUT:delta", at=7)
@@ -206,6 +211,18 @@ def _(scenario: Scenario) -> None:
 
 
 # Blocking
+
+
+@BLOCKING.case("empty blocks charge nothing for waiting", "A25")
+def _(scenario: Scenario) -> None:
+    scenario.advance()
+
+
+@BLOCKING.case("a bundle that is decided in the next block pays nothing for waiting", "A25")
+def _(scenario: Scenario) -> None:
+    holder = scenario.hold()
+    scenario.advance()
+    scenario.yes(holder)
 
 
 @BLOCKING.case("a bundle that blocks nobody keeps its deadline and pays for ten heights", "A25.4 A25.5")

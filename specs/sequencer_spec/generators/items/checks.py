@@ -111,6 +111,7 @@ def _decrypt(*arguments: Any, entries: tuple[bytes, ...] = (b"?",), **changes: A
 
 
 def _list_item_cases() -> Iterator[Case]:
+    yield _case("An empty item", b"", rules=ORDER_RULE, reason="MALFORMED")
     yield from _list_accepted_items()
     yield from _list_undecodable_items()
     yield from _list_malformed_system_items()
@@ -172,7 +173,6 @@ def _list_undecodable_items() -> Iterator[Case]:
     yield case("An item of kind 127 with an undecodable body", b"\x93\x7f\xc1")
 
     case = partial(_case, reason="MALFORMED", rules=ORDER_RULE)
-    yield case("An empty item", b"")
     yield case("An item of kind 128", (128, (), ()))
     yield case("An item of an unknown kind with two elements", (9, ()))
     yield case("A bundle with a trailing byte", encode(good) + b"\0", rules="objects#encoding.3")
@@ -425,6 +425,7 @@ def _with_high_s(signed: Transaction) -> Transaction:
 
 
 def _list_evm_cases() -> Iterator[Case]:
+    yield _case("An item without transactions", _wrap(), rules="A29", reason="MALFORMED")
     yield from _list_accepted_transactions()
     yield from _list_malformed_transactions()
     yield from _list_malformed_signatures()
@@ -476,7 +477,6 @@ def _list_malformed_transactions() -> Iterator[Case]:
     legacy = sign_as_sender(make_transaction(type=LEGACY_TYPE))
     bound, _ = bind(TERMS, BY_ALICE, BY_BOB)
     case = partial(_case, reason="MALFORMED", rules="A29.1")
-    yield case("An item without transactions", _wrap(), rules="A29")
     yield case("An item with 17 transactions", _wrap(*[bound] * 17), rules="A29")
     terms = EvmTerms(conditions=(CONDITION._replace(kind=9),))
     yield case("A condition of kind 9", _wrap(plain, terms=terms), rules="A29")

@@ -94,7 +94,7 @@ def _plain(raw: bytes, *conditions: EvmCondition) -> object:
 
 
 def _list_transaction_cases() -> Iterator[Case]:
-    """Yield transactions at the edges of RLP and of their fields."""
+    """Yield the simplest transactions, and those at the edges of RLP and of their fields."""
     signed = sign_as_sender(make_transaction())
     fields = rlp.decode(signed.raw[1:])
 
@@ -103,7 +103,9 @@ def _list_transaction_cases() -> Iterator[Case]:
         payload = b"".join([*map(rlp.encode, fields[:index]), encoding, *map(rlp.encode, fields[index + 1 :])])
         return b"\2\xf8" + bytes([len(payload)]) + payload
 
+    yield _case("A transaction of no bytes", _plain(b""), rules="A29.1", reason="MALFORMED")
     accepted = {
+        "An ordinary transaction": signed.raw,
         "A nonce of 2^64 - 2": _raw(nonce=2**64 - 2),
         "A legacy transaction of over 255 bytes": _raw(type=LEGACY_TYPE, data=bytes(300)),
         "A value of 128": _raw(value=128),

@@ -56,6 +56,17 @@ def _ask(scenario: Scenario, name: str, *arguments: int | str | bytes) -> None:
     scenario.blocks[-1].setdefault("queries", []).append(query)
 
 
+@QUERIES.case("an empty block has no inclusion proof", "objects#proof-files")
+def _(scenario: Scenario) -> None:
+    _ask(scenario, "inclusion", 0)
+
+
+@QUERIES.case("the only item of a block has an inclusion proof", "objects#proof-files")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(ALPHA))
+    _ask(scenario, "inclusion", 0)
+
+
 @QUERIES.case(
     "each copy of an item has its own inclusion proof, and the admitted one has the receipt", "objects#proof-files"
 )

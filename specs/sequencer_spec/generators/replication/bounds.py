@@ -32,6 +32,7 @@ from sequencer_spec.types.encryption import ValidatorShares
 
 def add_cases(suite: Suite) -> None:
     """Add the cases of this module."""
+    _add_ordinary_use(suite)
     _add_executor_votes(suite)
     _add_submissions(suite)
     _add_commitments(suite)
@@ -47,6 +48,16 @@ def _flood(scenario: RollupScenario, verdict: BundleVerdict, *, count: int, outp
     seat = {"rollup": OWN, "seat": 1, "secret_key": to_hex(get_seed("own-b"))}
     subject = {"height": verdict_list.height, "part": verdict_list.part, "bundle": to_hex(verdict.bundle_id)}
     scenario.step(flood=seat | subject | {"count": count, "outputs": outputs}, wait=STEP_MS)
+
+
+def _add_ordinary_use(suite: Suite) -> None:
+    """Add cases that stay far below every bound."""
+    suite.case("Without any step, a node stays within the bounds", "I11.1", start_member(Network(), "exceeded"))
+
+    scenario = suite.case("One vote of an executor stays within the bounds", "I11.1", RollupScenario("exceeded"))
+    bundle = scenario.add_bundle(put(OWN))
+    scenario.deliver_block()
+    _flood(scenario, scenario.predict(bundle), count=1)
 
 
 def _add_executor_votes(suite: Suite) -> None:

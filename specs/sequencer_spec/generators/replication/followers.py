@@ -43,6 +43,7 @@ POSITIONS = ("first", "middle", "last")
 
 def add_cases(suite: Suite) -> None:
     """Add the cases of this module."""
+    suite.case("Without any step, a full node stays at height 0", "R2", Scenario(Network(), "sync_request"))
     _add_valid_blocks(suite)
     _add_faulty_runs(suite)
     _add_block_proofs(suite)

@@ -23,6 +23,7 @@ from sequencer_spec.types.vote import VoteKind
 
 def add_cases(suite: Suite) -> None:
     """Add the cases of this module."""
+    suite.case("Without any step, a validator signs no commitment", "E2", start_member(Network(), "commitment_vote"))
     _add_connections(suite)
     _add_received_evidence(suite)
     _add_epoch_changes(suite)

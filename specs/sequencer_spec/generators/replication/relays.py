@@ -44,6 +44,7 @@ RANGE_SIGNERS = (0, 1, ME)
 
 def add_cases(suite: Suite) -> None:
     """Add the cases of this module."""
+    suite.case("Without any vote, a validator relays nothing", "A14", RollupScenario("lane"))
     _add_thresholds(suite)
     _add_revisions(suite)
     _add_combined_lists(suite)

@@ -42,22 +42,29 @@ def _offer(executor: str, height: int, root: str = _ROOT, signer: str = "") -> J
     return [height, root, to_hex(samples.get_key(executor)), to_hex(signature)]
 
 
-def _make_case(name: str, offer: Json, *, accepted: list[str], certified_root: str | None = None) -> Case:
-    """Return a case with this offer and one valid offer of each root. The threshold is two."""
-    given = {
+def _make_input(offers: list[Json], certified_root: str | None = None) -> Json:
+    return {
         "genesis": samples.to_wire(GENESIS),
         "rollup": EXTERNAL,
         "last_change": 5,
         "height": 9,
         "certified_root": certified_root,
-        "offers": [_offer("gamma-a", height=5), offer, _offer("gamma-c", height=7, root=_OTHER_ROOT)],
+        "offers": offers,
     }
+
+
+def _make_case(name: str, offer: Json, *, accepted: list[str], certified_root: str | None = None) -> Case:
+    """Return a case with this offer and one valid offer of each root. The threshold is two."""
+    offers = [_offer("gamma-a", height=5), offer, _offer("gamma-c", height=7, root=_OTHER_ROOT)]
+    given = _make_input(offers, certified_root)
     assert _select(given)["roots"] == accepted, name
     return Case(name, "A49.2", given, is_negative=not accepted)
 
 
 def _list_cases() -> Iterator[Case]:
     valid = _offer("gamma-b", height=9)
+    yield Case("Without offers, no root is accepted", "A49.2", _make_input([]), is_negative=True)
+    yield Case("A single offer of the certified root suffices", "A49.2", _make_input([valid], certified_root=_ROOT))
     yield _make_case("Two executors suffice, at the last change and at the snapshot", valid, accepted=[_ROOT])
     yield _make_case(
         "A certified root overrules a threshold", valid, certified_root=_OTHER_ROOT, accepted=[_OTHER_ROOT]
