@@ -270,7 +270,7 @@ def list_writes(difference: Json, parent: StateTree) -> dict[str, bytes]:
 
 def find_difference(program: Program, calls: Json, state: Json) -> str | None:
     """Return the first thing in which our engine differs from anvil's two traces."""
-    traced, _ = run_on_engine(program, Tracer(False, json.dumps(CALL_TRACER), 64 << 20))
+    traced, _ = run_on_engine(program, Tracer(is_parity=False, options=json.dumps(CALL_TRACER), max_bytes=64 << 20))
     plain, journal = run_on_engine(program, None)
     logs = [(to_hex(log.address), list(map(to_hex, log.topics)), to_hex(log.data)) for log in plain.logs]
     writes = {key: value or b"" for key, value in journal.writes.items() if not key.startswith("c/")}
@@ -304,7 +304,9 @@ def list_features(program: Program, calls: Json, state: Json) -> set[str]:
         features.add("logs")
     if any("storage" in account for account in state["post"].values()):
         features.add("storage")
-    opcodes, _ = run_on_engine(program, Tracer(False, '{"disableStack":true,"disableStorage":true}', 1 << 30))
+    opcodes, _ = run_on_engine(
+        program, Tracer(is_parity=False, options='{"disableStack":true,"disableStorage":true}', max_bytes=1 << 30)
+    )
     return features | {"CLZ"} if b'"op":"CLZ"' in opcodes.trace else features
 
 

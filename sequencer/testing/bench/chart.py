@@ -81,9 +81,9 @@ def draw_chart(steps: Sequence[BenchReport], unit: str, setup: str) -> str:
         ]
         parts.append(draw_line([(x, y) for x, y, sustained in points if sustained], colour, width=2))
         parts += [_dot(x, y, colour, sustained) for x, y, sustained in points]
-        parts += [_dot(legend_x, 45, colour, True), draw_text(legend_x + 10, 49, f"p{percentile}", "start")]
+        parts += [_dot(legend_x, 45, colour, is_filled=True), draw_text(legend_x + 10, 49, f"p{percentile}", "start")]
         legend_x += 56
-    parts += [_dot(legend_x, 45, MUTED, False), draw_text(legend_x + 10, 49, "overloaded", "start")]
+    parts += [_dot(legend_x, 45, MUTED, is_filled=False), draw_text(legend_x + 10, 49, "overloaded", "start")]
     return "\n".join([*parts, "</svg>\n"])
 
 
@@ -97,8 +97,8 @@ def draw_series(
     for index, (name, ys) in enumerate(series.items()):
         points = [(axes.to_x(x), axes.to_y(y)) for x, y in zip(xs, ys, strict=True)]
         colour = COLOURS[index]
-        parts += [draw_line(points, colour, width=2), *(_dot(x, y, colour, True) for x, y in points)]
-        parts += [_dot(legend_x, 66, colour, True), draw_text(legend_x + 10, 70, name, "start")]
+        parts += [draw_line(points, colour, width=2), *(_dot(x, y, colour, is_filled=True) for x, y in points)]
+        parts += [_dot(legend_x, 66, colour, is_filled=True), draw_text(legend_x + 10, 70, name, "start")]
         legend_x += 32 + 7 * len(name)
     return "\n".join([*parts, "</svg>\n"])
 

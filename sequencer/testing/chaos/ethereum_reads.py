@@ -286,7 +286,7 @@ def _read_effects(block: SealedBlock, transaction: dict[str, Any]) -> Iterator[R
     slots = {address: ["0x0", sender]}
     yield Read("eth_getStorageValues", [slots, number], {address: [_join_words(0), word]})
     yield Read("eth_getCode", [address, number], to_hex(CODE))
-    yield Read("ots_hasCode", [address, number], True)
+    yield Read("ots_hasCode", [address, number], expected=True)
     yield Read("ots_getContractCreator", [address], {"creator": to_hex(CREATE2_DEPLOYER)}, needs_all_blocks=True)
 
 

@@ -138,7 +138,7 @@ def run_scenario(scenario: DirectedScenario, mutate: Mutate | None = None) -> Sc
     return ScenarioResult(completed, tuple(violation.rule for violation in violations), detail)
 
 
-PASSED = ScenarioResult(True, ())
+PASSED = ScenarioResult(completed=True, rules=())
 
 
 def make_item(harness: ScenarioHarness, sequence: int, nonce_key: int = 0) -> bytes:

@@ -50,7 +50,7 @@ SYSTEM = 0
 def _make_genesis(has_l1: bool = True) -> Genesis:
     """Return a network with 100 usd, all on alpha. Only beta lacks a recovery address."""
     base = samples.GENESIS
-    plugin = Rollup(PLUGIN, "shop", "shop", RollupKind.EMBEDDED, (), plugin=Plugin("1", True))
+    plugin = Rollup(PLUGIN, "shop", "shop", RollupKind.EMBEDDED, (), plugin=Plugin(version="1", has_balances=True))
     rollups = [
         replace(rollup, recovery_address=b"" if rollup.id == BETA else RECOVERY) for rollup in (*base.rollups, plugin)
     ]

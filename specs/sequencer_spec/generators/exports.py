@@ -86,7 +86,9 @@ def _make_case(
     assert (refused in reason, bool(refused)) == (True, bool(reason)), f"{name}: {reason}"
     given = {"genesis": to_wire(network.genesis), "export": to_wire(export)}
     trusted = {"trust": trust and {"epoch": trust[0], "digest": to_hex(trust[1])}}
-    return Case(name, rules, given | trusted | {key: to_wire(value) for key, value in fields.items()}, bool(refused))
+    return Case(
+        name, rules, given | trusted | {key: to_wire(value) for key, value in fields.items()}, is_negative=bool(refused)
+    )
 
 
 def make_pending_record(**changes: Any) -> PendingRecord:

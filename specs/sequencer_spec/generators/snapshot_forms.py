@@ -62,7 +62,9 @@ def _make_case(
     given: Json = {name: to_wire(value) for name, value in fields.items()}
     given["states"] = [to_wire(join_chunks(state)) for state in obtainable]
     assert _run(given)["valid"] == is_valid, subject
-    return Case(f"A snapshot with {subject} is {'valid' if is_valid else 'invalid'}", _RULES, given, not is_valid)
+    return Case(
+        f"A snapshot with {subject} is {'valid' if is_valid else 'invalid'}", _RULES, given, is_negative=not is_valid
+    )
 
 
 def _set_state(snapshot: Snapshot, namespace: int, state: Any) -> Snapshot:

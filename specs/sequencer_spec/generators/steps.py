@@ -94,7 +94,7 @@ def _make_case(
     given |= render_results(code_results)
     reason = _replay(given).get("reason", "invalid")
     assert reason.startswith(expect) if expect else not reason, f"{name}: got {reason}"
-    return Case(name, rules, given, bool(expect))
+    return Case(name, rules, given, is_negative=bool(expect))
 
 
 def _make_witness(state: State, step: Step) -> list[bytes]:

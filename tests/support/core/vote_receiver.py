@@ -19,7 +19,7 @@ class VoteReceiver:
         """The number of signatures that the validator has checked."""
         self._engine = engine
         self._verifier = verifier
-        self.exchange = AttestationExchange(self._verify, True, None, engine)
+        self.exchange = AttestationExchange(self._verify, has_validator_keys=True, identity=None, engine=engine)
 
     def receive(self, *votes: ExecutorVote) -> list[ExecutorCertificate]:
         self.exchange.on_votes(votes)

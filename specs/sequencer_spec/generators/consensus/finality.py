@@ -37,7 +37,7 @@ A result is "conflict" if the node stops. Otherwise it has these fields:
 
 
 def _run_finality(given: Json) -> Json:
-    blocks = [Block(-1, 0, 0, False)]
+    blocks = [Block(parent=-1, view=0, height=0, is_closing=False)]
     for number in range(1, given["last"] + 1):
         parent, view = given.get("forks", {}).get(str(number), (number - 1, number))
         blocks.append(Block(parent, view, blocks[parent].height + 1, number == given.get("closing")))

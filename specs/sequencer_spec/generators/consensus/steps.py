@@ -148,7 +148,11 @@ def execute_malformed_items(block: FinalizedBlock) -> ExecutionResult:
     """
     items = [(batch.header.lane, item) for batch in block.batches for item in decode_payload(batch.payload)]
     assert not any(item for _, item in items)
-    return ExecutionResult(block.header.digest, False, [ExecutedItem(lane, False, "MALFORMED") for lane, _ in items])
+    return ExecutionResult(
+        block.header.digest,
+        has_outcomes=False,
+        items=[ExecutedItem(lane, is_relayed=False, rejection="MALFORMED") for lane, _ in items],
+    )
 
 
 def _is_relevant(name: str, finalized_view: int) -> bool:

@@ -194,11 +194,11 @@ def _slots(count: int) -> dict[str, int]:
     return {"max_pending_items_per_rollup": count}
 
 
-def _make_sends(rollup: int, count: int, claims_key: bool = True) -> list[Leg]:
+def _make_sends(*, source: int, count: int, claims_key: bool = True) -> list[Leg]:
     """Return legs with `count` sends to beta, which lack their other arguments because admission reads none."""
     access = {"kv/a": WRITE} if claims_key else {}
     sends = [op("send", BETA)] * count
-    return [leg(rollup, *sends[start : start + 64], access=access) for start in range(0, count, 64)]
+    return [leg(source, *sends[start : start + 64], access=access) for start in range(0, count, 64)]
 
 
 def _make_work(operations: int) -> Leg:
@@ -274,31 +274,31 @@ def _(scenario: Scenario) -> None:
 
 @LIMITS.case("more than 512 transfers in flight shorten the deadline of a bundle that adds to them", "A25.2")
 def _(scenario: Scenario) -> None:
-    dep = scenario.bundle(*_make_sends(DELTA, 511), expect="PENDING")
-    scenario.bundle(*_make_sends(DELTA, 1, claims_key=False), deps=[dep], expect="PENDING")
-    scenario.bundle(*_make_sends(DELTA, 1, claims_key=False), deps=[dep], expect="TIMEOUT:*", at=11)
+    dep = scenario.bundle(*_make_sends(source=DELTA, count=511), expect="PENDING")
+    scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), deps=[dep], expect="PENDING")
+    scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), deps=[dep], expect="TIMEOUT:*", at=11)
     scenario.advance(10)
 
 
 @LIMITS.case("768 transfers may be in flight for waiting bundles and 1,024 for others", "A3.3 A19.7")
 def _(scenario: Scenario) -> None:
     scenario.hold(expect="PENDING")
-    scenario.bundle(*_make_sends(ALPHA, 768), expect="PENDING")
-    scenario.bundle(*_make_sends(ALPHA, 1), expect="TRANSFERS_FULL")
-    scenario.bundle(*_make_sends(ALPHA, 257, claims_key=False), expect="TRANSFERS_FULL")
-    scenario.bundle(*_make_sends(ALPHA, 256, claims_key=False), expect="NO:alpha:BAD_ARGUMENT*")
+    scenario.bundle(*_make_sends(source=ALPHA, count=768), expect="PENDING")
+    scenario.bundle(*_make_sends(source=ALPHA, count=1), expect="TRANSFERS_FULL")
+    scenario.bundle(*_make_sends(source=ALPHA, count=257, claims_key=False), expect="TRANSFERS_FULL")
+    scenario.bundle(*_make_sends(source=ALPHA, count=256, claims_key=False), expect="NO:alpha:BAD_ARGUMENT*")
 
 
 @LIMITS.case(
     "the limit on transfers binds neither other pairs of rollups nor forced bundles", "A19.7 B8.3", has_l1=True
 )
 def _(scenario: Scenario) -> None:
-    scenario.bundle(*_make_sends(DELTA, 768), expect="PENDING")
-    scenario.bundle(*_make_sends(DELTA, 1), expect="TRANSFERS_FULL")
+    scenario.bundle(*_make_sends(source=DELTA, count=768), expect="PENDING")
+    scenario.bundle(*_make_sends(source=DELTA, count=1), expect="TRANSFERS_FULL")
     scenario.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), expect="PENDING")
-    scenario.bundle(*_make_sends(EPSILON, 1), expect="PENDING")
+    scenario.bundle(*_make_sends(source=EPSILON, count=1), expect="PENDING")
     with scenario.inbox_range():
-        scenario.bundle(*_make_sends(DELTA, 1), expect="PENDING")
+        scenario.bundle(*_make_sends(source=DELTA, count=1), expect="PENDING")
     scenario.advance(restart=True)
 
 
@@ -311,13 +311,13 @@ def _(scenario: Scenario) -> None:
 @LIMITS.case("PENDING_FULL precedes TRANSFERS_FULL", "A3.3", **_slots(1))
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), expect="PENDING")
-    scenario.bundle(*_make_sends(DELTA, 769), expect="PENDING_FULL")
+    scenario.bundle(*_make_sends(source=DELTA, count=769), expect="PENDING_FULL")
 
 
 @LIMITS.case("a bundle that aborts as CONTENDED skips the limits on pending items and transfers", "A3.4", **_slots(1))
 def _(scenario: Scenario) -> None:
     scenario.hold(expect="PENDING")
-    scenario.bundle(*_make_sends(ALPHA, 769), no_wait=True, expect="CONTENDED")
+    scenario.bundle(*_make_sends(source=ALPHA, count=769), no_wait=True, expect="CONTENDED")
 
 
 @LIMITS.case("a bundle that aborts as SUSPENDED skips the pending limits", "A3.4", **_slots(1))

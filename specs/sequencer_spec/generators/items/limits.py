@@ -78,7 +78,7 @@ def _case(
     name = f"{subject} is rejected as {reason}" if reason else f"{subject} is accepted"
     given = {"genesis": to_wire(genesis), "item": to_wire(item), **more}
     assert _check(given)["reason"] == reason, f"{name}, but got {_check(given)['reason']}"
-    return Case(name, rules, given, bool(reason))
+    return Case(name, rules, given, is_negative=bool(reason))
 
 
 def _sign(*legs: Leg, genesis: Genesis = GENESIS, **changes: Any) -> object:

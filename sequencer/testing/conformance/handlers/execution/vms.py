@@ -28,7 +28,7 @@ from sequencer.vm.evm.upstream import NotLoadedError, Upstream
 def _fill_geth_block(given: Json) -> Json:
     def get_receipt(digest: bytes) -> GethReceipt:
         if (result := given["results"].get(to_hex(digest))) is None:
-            return GethReceipt(digest, True, ())
+            return GethReceipt(digest, is_success=True, logs=())
         logs = [Log(from_hex(at), tuple(map(from_hex, topics)), from_hex(data)) for at, topics, data in result["logs"]]
         return GethReceipt(digest, result["is_success"], tuple(logs), result["output"] and from_hex(result["output"]))
 
