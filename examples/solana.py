@@ -170,6 +170,7 @@ class Swaps:
         return balances
 
     async def _read_balance(self, evm: EvmClient, rollup: str, name: str) -> int:
+        """Return how much the named user has of the asset that the swap moves on this rollup."""
         if rollup in self._clients:
             return int(await evm.client.query(rollup, "query_balance", name))
         if rollup in self._ethereum:

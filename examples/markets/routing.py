@@ -109,6 +109,7 @@ async def fetch_pools(client: Client, assets: Iterable[str], height: Height | No
     """
 
     async def fetch_reserve(rollup: str, asset: str, other: str) -> int:
+        """Return the proven amount of `asset` in the pool that trades it for `other`, or 0 if there is none."""
         nonlocal height
         proven = await client.get_state_proof("state", rollup=rollup, key=make_reserve_key(asset, other), height=height)
         height = proven.height  # All reserves must belong to one state.

@@ -207,6 +207,7 @@ class _GatewayLoad:
 
 
 def _measure_route(setup: Setup, delay_ms: float, route: str) -> Sequence[LoadReport]:
+    """Send bundles along the route in a new network, and return a report for each rate, without the warm-up."""
     failures = Failures(setup.failing)
     phases = [WARM_UP, *(Phase(rate, setup.seconds) for rate in setup.rates)]
     with bench_network(

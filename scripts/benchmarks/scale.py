@@ -157,6 +157,7 @@ class _ScaleRun(Observer):
         handle = node.replica.handle
 
         def measure(event: Event, now: Instant) -> tuple[Effect, ...]:
+            """Handle an event, and during the measurement add its cost to that of its message type."""
             if not self._is_measuring:
                 return handle(event, now)
             cost = self._costs[type(event.message).__name__ if isinstance(event, MessageReceived) else LOCAL]

@@ -83,6 +83,7 @@ def rewrite_links(text: str, path: Path, targets: list[Path]) -> str:
     directory = path if path.is_dir() else path.parent
 
     def rewrite(match: re.Match[str]) -> str:
+        """Return a link's address in the site. Code, and links to nothing in the repository, stay unchanged."""
         if match["target"] is None:
             return match[0]
         target = (directory / match["target"]).resolve()

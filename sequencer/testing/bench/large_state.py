@@ -158,6 +158,7 @@ async def _kill_while_writing(node: NodeProcess) -> None:
     """Send SIGKILL shortly after the write-ahead log of the node's database has grown."""
 
     def measure() -> int:
+        """Return the bytes in the write-ahead log, or 0 if one of its files has just been deleted."""
         try:
             return sum(log_file.stat().st_size for log_file in (node.home / STATE_DIRECTORY).glob("*.log"))
         except FileNotFoundError:

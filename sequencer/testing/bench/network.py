@@ -213,6 +213,10 @@ class BenchNetwork:
             return int(await executor.call("eth_call", [call, "latest"], f"evm/{self.genesis.rollups[index].name}"), 16)
 
     async def _wait_for_execution(self, before: int, reports: Sequence[LoadReport]) -> float:
+        """Wait until the first executor has run the published transactions, and return how many it ran per second.
+
+        `before` is its count before the load began. A timeout is added to the mismatches of the last report.
+        """
         deadline = trio.current_time() + FINAL_SECONDS
         published = sum(report.final for report in reports)
         while (count := await self._count_executed(0) - before) < published:

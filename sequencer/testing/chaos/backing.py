@@ -62,6 +62,7 @@ class BackingAudit:
             yield f"the vault on {self._escrow.name} holds {held} wei, but owes {total} wei"
 
     def _read_issued_wei(self, rollup: Rollup, url: str) -> int:
+        """Return the wei issued on the rollup as of its latest block, and count the vault's new events."""
         number = int(call(url, "eth_blockNumber"), 16)
         _, unissued = self._readers[rollup.name].read(url, number, ())
         if (counted := self._counted_blocks[rollup.name]) < number:

@@ -60,6 +60,7 @@ class ExternalStateReader:
         return markers, sum(balances.values()) + self._read_fees(url, number)
 
     def _read_fees(self, url: str, number: int) -> int:
+        """Return the wei that the senders have paid for gas through block `number`, or raise `CallError`."""
         while len(self._fees) <= number:
             receipts = call(url, "eth_getBlockReceipts", hex(len(self._fees)))
             if receipts is None:

@@ -87,6 +87,7 @@ class StreamAudit:
                 remaining = self._attempts * self._generator.expovariate(1 / MEAN_CONNECTION_BYTES)
 
         def count_allowed(data: bytes) -> int:
+            """Return how many of these bytes may pass before the connection breaks."""
             nonlocal remaining
             count = int(min(remaining, len(data)))
             remaining -= count

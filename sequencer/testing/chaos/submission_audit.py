@@ -89,6 +89,7 @@ class SubmissionAudit:
                 is_pipeline |= data.startswith(b"GET ") and SUBMIT_PATH.encode() in data
 
             def count_allowed(data: bytes) -> int:
+                """Return how many bytes may pass: none of the first response after the submission, and else all."""
                 if not has_submitted or self.lost_responses > earlier_losses:
                     return len(data)
                 self.lost_responses += 1

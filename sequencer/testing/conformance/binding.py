@@ -48,6 +48,7 @@ def _get_type(message: Json) -> str:
 
 
 def _remove_ignored(value: Json, ignored: frozenset[str], field: str = "") -> Json:
+    """Return a copy without the keys and messages of ignored types. `field` is the key that holds `value`."""
     if isinstance(value, dict):
         return {key: _remove_ignored(value[key], ignored, key) for key in value if _get_type(key) not in ignored}
     if isinstance(value, list):

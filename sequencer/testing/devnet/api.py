@@ -862,6 +862,7 @@ class Devnet:
 
 
 def _terminate(process: subprocess.Popen[bytes]) -> int:
+    """Interrupt the process, kill it if it has not stopped in time, and return its exit code."""
     if process.poll() is None:
         process.send_signal(signal.SIGINT)
     try:

@@ -87,7 +87,11 @@ def _make_case(
     rollup: RollupId = EXTERNAL,
     code_results: Mapping[bytes, CodeResult] = {},
 ) -> Case:
-    """Return a case whose root is the first node's. `expect` is the start of its reason, or "invalid"."""
+    """Return a case that replays a step on the state whose root is the first node of the witness.
+
+    `expect` is the start of the step's reason, "invalid" if it has no result, or empty if it succeeds. To test the
+    limits on size, the witness is padded with `filler_count` preimages of `filler_length` zero bytes each.
+    """
     root = sha256(witness[0]).digest() if witness else ZERO_DIGEST
     given: Json = {"genesis": to_wire(genesis), "rollup": rollup, "root": to_hex(root), "step": to_wire(step)}
     given |= {"witness": [*map(to_hex, witness)], "filler": {"count": filler_count, "length": filler_length}}
@@ -278,26 +282,27 @@ def _list_limit_cases() -> Iterator[Case]:
     bucket_keys = sorted([key for key in candidates if get_digit(key, 0) == 0][:8])
     reads = [op("read", key) for key in keys]
 
-    def make(read_count: int, length: int) -> tuple[Step, list[bytes]]:
-        """Return the step and its witness, with `length` further bytes spread over the values in the bucket."""
-        entries = ((key, bytes(256 + (length + index) // 8)) for index, key in enumerate(bucket_keys))
+    def make(read_count: int, extra_bytes: int) -> tuple[Step, list[bytes]]:
+        """Return the step and its witness, with `extra_bytes` further bytes spread over the values in the bucket."""
+        entries = ((key, bytes(256 + (extra_bytes + index) // 8)) for index, key in enumerate(bucket_keys))
         bucket = _make_bucket(*entries)
         deep = _stack_branches(11)
         root = Tag.STATE_NODE.value + sha256(bucket).digest() + 15 * sha256(deep[0]).digest()
         legs = _on_secured(*reads[:36]), _on_secured(*reads[36:read_count], op("set", bucket_keys[0], 1))
         return _make_step(leg(ALPHA), *legs), [root, bucket, *deep]
 
-    def measure(read_count: int, length: int) -> int:
-        step, nodes = make(read_count, length)
+    def measure_load(read_count: int, extra_bytes: int) -> int:
+        """Run the step, and return the bytes of state that it loads, as they count towards `MAX_LOAD`."""
+        step, nodes = make(read_count, extra_bytes)
         tree = PartialTree(sha256(nodes[0]).digest(), nodes)
         run_step(tree, step, EXTERNAL, RollupTable.from_genesis(_GENESIS))
         return measure_nodes(tree.loaded)
 
-    read_count = max(count for count in range(60, 90) if measure(count, 0) <= MAX_LOAD)
-    length = MAX_LOAD - measure(read_count, 0)
-    step, witness = make(read_count, length)
+    read_count = max(count for count in range(60, 90) if measure_load(count, extra_bytes=0) <= MAX_LOAD)
+    extra_bytes = MAX_LOAD - measure_load(read_count, extra_bytes=0)
+    step, witness = make(read_count, extra_bytes)
     yield _make_case("A step may load exactly the limit", rules="W9.3 W9.4", step=step, witness=witness)
-    step, witness = make(read_count, length + 1)
+    step, witness = make(read_count, extra_bytes + 1)
     yield _make_case(
         "One more byte makes it void", rules="W9.4 W9.6", step=step, witness=witness, expect="WITNESS_LIMIT@legs[1]"
     )

@@ -123,6 +123,7 @@ class StakingChain:
         return header.epoch + 1 if header.is_closing else header.epoch
 
     def _sum_supply(self) -> int:
+        """Return the sum of deposited, burned and staked tokens, after checking that the stakes add up."""
         state = dict(self.engine.get_state(SYSTEM_NAMESPACE).get_entries())
         accounts = [bytes.fromhex(key.removeprefix("stake/")) for key in state if key.startswith("stake/")]
         stakes = [read_stake(state.get, account) for account in accounts]

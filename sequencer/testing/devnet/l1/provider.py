@@ -83,6 +83,7 @@ class L1Provider:
         return Response("bad gateway", 502) if is_lost else response
 
     async def _resolve(self, tag: str, lag: int = 0) -> int:
+        """Return the block number that a tag means. `lag` lowers only named tags, such as `latest`."""
         if tag.startswith("0x"):
             return int(tag, 16)
         block = await self._upstream.call("eth_getBlockByNumber", ["latest" if tag == "pending" else tag, False])

@@ -43,6 +43,7 @@ def format_call(data: bytes) -> str:
         return f"invalid call of console.log: 0x{data[:MAX_UNKNOWN_BYTES].hex()}"
 
     def substitute(match: re.Match[str]) -> str:
+        """Return the text for a format specifier, which takes the next argument unless it is `%%` or none is left."""
         if match[1] == "%":
             return "%"
         if arguments:

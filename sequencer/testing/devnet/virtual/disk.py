@@ -112,6 +112,7 @@ class FileSystem:
             (self._links / str(inode)).unlink()
 
     def _hold_directory(self, name: str, parent: int | None) -> int:
+        """Keep a directory open, and return its inode. `parent` is the descriptor to which `name` is relative."""
         inode = os.stat(name, dir_fd=parent).st_ino
         if inode not in self._directories:
             self._directories[inode] = os.open(name, os.O_RDONLY, dir_fd=parent)

@@ -136,6 +136,7 @@ def _get_requested_size(message: PeerMessage) -> int:
 
 
 def _get_size(message: PeerMessage) -> int:
+    """Return the number of batches or headers in a response, or else 1. A full block counts as several headers."""
     match message:
         case Batches():
             return len(message.batches)

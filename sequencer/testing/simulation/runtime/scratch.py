@@ -54,6 +54,7 @@ def remove_new_directories() -> Iterator[None]:
 
 
 def _remove(path: Path, lock: int, close_files: Callable[[], None], creator: int) -> None:
+    """Close the files, delete the directory and release its lock, but only in the process with the id `creator`."""
     if os.getpid() != creator:  # A forked worker inherits the finalizers of its parent.
         return
     try:

@@ -244,6 +244,7 @@ class StoreHarness:
         self.durable = DurableIndex()
 
     def _delete(self, *patterns: str) -> None:
+        """Close the store, delete the files that match, and record for the checkers that durable data is lost."""
         self.close()
         for pattern in patterns:
             self.disk.delete(pattern)
