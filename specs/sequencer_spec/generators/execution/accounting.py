@@ -258,6 +258,7 @@ def _(scenario: Scenario) -> None:
 @TRANSFERS.case("an aborted bundle sends nothing, and its sends are no longer in flight", "A11.2 A11.4 A19.7")
 def _(scenario: Scenario) -> None:
     scenario.bundle(send(), fail(BETA), expect="NO:*")
+    # Delta is external, so this send stays in flight until the verdict aborts its bundle.
     bundle = scenario.bundle(fail(DELTA), send(), expect="NO:*")
     scenario.advance()
     scenario.no(bundle)

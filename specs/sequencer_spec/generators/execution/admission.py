@@ -293,6 +293,7 @@ def _(scenario: Scenario) -> None:
     "the limit on transfers binds neither other pairs of rollups nor forced bundles", "A19.7 B8.3", has_l1=True
 )
 def _(scenario: Scenario) -> None:
+    # These sends from delta to beta reach the limit for waiting bundles.
     scenario.bundle(*_make_sends(source=DELTA, count=768), expect="PENDING")
     scenario.bundle(*_make_sends(source=DELTA, count=1), expect="TRANSFERS_FULL")
     scenario.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), expect="PENDING")

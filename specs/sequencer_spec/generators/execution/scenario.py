@@ -302,9 +302,11 @@ class Scenario:
         expect: str = "COMMIT",
         at: Height | None = None,
     ) -> Digest:
-        """Add a bundle, to which `changes` apply after it is signed.
+        """Add a bundle, to which `changes` apply after it is signed, and return its id.
 
-        One that touches an external rollup may wait for 20 heights, and its legs declare their implied access sets
+        `expect` describes its outcome at the end of the case, which a later verdict or timeout may bring about.
+
+        A bundle that touches an external rollup may wait for 20 heights, and its legs declare their implied access sets
         unless their rollups are `undeclared`.
         """
         registered = self.state.rollups.external - {rollup.id for rollup in self.genesis.rollups}

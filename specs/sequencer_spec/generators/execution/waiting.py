@@ -347,6 +347,7 @@ def _(scenario: Scenario) -> None:
     third = _add_swap(scenario)
     scenario.no(third, aborted=[second])
     scenario.advance(10)
+    # Each of the two keys pays for ten ticks, less the three that are free.
     _commit_swap(scenario, first, key_fee=2 * 7)
     _commit_swap(scenario, second, key_fee=0)
     _commit_swap(scenario, third, key_fee=0)
@@ -413,6 +414,7 @@ def _(scenario: Scenario) -> None:
     _commit_swap(scenario, free, key_fee=0)
     charged = _add_swap(scenario)
     scenario.advance(16, interval_ms=250)
+    # Four ticks of one second have passed, so each of the two keys pays for one.
     _commit_swap(scenario, charged, key_fee=2)
 
 

@@ -339,9 +339,11 @@ def _(scenario: Scenario) -> None:
 @WRAPPERS.case("the form of a plain wrapper", "A36.2")
 def _(scenario: Scenario) -> None:
     plain = make_plain_leg(pay(REMOTE))
+    # The leg must have no signer and no access set, and must declare at least the 21,000 gas of a payment.
     scenario.bundle(replace(plain, signer=BOB), expect="MALFORMED")
     scenario.bundle(replace(plain, access=()), expect="MALFORMED")
     scenario.bundle(_declare_gas(plain, 20_999), expect="MALFORMED")
+    # The bundle must have no other leg, no dependency and no deadline.
     scenario.bundle(plain, DECLARED_PUT, expect="MALFORMED")
     scenario.bundle(plain, deps=[fill(1)], expect="MALFORMED")
     scenario.bundle(plain, within=20, expect="BAD_DECIDE_WITHIN")
