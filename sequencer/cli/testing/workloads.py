@@ -76,7 +76,7 @@ def example(
     channel        A payment channel with a dispute, funded on one EVM chain and paid out on another
     swap           An atomic swap across two rollups, then one that aborts
     guard          A payment with a condition that spans two rollups
-    message        An asynchronous transfer to another rollup
+    transfer       An asynchronous transfer to another rollup
     external_swap  A swap with a payout on an external rollup
     route          A trade through the best pools, then one with a solver
     rebalance      An agent restores a portfolio's target shares across a restart
