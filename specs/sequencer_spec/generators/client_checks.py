@@ -367,6 +367,7 @@ def _list_committee_cases() -> list[Case]:
     examples.reject("A next committee with another encryption key", give(recent, validators=forged))
     examples.reject("A next committee from a height outside its epoch", give(replace(recent, height=5)))
     examples.reject("A next committee without a quorum", give(recent, signers=(0, 1)))
+    # By default, a client accepts an age of 120,000 ms.
     examples.reject("A next committee from a block that is too old", give(replace(recent, time_ms=now_ms - 120_001)))
     examples.reject("A next committee whose own epoch is known to have ended", give(recent, known_changes=3))
     parent = replace(recent, height=20)

@@ -43,7 +43,7 @@ START = samples.GENESIS.time_ms // 1_000
 ALICE, BOB, CAROL = (make_transaction(name).sender for name in ("alice", "bob", "carol"))
 BOBS_BALANCE = 50_000 * MIN_BASE_FEE
 """Enough for the gas limit of one transfer, but not for its value."""
-ACCOUNT_BYTES = 146
+ACCOUNT_BYTES = 146  # The key takes 42 bytes, the value 72 and the overhead 32.
 ON_901 = make_transaction()
 ON_902 = make_transaction(chain_id=902)
 """Alice's first transfer on each of the two chains."""
@@ -220,7 +220,7 @@ def _make_inbox_case() -> Case:
     plain = _encode_plain(make_transaction())
     tipped = _encode_plain(make_transaction(nonce=1, max_fee=2 * MIN_BASE_FEE, priority_fee=1))
     forced_only = _encode_plain(make_transaction(nonce=2, gas=30_000, access_list=((FORCED_ONLY_ADDRESS, ()),)))
-    oversized = _encode_plain(make_transaction(nonce=3, gas=500_001))
+    oversized = _encode_plain(make_transaction(nonce=3, gas=500_001))  # A forced item may have 500,000 gas.
     aborting = _encode_bundle(genesis, make_transaction(nonce=3, max_fee=2 * MIN_BASE_FEE, priority_fee=1, value=ETHER))
     forced = [force(item) for item in (tipped, forced_only, oversized, aborting)]
     deposit_range, forced_range = _certify_ranges(genesis, [deposit(samples.EVM, ALICE, gwei=10**9)], forced)
@@ -325,6 +325,7 @@ def _list_plaintext_cases() -> Iterator[Case]:
         scenario.encrypt(ON_901, sequence=0, gas=0),
         scenario.encrypt(scenario.mark(sequence=1), ON_902, sequence=1, gas=0),
         scenario.encrypt(marked_twice, sequence=2, gas=0),
+        # The two transactions have 50,000 gas each.
         scenario.encrypt(scenario.mark(sequence=3), scenario.mark(sequence=3, chain_id=902), sequence=3, gas=99_999),
         expect="BAD_PLAINTEXT:BAD_BINDING " * 3 + "BAD_PLAINTEXT:OVERSIZE",
     )
@@ -344,12 +345,14 @@ def _list_declared_gas_cases() -> Iterator[Case]:
     yield scenario.to_case()
 
     scenario = _EncryptedScenario("A plaintext runs although its rollup has spent its own budget", rules="A31.1 A34.1")
+    # The calldata floor of 21,000 + 40 * 4,480 gas overdraws the budget of 200,000, but does not raise the base fee.
     scenario.add_block(_encode_plain(make_transaction(data=b"\1" * 4_480, gas=200_200)), expect="COMMIT")
     encrypted = scenario.encrypt(scenario.mark(sequence=0, nonce=1), sequence=0)
     scenario.add_block(_encode_plain(make_transaction(nonce=2)), encrypted, expect="COMMIT GAS_FULL COMMIT")
     yield scenario.to_case()
 
     scenario = _EncryptedScenario("A plaintext runs although it offers less than the base fee", rules="A31.1 H9.2")
+    # The calldata floor of 21,000 + 40 * 4,600 gas exceeds the tolerance of 200,500, so the base fee rises.
     scenario.add_block(_encode_plain(make_transaction(data=b"\1" * 4_600, gas=205_000)), expect="COMMIT")
     encrypted = scenario.encrypt(scenario.mark(sequence=0, nonce=1), sequence=0)
     scenario.add_block(encrypted, expect="COMMIT COMMIT")
@@ -426,6 +429,7 @@ def _list_base_fee_cases() -> Iterator[Case]:
     scenario = _Scenario(
         "A burst up to the tolerance leaves the base fee at its minimum",
         rules="A42.1 A42.2",
+        # The tolerance is the burst plus half the rate, which is the 42,000 gas of two transfers.
         evm_gas_burst=37_000,
         evm_gas_per_second=10_000,
     )
@@ -586,6 +590,7 @@ def _list_admission_cases() -> Iterator[Case]:
     scenario.bundle(ON_901, valid_until=START - 1, expect="INADMISSIBLE")
     scenario.send(make_transaction("carol"), expect="INADMISSIBLE")
     scenario.send(make_transaction("carol", nonce=1, value=ETHER), expect="INADMISSIBLE")
+    # Bob can pay for only 50,000 gas.
     scenario.bundle(replace(BY_BOB, gas=50_001), ON_901, expect="INADMISSIBLE")
     scenario.send(BY_BOB, false_condition, expect="INADMISSIBLE")
     scenario.send(make_transaction(nonce=1), false_condition, expect="INADMISSIBLE")
@@ -668,6 +673,7 @@ def _list_resource_cases() -> Iterator[Case]:
     scenario.send(make_transaction(nonce=1))
     scenario.bundle(ON_902, make_transaction(nonce=2), expect="INADMISSIBLE")
     scenario.send(ON_902)
+    # Two transfers emptied the budget at 100 ms. At 999 gas per second, it takes 2 ms to regain one gas.
     scenario.begin_block(time_ms=101)
     scenario.send(make_transaction(nonce=2), expect="INADMISSIBLE")
     scenario.begin_block(time_ms=102)

@@ -87,7 +87,7 @@ def _emit(evm: EvmRollup, log: Log, needed: int, gas: int) -> CodeResult:
 
 def _run_relay(evm: EvmRollup, leg: Transaction, gas: int) -> CodeResult:
     spent = 24 + 6 * ((len(leg.data) + 31) // 32) + COLD_GAS
-    forwarded = gas - spent - (gas - spent) // 64
+    forwarded = gas - spent - (gas - spent) // 64  # A call keeps back a 64th of its gas (EIP-150).
     chain_id = int.from_bytes(leg.data[:32])
     data = leg.data[HEADER_BYTES:]
     if chain_id not in evm.call_group:
@@ -107,5 +107,6 @@ def _run_relay(evm: EvmRollup, leg: Transaction, gas: int) -> CodeResult:
 
 
 def _run_marker_contract(data: bytes, gas: int) -> tuple[str, int]:
+    # The store to a new slot costs 22,100, and the other opcodes cost the rest.
     failure, needed = ("REVERT", 22_134) if len(data) > MARKER_BYTES else ("", 22_129)
     return (failure, needed) if gas >= needed else ("HALT", gas)

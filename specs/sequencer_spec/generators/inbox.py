@@ -83,6 +83,7 @@ def _list_cases() -> Iterator[Case]:
     yield case(
         "A range has at most 16 forced items", entries=[copies(forced, count=16), copies(paid, count=2), copies(forced)]
     )
+    # The largest entry has 21 bytes before an item of 4,096. Eleven of them leave 3,865 bytes of a range.
     largest = copies(forced, count=11, length=4_117)
     yield case("A range may have 49,152 bytes", entries=[largest, copies(forced, length=3_865), copies(paid)])
     yield case("A range may not have 49,153 bytes", entries=[largest, copies(forced, length=3_866), copies(paid)])

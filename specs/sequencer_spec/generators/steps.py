@@ -139,6 +139,7 @@ def _list_result_cases() -> Iterator[Case]:
     yield case(
         "A failed leg makes the whole step void",
         rules="W9.6",
+        # The first leg leaves Alice 95 usd.
         legs=[_on_secured(pay), _on_secured(op("transfer", "usd", BOB, 96))],
         expect="INSUFFICIENT@legs[1]",
     )

@@ -101,6 +101,7 @@ def _make_sized_lane(scenario: Scenario, sizes: list[int]) -> list[Batch]:
     batches: list[Batch] = []
     for size in sizes:
         parent = batches[-1] if batches else None
+        # Each batch counts 1,024 bytes beside its payload.
         batches.append(scenario.make_batch(scenario.peer1, parent=parent, payload=bytes(size - 1_024)))
     return batches
 

@@ -97,7 +97,7 @@ def _add_assembly(suite: Suite) -> None:
     scenario.expect("get_certificates", view=1)
 
     scenario = suite.case("An assembled nullification is broadcast, and its votes are not", "F6.1 G4.2")
-    scenario.wait(1400)
+    scenario.wait(1400)  # An idle view times out after 500 + 3 * 300 ms (T2).
     scenario.vote([scenario.peer2, scenario.peer3], NULLIFY, 1)
     scenario.expect("certificate", view=2)
 
@@ -259,7 +259,7 @@ def _add_lagging_peers(suite: Suite) -> None:
     scenario.notarize_block(view=1)
     scenario.vote([scenario.peer3], NULLIFY, 1)
     scenario.expect("certificate")
-    scenario.wait(1499)
+    scenario.wait(1499)  # The retry interval is five view timeouts, or 1,500 ms.
     scenario.vote([scenario.peer3], NULLIFY, 1, is_resend=True)
     scenario.expect_silence()
     scenario.wait(1)
@@ -439,7 +439,7 @@ def _add_requests(suite: Suite) -> None:
     scenario.nullify_views(2, 4)
     scenario.vote([scenario.peer2], NULLIFY, 30)
     scenario.expect_sent("low", 3)
-    scenario.wait(1499)
+    scenario.wait(1499)  # The retry interval is five view timeouts, or 1,500 ms.
     scenario.vote([scenario.peer2], NULLIFY, 30)
     scenario.expect_silence()
     scenario.wait(1)

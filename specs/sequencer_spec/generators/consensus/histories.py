@@ -61,6 +61,7 @@ def _list_backoffs() -> Iterator[Case]:
     yield case(
         "The backoff falls when the lower value just covers the median",
         finalize(nullified=2, latency_ms=900),
+        # The lower timeout of 300 ms covers a latency of twice its length.
         finalize(count=2, latency_ms=601),
         finalize(count=2, latency_ms=600),
     )
@@ -82,6 +83,7 @@ def _list_backoffs() -> Iterator[Case]:
     yield case(
         "The backoff never rises above 40",
         finalize(nullified=100, latency_ms=5_000),
+        # The backoff falls from 40 to 5, the lowest value at which the timeout still has its maximum.
         finalize(count=35 * 32, latency_ms=None),
         finalize(count=32, latency_ms=None),
         is_negative=True,
@@ -113,6 +115,7 @@ def _list_penalties() -> Iterator[Case]:
 
     yield case("An empty list of reports has no penalties", [])
     yield case("A lane that is late once is penalized for 64 blocks", late_at(0))
+    # Each offence comes at the height where the previous penalty ends.
     yield case("Penalties double from 64 up to 4,096 blocks", late_at(0, 64, 192, 448, 960, 1_984, 4_032, 8_128))
     yield case("An offence during a penalty has no effect", late_at(0, 63), is_negative=True)
     yield case("A penalty is remembered until a period of its own length has passed", late_at(0, 127))

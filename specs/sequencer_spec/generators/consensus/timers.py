@@ -52,6 +52,7 @@ def _add_deadlines(suite: Suite) -> None:
     scenario.wait(1399)
     scenario.propose_block(view=1)
     scenario.expect("notarize")
+    # The timers started after `idle_ms`, so the certificate timeout expires at 500 + 5 * 300 = 2,000 ms.
     scenario.expect_after(601, "nullify")
 
     scenario = suite.case("A pending proposal also cancels the proposal timeout", "T2 T3")
@@ -155,6 +156,7 @@ def _add_backoff(suite: Suite) -> None:
         _commit_slowly(scenario, latency_ms=latency_ms)
         scenario.expect_after(500 + 3 * timeout_ms, "nullify")
 
+    # A timeout covers a latency of twice its length, so 601 ms is the least that raises it.
     add_timeout(failed_views=2, latency_ms=601, timeout_ms=450)
     add_timeout(failed_views=2, latency_ms=600, timeout_ms=300)
     add_timeout(failed_views=1, latency_ms=700, timeout_ms=300)
@@ -236,9 +238,11 @@ def _add_lower_timeouts(suite: Suite) -> None:
         "A lower timeout does not postpone the forwarding of the entry certificate", "T1.2", leads=2
     )
     _notarize_then_finalize(scenario, view=4, delay_ms=200)
+    # The certificate stays due at half of the old timeout, which is 225 ms.
     scenario.expect_after(25, "certificate")
 
     scenario = suite.case("A lower timeout brings a resend forward", "T1.2", leads=2)
+    # The first nullify vote is sent at 500 + 3 * 450 = 1,850 ms.
     _notarize_then_finalize(scenario, view=4, delay_ms=1_900)
     scenario.expect_after(1_500, "nullify")
 

@@ -351,7 +351,7 @@ def _add_second_votes(suite: Suite) -> None:
     scenario.expect(banned=[scenario.peer1])
 
     scenario = suite.negative("A proposal after the nullify vote gets no vote", "V11.4 V1.3")
-    scenario.wait(1400)
+    scenario.wait(1400)  # An idle view times out after 500 + 3 * 300 ms (T2).
     scenario.expect("nullify")
     scenario.propose_block(view=1)
     scenario.expect_silence()
@@ -405,7 +405,7 @@ def _add_restarts(suite: Suite) -> None:
     scenario.expect_silence()
 
     scenario = suite.negative("After a restart, a logged nullify vote still forbids both other votes", "V11.4 X3.1")
-    scenario.wait(1400)
+    scenario.wait(1400)  # An idle view times out after 500 + 3 * 300 ms (T2).
     scenario.restart()
     block = scenario.propose_block(view=1)
     scenario.expect_silence()
@@ -493,7 +493,7 @@ def _add_forgotten_signatures(suite: Suite) -> None:
     scenario.expect("notarize")
 
     scenario = suite.negative("A validator that restarts with an old block votes only after a quorum of HELLOs", "D3.4")
-    scenario.restart_with_one_peer(age_ms=10_001)
+    scenario.restart_with_one_peer(age_ms=10_001)  # A block is old after 10,000 ms.
     scenario.propose_block(view=1)
     scenario.expect_silence()
     scenario.connect_with_hello(scenario.peer2)
@@ -502,7 +502,7 @@ def _add_forgotten_signatures(suite: Suite) -> None:
     scenario = suite.negative(
         "A leader that restarts with an old block neither proposes nor nullifies", "D3.4", leads=1
     )
-    scenario.restart_with_one_peer(age_ms=10_001)
+    scenario.restart_with_one_peer(age_ms=10_001)  # A block is old after 10,000 ms.
     scenario.expect_silence_for(3_000)
 
     scenario = suite.negative("A finalized batch of the own lane that is not logged ends signing", "D3.1")

@@ -82,6 +82,7 @@ def _(scenario: Scenario) -> None:
 
 @FEES.case("growth may fill the room but not exceed it", "A28.2", rollup_room=36)
 def _(scenario: Scenario) -> None:
+    # The entry `kv/a` takes 36 bytes: 4 for its key and 32 of overhead.
     scenario.bundle(put(GAMMA, "kv/ab"), expect="STATE_FULL")
     scenario.bundle(put(GAMMA, "kv/a"))
     scenario.bundle(put(GAMMA, "kv/a", value=2))
@@ -142,6 +143,8 @@ def _(scenario: Scenario) -> None:
     **STATE_FEES,
 )
 def _(scenario: Scenario) -> None:
+    # The first bundle costs 1,108, and deposits 10,000 for its key on alpha and 320 for growth. The payment of 1 and
+    # its fee of 1,000 take the rest.
     bundle = scenario.hold()
     scenario.bundle(pay(BOB, 1))
     scenario.advance()
@@ -182,6 +185,7 @@ def _(scenario: Scenario) -> None:
     **STATE_FEES,
 )
 def _(scenario: Scenario) -> None:
+    # The bundle costs 1,108, the payment 100 and Carol's new entry 104, which makes 1,312.
     scenario.bundle(pay(CAROL, 100), expect="STATE_UNFUNDED")
     scenario.bundle(pay(CAROL, 100, signer=BOB), payer=BOB)
 

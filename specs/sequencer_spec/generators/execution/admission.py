@@ -161,6 +161,7 @@ def _(scenario: Scenario) -> None:
 
 @ADMISSION.case("decide_within must fit the rollups of the bundle", "A21.1 A21.2 A21.3", has_executors=True)
 def _(scenario: Scenario) -> None:
+    # It must be 0 on embedded rollups alone, and otherwise between the grace period of 6 and the maximum of 256.
     scenario.bundle(put(ALPHA), within=6, expect="BAD_DECIDE_WITHIN")
     scenario.bundle(put(DELTA), within=5, expect="BAD_DECIDE_WITHIN")
     scenario.bundle(put(DELTA), within=257, expect="MALFORMED")
@@ -252,6 +253,8 @@ def _(scenario: Scenario) -> None:
 
 @LIMITS.case("the work limit excludes only heavy bundles", "A3.3", **_slots(2))
 def _(scenario: Scenario) -> None:
+    # A bundle has one unit of work, and one more per four operations. These 124 operations reach the limit of 16 units
+    # for each of two slots. It then excludes bundles above 16 units, which have at least 64 operations.
     scenario.bundle(_make_work(64), _make_work(60), expect="PENDING")
     scenario.bundle(_make_work(64), expect="PENDING_FULL")
     scenario.bundle(_make_work(63), expect="PENDING")
@@ -259,6 +262,7 @@ def _(scenario: Scenario) -> None:
 
 @LIMITS.case("the limit on dependency edges excludes only bundles with an ancestor", "A3.3", **_slots(35))
 def _(scenario: Scenario) -> None:
+    # These bundles have (0 + 1 + ... + 32) + 32 = 560 edges, which is the limit of 16 for each of 35 slots.
     for key in range(34):
         _add_reader(scenario, key, ancestors=min(key, 32))
     scenario.bundle(leg(DELTA, access={"0": READ}), expect="PENDING_FULL")
@@ -267,6 +271,7 @@ def _(scenario: Scenario) -> None:
 
 @LIMITS.case("the limit on excess bytes excludes only large bundles", "A3.3", **_slots(2))
 def _(scenario: Scenario) -> None:
+    # A bundle's bytes beyond 4,096 are excess, and the first bundle reaches the limit of 2,048 for each of two slots.
     scenario.bundle(leg(FEED, entries=[bytes(8200)]), leg(DELTA), expect="PENDING")
     scenario.bundle(leg(FEED, entries=[bytes(4100)]), leg(EPSILON), expect="PENDING_FULL")
     scenario.bundle(leg(FEED, entries=[b"small"]), leg(EPSILON), expect="PENDING")
@@ -348,6 +353,7 @@ def _(scenario: Scenario) -> None:
 
 @LIMITS.case("work congests a rollup and takes slots until it is resolved", "A25.2 A54.3", **_slots(4))
 def _(scenario: Scenario) -> None:
+    # 193 operations make 49 units of work. Half of the four slots allow 32, so the next bundle may wait only ten ticks.
     heavy = scenario.bundle(fail(DELTA), *[_make_work(64)] * 3, expect="NO:*")
     scenario.bundle(leg(DELTA), leg(EPSILON), expect="PENDING")
     assert scenario.state.undecided[-1].deadline == 11
@@ -374,6 +380,7 @@ def _(scenario: Scenario) -> None:
 
 @LIMITS.case("dependency edges congest a rollup and take slots until they are resolved", "A25.2 A54.3", **_slots(74))
 def _(scenario: Scenario) -> None:
+    # These bundles have 0 + 1 + ... + 34 = 595 edges. Congestion begins at 16 for each of half the slots, which is 592.
     oldest = [_add_reader(scenario, key, ancestors=key, expect="COMMIT") for key in range(4)]
     for key in range(4, 35):
         _add_reader(scenario, key, ancestors=key)

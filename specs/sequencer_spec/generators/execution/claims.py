@@ -85,6 +85,8 @@ def _(scenario: Scenario) -> None:
 
 @CLAIMS.case("small withdrawals may exceed the quota by a sixteenth", "A28.5", has_l1=True, rollup_room=1_200)
 def _(scenario: Scenario) -> None:
+    # The deposit's 108 bytes and the two entries of 1,036 and 56 fill the room. A sixteenth of the quota of 1,495 bytes
+    # is 93, and each new payee takes 82.
     _fund_alice(scenario, gwei=100)
     scenario.bundle(put(ALPHA, value=bytes(1_000)), put(ALPHA, "kv/b", value=bytes(20)))
     scenario.bundle(_withdraw(1))

@@ -81,6 +81,7 @@ def _(scenario: Scenario) -> None:
 
 @CLIENT_LEGS.case("each entry needs its gas, and all client legs together have a limit", "A58.1")
 def _(scenario: Scenario) -> None:
+    # An entry needs 4 gas per byte but at least 21,000, so 5,251 bytes is the shortest length that needs more.
     entries = [b"short", bytes(5_251)]
     entry_gas = 21_000 + 4 * 5_251
     scenario.bundle(execute(entry_gas - 1, entries=entries), expect="MALFORMED")
@@ -132,6 +133,7 @@ def _(scenario: Scenario) -> None:
 
 @CLIENT_LEGS.case("a bundle needs the YES of every rollup, and pays for its gas in any case", "A58.2")
 def _(scenario: Scenario) -> None:
+    # The fee counts a unit of work per 8,000 declared gas, rounded down. The total is one gas short of 104 units.
     legs = execute(gas=803_999), DECLARED_PUT, execute(gas=28_000, rollup=OTHER_LEDGER, signer=BOB)
     accepted = scenario.bundle(*legs, within=20)
     scenario.advance()
@@ -156,6 +158,7 @@ def _(scenario: Scenario) -> None:
 
 @CLIENT_LEGS.case("each client rollup has its own gas budget", "A58.3")
 def _(scenario: Scenario) -> None:
+    # A budget starts at 8,000,000 gas, of which an eighth is reserved, and regains 4,000,000 per second.
     scenario.bundle(execute(gas=6_000_000))
     refused = scenario.bundle(execute(gas=3_000_000), nonce_key=1, expect="GAS_FULL")
     scenario.bundle(execute(gas=3_000_000, rollup=OTHER_LEDGER))
@@ -189,6 +192,7 @@ def _(scenario: Scenario) -> None:
 @CLIENT_LEGS.case("later items wait for the open block, and then fill blocks up to their capacity", "A38.1")
 def _(scenario: Scenario) -> None:
     first = scenario.bundle(execute(), within=20, expect="NO:ledger:*")
+    # A block holds two seconds of gas, which is 8,000,000, so the last item does not fit.
     for gas in (4_000_000, 4_000_000, 21_000):
         scenario.advance()
         scenario.bundle(execute(gas))

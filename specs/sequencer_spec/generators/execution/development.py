@@ -236,21 +236,21 @@ def _(scenario: Scenario) -> None:
         (Mine.KIND, 1),  # It lacks its interval.
         (SetTime.KIND, 1, 1),  # Its is_exact is an integer.
         Mine(count=0, interval=0),
-        Mine(count=257, interval=0),
+        Mine(count=257, interval=0),  # At most 256 blocks can be mined.
         Mine(count=1, interval=MAX_SECONDS + 1),
         IncreaseTime(MAX_SECONDS + 1),
         SetTime(MAX_SECONDS + 1, is_exact=False),
         SetMining(is_automatic=True, interval_ms=1_000 * MAX_SECONDS + 1),
         _edit(ONE, ADDRESS[1:]),
-        _edit(ONE, ADDRESS, balance=bytes(32)),
+        _edit(ONE, ADDRESS, balance=bytes(32)),  # A balance has 30 bytes.
         _edit(ONE, ADDRESS, storage=((fill(1), b"\1"),)),
         (MineItems.KIND, (), 3),  # Its trigger is unknown.
         (Part.KIND + 1,),  # Its kind is unknown.
         SetStep(MAX_SECONDS + 1),
         EditChain(ONE, coinbase=ADDRESS[1:]),
-        EditChain(ONE, gas_limit=4_999),
+        EditChain(ONE, gas_limit=4_999),  # The lowest limit is 5,000.
         EditChain(ONE, base_fee=MAX_BASE_FEE + 1),
-        Part(id=1, index=512, is_last=False, data=b""),
+        Part(id=1, index=512, is_last=False, data=b""),  # The highest index is 511.
     ):
         _control(scenario, control, expect="MALFORMED")
     for rollup in (0, ALPHA, 99):
@@ -490,6 +490,7 @@ def _(scenario: Scenario) -> None:
     transact(scenario, pay(ONE, nonce=9, gas=71_001), expect="OVERSIZE")
     bind(scenario, pay(ONE), pay(ONE), expect="OVERSIZE")
     transact(scenario, pay(ONE, gas=71_000))
+    # The first payment has used 21,000 gas, which leaves 50,000 in the block.
     transact(scenario, pay(ONE, nonce=1, gas=50_001), expect="GAS_FULL")
     bind(scenario, pay(ONE), pay(TWO))
     wrap(scenario, pay(ONE, nonce=2, gas=100_000), put(ALPHA))
@@ -508,6 +509,7 @@ def _(scenario: Scenario) -> None:
     assert scenario.state.evms[ONE].head.base_fee == MAX_BASE_FEE
 
 
+# These allow one byte more code than Ethereum's 24,576.
 _SETTINGS = ChainSettings(coinbase=ADDRESS, gas_limit=10**6, base_fee=(0, 800), max_code_bytes=24_577)
 
 
@@ -516,6 +518,7 @@ def _(scenario: Scenario) -> None:
     longest = bytes(2 * _SETTINGS.max_code_bytes)
     transact(scenario, pay(ONE, nonce=1, to=b"", data=longest, gas=10**6), expect="SEQUENCE_GAP")
     transact(scenario, pay(ONE, nonce=1, to=b"", data=longest + b"\0", gas=10**6), expect="OVERSIZE")
+    # Block 0 is empty, so its base fee of 800 has fallen by an eighth.
     transact(scenario, pay(ONE, max_fee=700))
 
 
@@ -625,6 +628,7 @@ def _(scenario: Scenario) -> None:
     for _ in range(2):
         _apply(scenario, MINE_ONE)
         head = scenario.state.evms[TWO].head
+        # The pin used half as much again as its target of 20,000 gas, which raises its base fee by a sixteenth.
         assert (head.number, head.parent_hash, head.base_fee) == (501, fill(1), 1_700)
         _apply(scenario, Reset())
 

@@ -296,6 +296,8 @@ def _(scenario: Scenario) -> None:
             f"c/{code_hash.hex()}/0": b"\0",
             f"a/{compute_contract_address(creation).hex()}": Account(nonce=1, code_hash=code_hash).to_bytes(),
         }
+        # The two stores cost 22,100 and 100, the byte of code 200, and the pushes and memory 17. Clearing the new slot
+        # refunds 19,900 (EIP-3529).
         scenario.code_results[creation.hash] = CodeResult(gas=22_417, refund=19_900, writes={get_chain_id(ONE): writes})
         bind(scenario, *legs, expect=expect)
 
@@ -419,6 +421,7 @@ def _make_small_genesis() -> Genesis:
     "state growth raises the price of gas in its call group and nowhere else", "A54.2 A54.4", make=_make_small_genesis
 )
 def _(scenario: Scenario) -> None:
+    # The price rises once growth exceeds half of the quota, which is 2,200 bytes. That takes 16 accounts of 146 bytes.
     payments_to_new_accounts = [pay(ONE, to=bytes([number]) * 20) for number in range(1, 17)]
     bind(scenario, *payments_to_new_accounts)
     wrap(scenario, pay(ONE), put(ALPHA), max_price=1, expect="UNDERPRICED")
@@ -440,6 +443,7 @@ def _(scenario: Scenario) -> None:
     def withdraw(nonce: int, wei: int, expect: str) -> None:
         signed = samples.sign_as_sender(pay(ONE, nonce, to=WITHDRAWALS_ADDRESS, data=payee_slot, value=wei))
         writes: State = {f"s/{WITHDRAWALS_ADDRESS.hex()}/{payee_slot.hex()}": wei.to_bytes(7)}
+        # The store to a new slot costs 22,100, and the other three opcodes 7.
         scenario.code_results[signed.hash] = CodeResult(gas=22_107, writes={get_chain_id(ONE): writes})
         transact(scenario, signed, expect=expect)
 

@@ -94,6 +94,7 @@ def _(scenario: Scenario) -> None:
 @DIRECTORY.case("embedded rollups start with the next epoch", "A50.1 A50.2 A50.3 A51.3 A53.1")
 def _(scenario: Scenario) -> None:
     register(scenario, "news", vm="data")
+    # One place covers a quota of 512 MiB, so this rollup takes two.
     register(scenario, "notes", vm="key_value", state_quota=(512 << 20) + 1)
     scenario.advance(2)
     scenario.bundle(leg(NEW, entries=[b"early"]), expect="UNKNOWN_ROLLUP")
@@ -104,6 +105,7 @@ def _(scenario: Scenario) -> None:
 
 @DIRECTORY.case("a registered rollup has the state quota that it paid for", "A53.1")
 def _(scenario: Scenario) -> None:
+    # The quota holds one entry of 36 bytes, but not two.
     register(scenario, "notes", vm="key_value", state_quota=50)
     scenario.advance(3)
     scenario.bundle(put(NEW, "kv/a"))
@@ -506,6 +508,7 @@ def _(scenario: Scenario) -> None:
 )
 def _(scenario: Scenario) -> None:
     proven = _start_secured_rollups(scenario)
+    # Transfers wait once 512 steps are not final, and a range holds 64 deposits.
     for _ in range(8):
         with scenario.inbox_range():
             for _ in range(64):
@@ -532,6 +535,7 @@ def _(scenario: Scenario) -> None:
     "the registration fee may take the whole fee balance", "A51.2", fee_balances={ALICE: 1_001_000}, **FLAT_FEES
 )
 def _(scenario: Scenario) -> None:
+    # The registration costs 1,000,000, and its bundle 1,000.
     register(scenario, "news", vm="data")
 
 

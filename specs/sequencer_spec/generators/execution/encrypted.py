@@ -232,6 +232,7 @@ def _(blocks: Blocks) -> None:
     **FLAT_FEES,
 )
 def _(blocks: Blocks) -> None:
+    # The encrypted bundle and its plaintext cost 1,000 each, so Alice lacks one unit for the plaintext.
     blocks.add("encrypted", blocks.encrypt(blocks.bundle()), expect="BAD_PLAINTEXT:UNFUNDED", plaintext="UNFUNDED")
     blocks.execute()
 
@@ -375,6 +376,7 @@ def _(blocks: Blocks) -> None:
 
 @_case("86 shares leave a capacity of two, and rejected bundles use none", "H6.1 H6.2", validators=86, evm_gas_burst=1)
 def _(blocks: Blocks) -> None:
+    # A block has room for 256 shares, and 86 is the fewest per bundle for which three bundles exceed that.
     third = blocks.outer(sequence=2, gas=1)
     blocks.add("carol has no fee balance", blocks.outer(payer=CAROL), expect="UNFUNDED")
     blocks.add("", blocks.outer(), expect="WRONG_RECIPIENTS")
@@ -393,6 +395,7 @@ def _make_genesis_with_room(room: int) -> Genesis:
 
 @_case("a new nonce key needs room in the state, before gas", "H6.1", _make_genesis_with_room, room=215)
 def _(blocks: Blocks) -> None:
+    # A nonce key takes 108 bytes, so the room is one byte too small for two.
     blocks.add("the first nonce key takes all gas", blocks.outer(gas=1), expect="WRONG_RECIPIENTS")
     blocks.add("a second nonce key with gas", blocks.outer(nonce_key=1, gas=1), expect="STATE_FULL")
     blocks.add("a second nonce key", blocks.outer(nonce_key=1), expect="STATE_FULL")
@@ -452,6 +455,7 @@ def _make_validity_genesis() -> Genesis:
 
 @_case("a plaintext that declares no gas needs the budget of a secured rollup", "H8.2 W4.2", _make_validity_genesis)
 def _(blocks: Blocks) -> None:
+    # Each send takes 1,500,000 of the 7,000,000 gas that delta has beyond its reserve, even if its bundle aborts.
     sends = leg(ALPHA, *[op("send", DELTA, "usd", BOB, 2_000)] * 3)
     first = blocks.encrypt(blocks.bundle(sends))
     second = blocks.encrypt(blocks.bundle(sends, sequence=1))

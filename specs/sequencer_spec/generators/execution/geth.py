@@ -61,6 +61,8 @@ def _(scenario: Scenario) -> None:
 @GETH_BLOCKS.case("a block stops at the first item that exceeds its gas limit", "A38.1")
 def _(scenario: Scenario) -> None:
     waiting = wrap(scenario, pay(GETH), pay(REMOTE, nonce=5), expect="NO:*")
+    # A block holds two seconds of gas, which is 2 * 2^22 = 8,388,608. The first two of these items exceed that by one,
+    # and the second and third fill a block exactly.
     for nonce, gas in enumerate((4_000_000, 4_388_609, 3_999_999, 21_000)):
         scenario.advance()
         _publish(scenario, nonce, gas)

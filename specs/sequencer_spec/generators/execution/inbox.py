@@ -102,6 +102,7 @@ def _(scenario: Scenario) -> None:
     scenario.add(first, "first range again", expect="STALE")
     unlinked = scenario.certify_range([entry], previous_hash=bytes(32))
     scenario.add(unlinked, "range of another chain of entries", expect="STALE")
+    # The first deposit has made the supply 5.
     overflowing = scenario.certify_range([deposit(ALPHA, ALICE, U64_MAX - 4)])
     scenario.add(overflowing, "deposit that overflows the supply", expect="RESERVE")
     with scenario.inbox_range():
@@ -122,7 +123,7 @@ def _(scenario: Scenario) -> None:
     "B5.1 B8.2 B8.3",
     max_pending_items_per_rollup=1,
     epoch_ms=2_000,
-    room=108,
+    room=108,  # The first nonce key fills it.
 )
 def _(scenario: Scenario) -> None:
     holder = scenario.bundle(leg(ALPHA, op("read_balance", "eth", BOB)), leg(DELTA, op("read_balance", "eth", BOB)))

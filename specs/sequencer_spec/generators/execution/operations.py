@@ -160,6 +160,7 @@ _add_operation_case(
 
 # Operations on the pool of beta, which holds 1,000 eth and 10,000 usd
 
+# After the fee of 0.3%, 1,000 usd buy 1,000 * 997 // (10,000 + 997) = 90 eth.
 _add_operation_case(
     "a swap pays exactly min_out after its fee", rules="A20.2", legs=[leg(BETA, op("swap", "usd", "eth", 1000, 90))]
 )

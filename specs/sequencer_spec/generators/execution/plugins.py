@@ -52,7 +52,7 @@ def _(scenario: Scenario) -> None:
         op("write", "no key", 1),
         op("write", balance(BOB, "gold"), b"1"),
         op("write", "pool/a-b/a", b"1"),
-        op("pad", 1_025),
+        op("pad", 1_025),  # A value has at most 1,024 bytes.
     ):
         _run(scenario, operation, op("refuse", "LATER"), expect=_OPERATION_ERROR)
     _run(scenario, op("write", "anything", b"1"), op("pad", 1_024))
@@ -68,6 +68,8 @@ def _(scenario: Scenario) -> None:
 
 @PLUGINS.case("outputs and growth are checked after all operations have succeeded", "A40.3")
 def _(scenario: Scenario) -> None:
+    # A leg may have 32 outputs with lowercase names, and may add 320 + 2,048 = 2,368 bytes per operation. Three entries
+    # take 36 bytes each beside their values, which leaves 1,024 + 1,024 + 212.
     for operation in (op("output", "a", 33), op("output", "A", 1), op("pad", 1_024, 1_024, 213)):
         _run(scenario, operation, expect=_LEG_ERROR)
         _run(scenario, operation, op("refuse", "LATER"), expect="NO:alpha:LATER@legs[1].operations[1]")

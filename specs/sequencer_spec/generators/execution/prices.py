@@ -23,6 +23,8 @@ def _(scenario: Scenario) -> None:
     "growth raises the price of one rollup's state, which falls with time", "A54.1 A54.2 A54.3 A54.4", rollup_room=1_600
 )
 def _(scenario: Scenario) -> None:
+    # With a small quota, the price rises once recent growth exceeds half of it, here 800 bytes. That growth is
+    # forgotten at 128 bytes per second.
     scenario.bundle(put(GAMMA, value=bytes(1_000)), max_price=1)
     scenario.bundle(put(GAMMA, "kv/b"), max_price=1, expect="UNDERPRICED")
     scenario.bundle(put(GAMMA, value=b"1" * 1_000), put(BETA), max_price=1)
@@ -57,6 +59,7 @@ def _(scenario: Scenario) -> None:
     "nonce keys and fee balances follow the system's price of state", "A54.3 A54.4", room=700, fee_per_state_byte=10_000
 )
 def _(scenario: Scenario) -> None:
+    # The price rises once growth exceeds half of the quota of 908 bytes, which takes five nonce keys of 108 bytes.
     for nonce_key in range(5):
         scenario.bundle(put(ALPHA), nonce_key=nonce_key, max_price=1)
     scenario.bundle(put(ALPHA), payer=BOB, max_price=1, expect="UNDERPRICED")

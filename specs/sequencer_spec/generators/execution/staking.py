@@ -189,6 +189,7 @@ def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "bond", 9 * UNIT)
     run(scenario, BOB, "bond", 2 * UNIT)
     scenario.advance_without("v0", blocks=16)
+    # The increase and the offline stake must stay below a third of the total: (4 * UNIT - 1) // 3 - UNIT = 333,333.
     assert scenario.list_elected() == {"v0": UNIT, "v1": 1_333_333, "v2": UNIT, "v3": UNIT}
 
 
@@ -410,6 +411,7 @@ def _(scenario: Scenario) -> None:
 
 @STAKING.case("a bond may take the whole fee balance", "K1.3", **FLAT_FEES)
 def _(scenario: Scenario) -> None:
+    # The bundle's fee takes the other 1,000.
     run(scenario, CAROL, "bond", 10**10 - 1_000)
 
 
@@ -458,6 +460,7 @@ def _(scenario: Scenario) -> None:
 
 @STAKING.case("a rest of the budget that is below the unit admits no newcomer", "K1.6", powers=(16,))
 def _(scenario: Scenario) -> None:
+    # The budget is a quarter of the 16 units, so Carol leaves UNIT - 1 of it.
     _let_carol_join(scenario, stake=3 * UNIT + 1)
     run(scenario, BOB, "bond", UNIT)
     set_keys(scenario, BOB, name="bob", key="b1")

@@ -199,6 +199,7 @@ def _(scenario: Scenario) -> None:
     _continue(scenario, evm_gas_burst=2**25)
     scenario.repeat(first, expect="SEQUENCE_USED")
     scenario.add(encode_plain(pay(ONE, nonce=1)), "the next payment")
+    # A block's gas limit includes three bursts, and the burst has grown by 2^24.
     assert evm.gas_limit == evm.head.gas_limit + 3 * 2**24
 
 

@@ -127,8 +127,8 @@ def _(scenario: Scenario) -> None:
         leg(DELTA, op("transfer", "usd", "bob", 5)),
         leg(DELTA, op("send", "usd", BOB, 5)),
         leg(DELTA, op("transfer", "usd", BOB, 0)),
-        leg(DELTA, op("transfer", "usd", BOB, 2**62)),
-        leg(DELTA, op("withdraw", BOB[:20], 999_999)),
+        leg(DELTA, op("transfer", "usd", BOB, 2**62)),  # An amount must be below 2^62.
+        leg(DELTA, op("withdraw", BOB[:20], 999_999)),  # The smallest withdrawal is 1,000,000 gwei.
     ):
         scenario.bundle(malformed, expect="MALFORMED")
     scenario.bundle(leg(DELTA, op("burn", "usd", 5)), leg(ALPHA, op("mint", "usd", BOB, 5)), expect="NOT_FINAL")
@@ -306,6 +306,7 @@ def _(scenario: Scenario) -> None:
 
 @VALIDITY.case("each payment takes 1,500,000 gas, whose price rises", "Z8.1 A54.4")
 def _(scenario: Scenario) -> None:
+    # Escapes may overdraw the budget of 8,000,000 gas by an eighth, which six payments do exactly.
     for _ in range(6):
         scenario.bundle(PAY, within=0)
     scenario.bundle(PAY, within=0, expect="GAS_FULL")
@@ -320,6 +321,7 @@ def _(scenario: Scenario) -> None:
 
 @VALIDITY.case("1,024 steps that are not final admit only escapes", "Z8.2", has_l1=True, executes=None)
 def _(scenario: Scenario) -> None:
+    # The delivery and the payment below bring the steps to 1,024.
     _add_deposits(scenario, DELTA, count=1_022)
     send = leg(ALPHA, op("send", DELTA, "usd", BOB, 6))
     scenario.bundle(send)
@@ -382,6 +384,7 @@ def _(scenario: Scenario) -> None:
         _add_segment(scenario, PAY)
         _submit(scenario, prove(scenario.state), final_segments={DELTA: count})
     _add_segment(scenario, PAY)
+    # Earlier states are kept in 512 slots, so segment 513 shares the slot of segment 1.
     upload(scenario, _change(prove(scenario.state), first_segment=513), expect="UPLOAD_STALE")
 
 

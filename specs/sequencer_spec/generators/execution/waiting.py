@@ -476,6 +476,8 @@ def _(scenario: Scenario) -> None:
     **FLAT_FEES,
 )
 def _(scenario: Scenario) -> None:
+    # The fee is 1,000. The deposit is 10,000: the base fee for the key on alpha, for each of the ten ticks of the
+    # blocking limit.
     scenario.hold(payer=BOB, expect="DEPOSIT_UNFUNDED")
     scenario.hold(payer=ALICE, expect="PENDING")
 

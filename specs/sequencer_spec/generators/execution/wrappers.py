@@ -322,7 +322,9 @@ def _(scenario: Scenario) -> None:
 
 @WRAPPERS.case("an opaque wrapper declares the entry gas of all its entries", "A36.2")
 def _(scenario: Scenario) -> None:
+    # With the 50,000 gas of the first payment, this is one more than the 8,000,000 that a wrapper may declare.
     publish(scenario, pay(REMOTE), pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
+    # An entry needs 4 gas per byte but at least 21,000, so 5,251 bytes is the shortest length that needs more.
     entries = [b"\2", bytes(5_251)]
     entry_gas = 21_000 + 4 * 5_251
     scenario.bundle(make_opaque_leg(REMOTE, entry_gas - 1, *entries), expect="MALFORMED")
@@ -331,6 +333,8 @@ def _(scenario: Scenario) -> None:
 
 @WRAPPERS.case("a transaction is skipped if junk and earlier transactions leave too little declared gas", "A36.10")
 def _(scenario: Scenario) -> None:
+    # Each of the four entries takes 21,000 gas, and each of the first two needs 29,000 more for its limit of 50,000.
+    # That makes 142,000, so one gas less skips the second entry, and the third runs in its place.
     for nonce, declared_gas in enumerate((141_999, 142_000)):
         entries = pay(REMOTE, nonce=9), pay(REMOTE, nonce), pay(REMOTE, nonce, gas=21_000), b"\2"
         scenario.bundle(make_opaque_leg(REMOTE, declared_gas, *entries))
@@ -339,7 +343,7 @@ def _(scenario: Scenario) -> None:
 @WRAPPERS.case("the form of a plain wrapper", "A36.2")
 def _(scenario: Scenario) -> None:
     plain = make_plain_leg(pay(REMOTE))
-    # The leg must have no signer and no access set, and must declare at least the 21,000 gas of a payment.
+    # The leg must have the payer as its signer and no access set, and must declare at least 21,000 gas.
     scenario.bundle(replace(plain, signer=BOB), expect="MALFORMED")
     scenario.bundle(replace(plain, access=()), expect="MALFORMED")
     scenario.bundle(_declare_gas(plain, 20_999), expect="MALFORMED")
@@ -355,8 +359,10 @@ def _(scenario: Scenario) -> None:
     for legs in (
         [replace(remote, signer=BOB), embedded, built_in],
         [replace(remote, access=()), embedded, built_in],
+        # A window must end with the last millisecond of a second.
         [replace(remote, conditions=(TimeWindow(0, 1_000_000),)), embedded, built_in],
         [remote, replace(embedded, access=None), built_in],
+        # The declared gas must equal the transaction's limit of 50,000.
         [remote, _declare_gas(embedded, 50_001), built_in],
     ):
         _add_legs(scenario, legs, expect="MALFORMED")
@@ -389,10 +395,12 @@ def _(scenario: Scenario) -> None:
     same_key = [make_message(REMOTE), make_message(REMOTE, payload=b"y")]
     _refuse(scenario, bind_legs(genesis, pay(REMOTE), pay(REMOTE, nonce=1), messages={0: same_key}))
     # With gas for the courier, the wrapper is valid and fails only when it runs.
+    # The leg needs 50,000 for its transaction, 70,000 for the delivery and 25,000 for each of two words of payload.
     _refuse(scenario, [remote_sender, _declare_gas(unpaid_receiver, 170_000)], "MESSAGE_MISMATCH@legs[0]")
 
     unpaid_sender, remote_receiver = bind_legs(genesis, pay(GETH), pay(REMOTE), messages={0: too_many[:16]})
     _refuse(scenario, [unpaid_sender, remote_receiver])
+    # A leg that sends from geth needs 50,000 gas for its transaction and 50,000 for the permit.
     _refuse(scenario, [_declare_gas(unpaid_sender, 100_000), remote_receiver], "UNTAKEN_MESSAGE@legs[0]")
 
 
@@ -403,6 +411,7 @@ def _(scenario: Scenario) -> None:
         replace(geth, signer=BOB),
         replace(geth, access=()),
         replace(geth, conditions=()),
+        # At 4 gas per byte, the leg's 50,000 gas covers an entry of 12,500 bytes.
         replace(geth, entries=(bytes(12_501),)),
     ):
         _add_legs(scenario, [remote, malformed], expect="MALFORMED")
@@ -432,6 +441,7 @@ def _(scenario: Scenario) -> None:
 @WRAPPERS.case("declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5")
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(REMOTE, gas=7_000_000), deps=[fill(1)], expect="DEP:*")
+    # The budget started at 2^23 gas, of which an eighth is reserved: 2^23 - 2^20 - 7,000,000 remains.
     remaining_gas = 340_032
     publish(scenario, pay(REMOTE, gas=remaining_gas + 1), expect="GAS_FULL")
     publish(scenario, pay(REMOTE, gas=remaining_gas))
@@ -583,6 +593,8 @@ def _(scenario: Scenario) -> None:
 
 @WRAPPERS.case("the gas of waiting mixed bundles is limited", "A48", evm_gas_burst=112_000)
 def _(scenario: Scenario) -> None:
+    # The first bundle has 14 units of work: one as a bundle, one for its conditions and operations, and 12 for its
+    # 100,000 gas. Each unit counts as 8,000 gas, so they reach the burst exactly.
     wrap(scenario, pay(ONE), pay(REMOTE), expect="PENDING")
     scenario.advance()
     wrap(scenario, pay(ONE), put(ALPHA), expect="PENDING_FULL")
@@ -593,6 +605,7 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     with scenario.inbox_range():
         publish(scenario, pay(REMOTE))
+        # A forced item may declare 500,000 gas.
         publish(scenario, pay(REMOTE, nonce=1, gas=500_001), expect="OVERSIZE")
         wrap(scenario, pay(ONE), put(ALPHA), expect="UNKNOWN_ROLLUP")
 

@@ -400,8 +400,8 @@ TOO_HEAVY = replace(BY_BOB, gas=2**24 + 1 - BY_ALICE.gas)
 """Together with `BY_ALICE`, it has one gas more than an item may have."""
 CONDITION = EvmCondition(chain_id=902, kind=ConditionKind.MAX_TIMESTAMP.value, value=(1_900_000_000).to_bytes(32))
 CONDITIONAL_TERMS = replace(TERMS, conditions=(CONDITION,))
-INITCODE = b"\0\1" * 17
-CALLDATA = b"\0\1" * 10
+INITCODE = b"\0\1" * 17  # Its creation needs 53,000 gas, 4 for each of 85 tokens and 2 for each of two words.
+CALLDATA = b"\0\1" * 10  # Its 50 tokens make an intrinsic gas of 21,200 and a floor of 21,500 (EIP-7623).
 
 
 def _bind(*legs: Transaction, terms: EvmTerms = TERMS) -> object:
@@ -493,6 +493,7 @@ def _list_malformed_transactions() -> Iterator[Case]:
     yield case("A priority fee above the maximum fee", _send(priority_fee=MIN_BASE_FEE + 1))
     yield case("A nonce of 2^64 - 1", _send(nonce=U64_MAX))
     yield case("A creation with one gas too few", _send(to=b"", data=INITCODE, gas=53_343))
+    # The marker adds 2,400 gas for its address and 1,900 for its key to the base of 21,000.
     yield case("A leg that cannot pay for its marker", _bind(make_transaction(gas=25_299)))
     yield case("A gas limit one below the calldata floor", _send(data=CALLDATA, gas=21_499))
     yield case("A maximum fee of 2^96", _send(max_fee=2**96))

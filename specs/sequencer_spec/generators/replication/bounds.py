@@ -174,6 +174,7 @@ def _add_deferred_messages(suite: Suite) -> None:
 
     name = "Repeated HELLOs count among the messages that wait for a snapshot"
     scenario = suite.case(name, "I11.1", start_installing())
+    # At most 1,024 messages wait.
     scenario.receive([0] * 1_025, make_first_hello(network.genesis), merge=True)
     scenario.receive(1, request)
     scenario.expect_silence()

@@ -182,7 +182,7 @@ def _add_ended_epochs(suite: Suite) -> None:
     name = "A certificate or a late block of the next epoch bans nobody"
     scenario = suite.case(name, "E6.1", start_follower(network))
     scenario.respond(0, first, commitment=network.certify_height(3))
-    scenario.wait(2_050)
+    scenario.wait(2_050)  # The request times out after 2,000 ms.
     scenario.respond(1, closing)
     scenario.respond(0, following)
     scenario.expect(height=2)

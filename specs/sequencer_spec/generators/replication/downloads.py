@@ -239,7 +239,7 @@ def _add_dishonest_providers(suite: Suite, chain: _Chain) -> None:
         scenario.expect(banned=[0])
         scenario.step(connect=0)
         scenario.expect_after(1_000, "get_snapshot to 1 2")
-        scenario.wait(58_999)
+        scenario.wait(58_999)  # This ends 1 ms before the peer's exclusion of 60 s does.
         scenario.expect("get_snapshot to 1 2")
         scenario.wait(21_000)
         scenario.expect(NEW_ROUND)

@@ -204,7 +204,7 @@ def _add_conflicts(suite: Suite) -> None:
         scenario.expect(f"signed_digest 1 {height} to 0 1")
         _receive_votes(scenario, height=height, signers=[1], exec_root=WRONG_DIGEST)
         scenario.expect_silence()
-    scenario.wait(9_999)
+    scenario.wait(9_999)  # This ends 1 ms before the sharing window of 10 s does.
     _receive_votes(scenario, height=5, signers=[1], exec_root=WRONG_DIGEST)
     scenario.expect_silence()
     scenario.wait(1)

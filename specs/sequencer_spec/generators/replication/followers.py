@@ -637,6 +637,7 @@ def _add_trusting_periods(suite: Suite) -> None:
         scenario.receive(1, SnapshotChunk(height, index=0, data=snapshots[height]))
         scenario.expect(height=height if is_installed else 0)
 
+    # An epoch lasts 2,000 ms, and its committee is trusted for 2,000 ms more, two thirds of the unbonding period.
     add_snapshot("that the genesis committee still vouches for", start_ms=3_999, height=1, is_installed=True)
     add_snapshot("after the trusting period of the genesis committee", start_ms=4_000, height=1, is_installed=False)
     add_snapshot("of a recent epoch without a trusted epoch", start_ms=5_000, height=3, is_installed=False)

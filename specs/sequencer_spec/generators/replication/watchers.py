@@ -140,6 +140,7 @@ def _add_challenges(suite: Suite) -> None:
     scenario.expect_published(["upload 2 * assertion"])
 
     name = "A challenge is not announced with 20 s left, nor repeated while it is queued"
+    # A watcher counts the remaining time from the earliest next block, which is 1 ms later.
     scenario = suite.case(name, "W13.1", _start("upload", challenge_ms=20_001))
     _upload(scenario, Announcement(WRONG_DIGEST))
     scenario.deliver_block(_make_false_assertion(scenario, steps=[2]))

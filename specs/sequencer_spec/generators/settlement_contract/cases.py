@@ -123,6 +123,7 @@ def _list_checkpoint_cases() -> Iterator[Case]:
     scenario.force()
     scenario.deposit(gwei=20)
     scenario.deposit(gwei=3)
+    # The first three entries deposit 120 gwei, and all four deposit 123.
     for total in (119, 121, 123):
         scenario.anchor(count=3, ether_total=total, refused="wrong total")
     scenario.anchor()
@@ -226,6 +227,7 @@ def _list_fee_cases() -> Iterator[Case]:
     yield scenario.to_case()
 
     scenario = Scenario("The backlog shrinks by one unit per second, down to zero", rules=rule)
+    # These items add 17 * 16 = 272 units, so the backlog falls below 256 after 17 seconds.
     scenario.force(count=17)
     scenario.wait(seconds=16)
     scenario.deposit(gwei=1, refused="too little value")

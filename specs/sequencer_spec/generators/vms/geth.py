@@ -140,6 +140,7 @@ def _list_invalid_transaction_cases() -> Iterator[Case]:
 
     junk = [entry.data for entry in wrappers.list_bad_entries(GETH)]
     delegation = samples.make_delegation(samples.authorize(), chain_id=get_chain_id(GETH))
+    # This is exactly the intrinsic gas, but the calldata floor is 21,500.
     below_floor = pay(GETH, data=b"\0\1" * 10, gas=21_200)
     with_junk = wrappers.make_opaque_leg(GETH, 3_000_000, *junk, delegation, below_floor, pay(GETH))
     yield _make_case(
@@ -148,6 +149,7 @@ def _list_invalid_transaction_cases() -> Iterator[Case]:
         codes=[_ACCEPTED],
     )
 
+    # The two payments have 50,000 gas each.
     short_of_gas = wrappers.make_opaque_leg(GETH, 99_999, pay(GETH), pay(GETH, nonce=1))
     yield _make_case(
         "A plain wrapper skips a transaction beyond its declared gas", wrapped=[[short_of_gas]], codes=[_ACCEPTED]

@@ -61,6 +61,7 @@ def _(scenario: Scenario) -> None:
         scenario.bundle(replace(part, operations=(operation,)), expect="MALFORMED")
     send_part(scenario, size=MAX_UPLOAD_BYTES + 1, offset=0, part=b"x", expect="OVERSIZE")
     send_part(scenario, size=1, offset=1, part=b"x", expect="MALFORMED")
+    # Every part but the last must have a multiple of 1,024 bytes.
     send_part(scenario, size=2, offset=0, part=b"x", expect="MALFORMED")
     scenario.bundle(replace(part, conditions=(HeightWindow(9, 9),)), expect="NO:system:OUTSIDE_HEIGHTS@*")
     send_part(scenario, size=MAX_UPLOAD_BYTES, offset=0, part=bytes(1_024))
@@ -113,6 +114,7 @@ def _(scenario: Scenario) -> None:
     "a challenge needs no room in the system state, and may be forced", "W8.2 W12.2", room=108, has_l1=True
 )
 def _(scenario: Scenario) -> None:
+    # Alice's first nonce key takes all 108 bytes of room.
     lie = steal(scenario)
     challenge = make_challenge(scenario, lie)
     upload(scenario, challenge, payer=SEAT_KEY)

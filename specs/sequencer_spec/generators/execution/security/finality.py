@@ -68,8 +68,10 @@ def _(scenario: Scenario) -> None:
     "a withdrawal and a send leave even if the system state is full", "W7.6 W9.5", has_l1=True, room=108, epoch_ms=6_000
 )
 def _(scenario: Scenario) -> None:
+    # Alice's first nonce key takes all 108 bytes of room.
     with scenario.inbox_range():
         scenario.entry(deposit(DELTA, ALICE, 10**7), "deposit to alice on delta")
+    # The smallest withdrawal is 10^6 gwei, so the second one is void.
     for amount in (10**6, 10**6 - 1, 2 * 10**6):
         escape(scenario, leg(DELTA, op("withdraw", PAYEE, amount)))
     escape(scenario, SEND)
@@ -121,8 +123,8 @@ def _(scenario: Scenario) -> None:
         small,  # Only this one is delivered.
         replace(THEFT, amount=1_000),  # It exceeds the rest of the reserve.
         *(replace(small, destination=destination) for destination in (_TO_L1, BETA, GAMMA, 99)),
-        replace(withdrawal, amount=10**6 - 1),
-        replace(withdrawal, amount=10**6 + 1),
+        replace(withdrawal, amount=10**6 - 1),  # It is below the smallest withdrawal.
+        replace(withdrawal, amount=10**6 + 1),  # It exceeds the deposit.
         replace(withdrawal, to=b"\1" * 12 + bytes(20)),
     ):
         bundle = escape(scenario, SEND)

@@ -308,6 +308,7 @@ def _(scenario: Scenario) -> None:
         scenario.entry(deposit(REMOTE, wrappers.ALICE_ADDRESS, 10**9), "deposit to alice")
         scenario.entry(deposit(REMOTE, BOB, 5), "deposit to an address of 32 bytes", expect="BAD_DESTINATION")
     withdraw(nonce=0, wei=10**6 * GWEI)
+    # A withdrawal must be a whole number of gwei, and at least 10^6 of them, so the next two steps are void.
     withdraw(nonce=1, wei=10**6 * GWEI + 1)
     withdraw(nonce=1, wei=GWEI)
     scenario.advance()
