@@ -37,7 +37,7 @@ _AGREEMENT = (
             "$VERIFY($VALIDATORS[$_].$KEY, $MESSAGE, $SIGNATURE)",
             "any($VERIFY(v.$KEY, $MESSAGE, $SIGNATURE) for v in $VALIDATORS)",
         ),
-        killed_by=(HALT,),
+        killed_by=("C1", HALT),
         scenario=scenarios.relayed_vote,
     ),
     Mutant(
