@@ -70,18 +70,21 @@ class Forwarder:
         """Return the size and limit of each table (I11)."""
         return {"link_reports": (len(self._subscriptions), self._committee.size - 1)}
 
-    def on_report(self, report: LinkReport, now: Instant) -> None:
-        """Record which validators a peer says it cannot reach, and send the peer what it may have missed from them."""
+    def on_report(self, report: LinkReport, now: Instant) -> bool:
+        """Record which validators a peer says it cannot reach, and send the peer what it may have missed from them.
+
+        Return False if the report gets no response, because it names nobody or follows the last one too soon.
+        """
         peer = report.author
         unreachable = report.unreachable
         previous = self._subscriptions.pop(peer, None)
         if not unreachable:
-            return
+            return False
         is_up_to_date = previous is not None and previous.is_up_to_date and unreachable <= previous.unreachable
         subscription = _Subscription(report, unreachable, is_up_to_date)
         self._subscriptions[peer] = subscription
         if now.mono_ms < self._next_response_ms.get(peer, now.mono_ms):
-            return
+            return False
         self._next_response_ms[peer] = now.mono_ms + MIN_RESPONSE_INTERVAL_MS
         if not is_up_to_date:
             subscription.is_up_to_date = True
@@ -90,6 +93,7 @@ class Forwarder:
         if report.needs_reports:
             for author in sorted(unreachable):
                 self._forward_report(author, peer)
+        return True
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
         """Stop forwarding to a peer. It reports its missing links again on its next connection."""

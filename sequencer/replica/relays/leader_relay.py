@@ -15,6 +15,7 @@ from typing import NamedTuple, Protocol, TypeAlias
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.ordering.lanes.lanes import Lanes
 from sequencer.protocol.chain.batch import Batch, decode_payload
+from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.items.accusation import Accusation
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.item import CertifiedRange
@@ -72,15 +73,27 @@ class LeaderRelay:
 
     def needs_block(self, cut: Cut) -> bool:
         """Return whether the chain up to `cut` lacks an item that is worth a block, and a batch can take it now."""
-        return any(missing.needs_block for missing in self._list_missing(cut)) and self._lanes.can_close_batch
+        is_needed = any(missing.needs_block for missing in self._list_missing(self._sources, cut))
+        return is_needed and self._lanes.can_close_batch
 
     def add_to_lane(self, cut: Cut, now: Instant) -> bool:
         """Put the items that the chain up to `cut` lacks into the lane. Return whether that has created a batch."""
-        items = [missing.item for missing in self._list_missing(cut)]
+        items = [missing.item for missing in self._list_missing(self._sources, cut)]
         return self._lanes.add_relayed(items, now)
 
-    def _list_missing(self, cut: Cut) -> list[MissingItem]:
-        sources = [source for source in self._sources if source.may_have_items]
+    def add_without_leading(self, source: ItemSource, head: BlockHeader, now: Instant) -> None:
+        """Put the items of one source that the chain up to `head` lacks into the lane, for any leader to order.
+
+        Nothing is added once the epoch has closed, or while earlier relayed items wait for room in the lane.
+        """
+        own_lane = self._lanes.own
+        if head.is_closing or own_lane is None or own_lane.relayed_bytes:
+            return
+        items = [missing.item for missing in self._list_missing([source], head.cut)]
+        self._lanes.add_relayed(items, now)
+
+    def _list_missing(self, sources: Sequence[ItemSource], cut: Cut) -> list[MissingItem]:
+        sources = [source for source in sources if source.may_have_items]
         if not sources:
             return []
         carried: list[RelayedItem] = []

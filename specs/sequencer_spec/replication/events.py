@@ -296,6 +296,8 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.M
                 shares.add_shares(node, peer, message.height, [ValidatorShares(index, message.shares)])
         case RangeVote():
             inbox.on_vote(node, index, message)
+        case messages.LinkReport() if message.author == index:
+            lane.on_link_report(node, message)
         case (
             messages.Hello()
             | messages.Have()

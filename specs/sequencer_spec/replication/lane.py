@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from sequencer_spec.evidence import Equivocation
 from sequencer_spec.execution.vm import Revert
 from sequencer_spec.item_checks import check_item
+from sequencer_spec.peer_messages import LinkReport
 from sequencer_spec.replication import inbox
 from sequencer_spec.replication.node import Node
 from sequencer_spec.types.attestation import ExecutorCertificate
@@ -81,7 +82,21 @@ def add_relayed_items(node: Node) -> None:
         return
 
     accuser = node.committee.validators[node.index].account
-    items = [*list_inbox_items(node), *list_accusations(node, accuser), *list_certificates(node)]
+    append_relayed(node, [*list_inbox_items(node), *list_accusations(node, accuser), *list_certificates(node)])
+
+
+def on_link_report(node: Node, report: LinkReport) -> None:
+    """Add the next INBOX item if the report's author cannot reach a member that this validator can (B4)."""
+    has_closed = node.get_parent(node.newest_header).is_closing
+    if has_closed or not node.may_sign or not node.is_lane_confirmed:
+        return
+
+    if any(node.find_member(peer) in report.unreachable for peer in node.peers):
+        append_relayed(node, list_inbox_items(node))
+
+
+def append_relayed(node: Node, items: list[bytes]) -> None:
+    """Put relayed items into the node's lane, except those that already wait there (A14)."""
     for item in items:
         if item not in node.epoch.relayed:
             node.epoch.relayed.append(item)

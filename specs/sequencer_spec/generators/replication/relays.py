@@ -25,8 +25,8 @@ from sequencer_spec.generators.replication.scenario import (
 from sequencer_spec.generators.replication.steps import describe_item
 from sequencer_spec.generators.samples import CAROL, fill, get_key, make_transaction, sign_as_sender
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.peer_messages import EvidenceMessage
-from sequencer_spec.signatures import SignatureKind
+from sequencer_spec.peer_messages import EvidenceMessage, LinkReport
+from sequencer_spec.signatures import SignatureKind, encode_signers
 from sequencer_spec.types.attestation import (
     BundleVerdict,
     HeartbeatAttestation,
@@ -345,6 +345,19 @@ class InboxScenario(RollupScenario):
             signed = self.network.sign_digest(peer, SignatureKind.INBOX_RANGE, end, inbox_hash)
             self.receive(peer, RangeVote(signed.epoch, end, inbox_hash, signed.signature), wait=STEP_MS)
 
+    def report_missing_link(self, *, author: int, unreachable: int) -> None:
+        """Deliver a peer's report that it cannot reach another member, and wait until it may report again."""
+        report = LinkReport(
+            epoch=0,
+            author=author,
+            unreachable_bitmap=encode_signers([unreachable]),
+            needs_reports=False,
+            time_ms=self.genesis.time_ms,
+            view=1,
+            positions=(0, 0, 0, 0),
+        )
+        self.receive(author, report, wait=500)
+
 
 def _add_inbox_ranges(suite: Suite) -> None:
     """Add cases for the ranges of the inbox that a leader adds."""
@@ -385,6 +398,19 @@ def _add_inbox_ranges(suite: Suite) -> None:
     scenario.greet(2)
     scenario.deliver_block()
     scenario.expect_relayed([])
+
+    name = "A validator that does not lead adds a range once if a peer reports a missing link"
+    scenario = suite.case(name, "B4.13", start_with_quorum())
+    scenario.report_missing_link(author=0, unreachable=1)
+    scenario.expect_lane([scenario.make_range(start=1, end=2)])
+    scenario.receive_range_votes(end=3, peers=[0, 1])
+    scenario.report_missing_link(author=1, unreachable=0)
+    scenario.expect_lane([])
+
+    scenario = suite.case("A report of a validator that is down adds no range", "F8.5", start_with_quorum())
+    scenario.step(disconnect=2)
+    scenario.report_missing_link(author=0, unreachable=2)
+    scenario.expect_lane([])
 
 
 def _add_inbox_lag(suite: Suite) -> None:
