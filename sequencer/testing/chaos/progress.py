@@ -385,7 +385,8 @@ class ProgressMonitor:
         for node in sorted(promises.connected):
             if self._heights[node] <= self._round.heights[node]:
                 yield f"{node} got no block after height {self._heights[node]}"
-            if node in self._recipients and not self._has_served(node, decided):
+            # With all rollups stopped, a bundle that blocks no other may wait for its whole deadline.
+            if node in self._recipients and self._owes_commits(promises) and not self._has_served(node, decided):
                 yield f"no bundle that was sent to {node} was decided"
         if self._application.rollups and self._application.last_commit_sent_at < self._round.started_at:
             yield f"the SDK got no bundle committed (last error: {self._application.last_error})"
