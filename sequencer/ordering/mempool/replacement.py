@@ -1,11 +1,11 @@
-"""geth's rule for replacing a pending Ethereum transaction with another that has the same nonce (O10)."""
+"""Decide whether a transaction may replace a pending one that has the same nonce (A18, O10)."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-from sequencer.ordering.mempool.entry import MempoolEntry
-from sequencer.ordering.mempool.queues import SequenceQueue
+from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry
+from sequencer.ordering.mempool.queues import SequenceQueue, list_conflicts
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -15,14 +15,31 @@ PRICE_BUMP_PERCENT = 10
 
 
 def check_replacement(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
-    """Return a rejection unless each Ethereum transaction outbids the pending one with its nonce, if there is one."""
+    """Return why a new entry may not replace the pending ones with its nonces, or None if it may or there are none.
+
+    An Ethereum transaction must outbid the pending one, as in geth. Any other bundle may replace its rival, unless it
+    has come by gossip and this validator has accepted the rival.
+    """
     if not isinstance(entry.signed, EvmBundle):
-        return None
+        return _check_accepted_rivals(entry, queues)
     for index, (nonce, transaction) in enumerate(zip(entry.nonces, entry.signed.transactions, strict=True)):
         for pending in queues[nonce[0]].slots.get(nonce[1], ()):
             assert isinstance(pending.signed, EvmBundle)
             if rejection := check_price_bump(transaction, pending.signed.get_transaction(nonce), index):
                 return rejection
+    return None
+
+
+def _check_accepted_rivals(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
+    """Return a rejection if a gossiped bundle would drop an accepted one that waits for the next epoch's lane (E5).
+
+    Gossip does not show which of the two the payer has signed last, and the accepted one must be ordered (I22).
+    """
+    if not entry.is_gossiped:
+        return None
+    for rival in list_conflicts(entry, queues):
+        if rival.was_accepted and rival.stage is EntryStage.HELD:
+            return Rejection(Reason.SEQUENCE_USED, "item.body.sequence", "belongs to an accepted bundle")
     return None
 
 

@@ -381,6 +381,21 @@ def count_references(pool: MempoolHarness) -> int:
     return total
 
 
+def test_E5_accepted_bundle_that_waits_for_a_new_lane_is_replaced_by_its_client_but_not_by_gossip() -> None:
+    pool = MempoolHarness()
+    accepted = make_bundle(0)
+    rival = make_bundle(0, label=2)
+    pool.submit(accepted)
+    pool.batch(accepted)
+    pool.mempool.rebind(4, None, pool.accounts, None)
+    pool.mempool.resume(at(0))
+
+    pool.mempool.on_gossiped([rival], at(0))
+    assert pool.mempool.list_waiting() == [accepted.item_bytes]
+    pool.submit(rival)
+    assert pool.mempool.list_waiting() == [rival.item_bytes]
+
+
 def test_E5_validator_that_leaves_while_cut_off_keeps_an_accepted_transaction() -> None:
     pool = MempoolHarness()
     accepted = make_bundle(0)
