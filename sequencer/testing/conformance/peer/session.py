@@ -22,7 +22,7 @@ from sequencer.node.home.home import (
     get_p2p_addresses,
     write_home,
 )
-from sequencer.node.peers.gossip import TIME_BYTES
+from sequencer.node.peers.gossip import RECIPIENTS_BYTES, TIME_BYTES
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.protocol.chain.vote import Vote, VoteKind
@@ -213,7 +213,9 @@ class PeerTestSession:
             nonlocal due
             if trio.current_time() >= due and peer.network.get_statistics().gossip_peers:
                 items.append(make_item())
-                await peer.publish(encode((int(time.time()).to_bytes(TIME_BYTES, "big"), items[-1])))
+                no_recipients = bytes(RECIPIENTS_BYTES)
+                timestamp = int(time.time()).to_bytes(TIME_BYTES, "big")
+                await peer.publish(encode((no_recipients + timestamp, items[-1])))
                 due = trio.current_time() + REPUBLISH_SECONDS
 
         return await peer.wait_for(subject, lambda: get(items), before_poll=publish_if_due)
