@@ -105,7 +105,8 @@ def test_older_devnet_is_found_by_its_own_node_and_by_one_that_has_joined(monkey
     ready.publish(make_discovery_path(), SECOND)
     assert find_devnet(READY["executors"][0]["rpc"]) == READY
     assert find_devnet("http://joined") == {}
-    client = SimpleNamespace(call=lambda *_: {"network_id": READY["network_id"]})
+    status = SimpleNamespace(network_id=bytes.fromhex(READY["network_id"].removeprefix("0x")))
+    client = SimpleNamespace(get_status=lambda: status)
     monkeypatch.setattr(bridge, "connect", lambda url: nullcontext(client))
     assert bridge._choose_devnet("http://joined") == READY
     assert bridge._choose_devnet(None) == SECOND
