@@ -18,7 +18,7 @@ def check_replacement(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQue
     """Return why a new entry may not replace the pending ones with its nonces, or None if it may or there are none.
 
     An Ethereum transaction must outbid the pending one, as in geth. Any other bundle may replace its rival, unless it
-    has come by gossip and this validator has accepted the rival.
+    has come by gossip and the rival is an accepted bundle that waits for the next epoch's lane.
     """
     if not isinstance(entry.signed, EvmBundle):
         return _check_accepted_rivals(entry, queues)

@@ -5,6 +5,8 @@ certificates, and proposes a block that orders it. The leader of view 10 has not
 certificates in the batches of its chain, and leaves them out. Had the first leader omitted them, it would add them.
 
 Nothing is remembered between proposals, so a restart, a new epoch or an abandoned block needs no special treatment.
+
+While links are missing, a validator also adds the L1's entries without leading, as the leaders can lack their votes.
 """
 
 from __future__ import annotations

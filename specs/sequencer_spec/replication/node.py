@@ -164,7 +164,7 @@ class EpochState:
     confirmations: set[int] = field(default_factory=set)
     """The members whose HELLOs have reported no unknown batch of the node's lane (D3)."""
     relayed: list[bytes] = field(default_factory=list)
-    """The items that the node has added as a leader, and that no executed block has ordered (A14)."""
+    """The relayed items that the node has put into its lane, and that no executed block has ordered (A14, B4)."""
     queued: list[bytes] = field(default_factory=list)
     batched: int = 0
     """The number of queued items that are in the lane."""
