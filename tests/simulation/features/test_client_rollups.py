@@ -10,12 +10,16 @@ from sequencer.api.execution import ExecutionBlock, ExecutionHead
 from sequencer.protocol.host.execution_api import CommitBlock, ExecutionCall
 from sequencer.replica.attestation.execution_session import ExecutionSession
 from sequencer.testing.ledger import Ledger
+from sequencer.testing.simulation.executors.ledger import SimulatedLedger
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.simulator import Simulation
 from tests.support.tools import needs_engine
 
 OPTIONS = SimulationOptions(faults=(), client="always")
+OPTIONS_WITH_DOWNLOAD = structs.replace(OPTIONS, executor_recovery="always")
 SEED_WITH_TWO_LIARS = 4
+SEED_WITHOUT_LIARS = 2
 
 
 def find_violation(seed: int = 0) -> str:
@@ -73,3 +77,26 @@ def test_A58_executor_that_names_a_wrong_binding_is_reported(monkeypatch: pytest
 def test_A38_executor_that_continues_after_a_false_yes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ExecutionSession, "_freeze", lambda *_: None)
     assert "has not stopped at a false YES" in find_violation(SEED_WITH_TWO_LIARS)
+
+
+@pytest.mark.release
+def test_A49_executor_that_downloads_a_false_state_from_a_lying_majority_is_not_reported() -> None:
+    simulation = Simulation(SEED_WITH_TWO_LIARS, OPTIONS_WITH_DOWNLOAD)
+    assert simulation.run().violations == ()
+    misled = [node for node in simulation.executors.nodes if node.has_state_from_forgers]
+    assert any(isinstance(node.client, SimulatedLedger) for node in misled)
+
+
+@pytest.mark.release
+def test_I16_client_that_loses_writes_in_a_download_from_honest_executors_is_reported(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    copy_from = SimulatedLedger.copy_from
+
+    def copy_and_forget(client: SimulatedLedger, other: SimulatedLedger, last: int) -> None:
+        copy_from(client, other, last)
+        client.ledger.balances.clear()
+
+    monkeypatch.setattr(SimulatedLedger, "copy_from", copy_and_forget)
+    violation = run_seed(SEED_WITHOUT_LIARS, OPTIONS_WITH_DOWNLOAD).violations[0]
+    assert violation.detail.startswith("its execution client has the balances")

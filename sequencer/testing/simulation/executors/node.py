@@ -48,6 +48,8 @@ class Executor(SimulatedNode):
         """The other executors of its rollup."""
         self.downloads = 0
         """How often it has downloaded its rollup's state from other executors."""
+        self.has_state_from_forgers = False
+        """Whether it has downloaded the state while a threshold of the executors forge, who can sign any (A49)."""
         self.has_missed_blocks = False
         """Whether it has asked other executors for the state, because the validators had pruned its next block."""
         self._actions[FetchRollupState] = self._on_fetch_rollup_state
@@ -101,6 +103,9 @@ class Executor(SimulatedNode):
         for offer in effect.requirement.select(states, self.config.verifier)[:1]:
             result = self._download(states[offer])
             self.downloads += 1
+            forgers = sum(other.forges for other in self.others)
+            if forgers >= effect.requirement.executors.threshold:
+                self.has_state_from_forgers = True
         self._scheduler.call_after(DOWNLOAD_US, self._on_downloaded, self._incarnation, result)
 
     def _download(self, state: StateTree) -> StateTree:

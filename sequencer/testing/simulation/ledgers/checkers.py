@@ -111,10 +111,15 @@ class LedgerChecker(Observer):
         self._counts["client_committed_with_ethereum"] += any(leg.gas for leg in bundle.legs)
 
     def check_ledgers(self) -> None:
-        """Compare each honest executor's ledger with the committed bundles that it has reached."""
+        """Compare each honest executor's ledger with the committed bundles that it has reached.
+
+        I16 does not cover an executor that has downloaded its state from a dishonest majority.
+        """
         for node, client in self._ledgers.items():
             # An executor that follows a Byzantine validator can be ahead of the interpreter.
             if node.replica is None or node.replica.engine.height > self._height:
+                continue
+            if node.has_state_from_forgers:
                 continue
             if problem := self._find_problem(client, self._expected[node.identity.rollup]):
                 self._history.report("I16", self._height, node.index, f"its execution client {problem}")
