@@ -14,6 +14,7 @@ from sequencer.protocol.chain.link_report import LinkReport
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.host.peer_messages import ForwardedProposal, PeerMessage
 from sequencer.protocol.parameters import Parameters
+from sequencer.testing.simulation.allocation import CANDIDATE_COUNT
 from sequencer.testing.simulation.faults.fault import SimulatedFault
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
@@ -25,6 +26,8 @@ Links = Sequence[tuple[int, int]]
 
 VAL3_DOWN = [(0, 3), (1, 3), (2, 3)]
 STAR = [(0, 1), (0, 3), (1, 3)]
+HUB = 2
+"""The validator at the centre of each star."""
 TOPOLOGIES = {
     "one broken link": ([(0, 1)], 4),
     "one validator down and one broken link": ([*VAL3_DOWN, (0, 1)], 3),
@@ -98,11 +101,39 @@ def test_D3_validators_of_a_star_resume_after_a_long_power_cut_although_only_the
 
 @pytest.mark.release
 def test_F8_star_decrypts_bundles_and_ends_epochs_on_the_l1() -> None:
-    broken = [pair for pair in combinations(range(6), 2) if 2 not in pair]
+    broken = [pair for pair in combinations(range(6), 2) if HUB not in pair]
     result = run_seed(2, make_options(broken, encrypted="always", l1="always"))
     assert result.violations == ()
     assert result.fired["links_left_broken"] >= 6
     assert result.epoch_changes >= 3
+
+
+@pytest.mark.release
+def test_F8_star_whose_hub_never_leads_commits_bundles_on_external_rollups() -> None:
+    simulation = Simulation(1, make_options(STAR, powers=(100, 100, 1, 100), external="always"))
+    assert HUB not in simulation.genesis.committee.schedule
+    result = simulation.run()
+    assert (result.violations, result.fired["links_left_broken"]) == ((), len(STAR))
+    assert simulation.executors.checker.counts["committed_joint"] > 0
+
+
+@pytest.mark.release
+def test_F8_star_whose_hub_never_leads_slashes_an_equivocator() -> None:
+    broken = [pair for pair in combinations(range(5 + CANDIDATE_COUNT), 2) if HUB not in pair]
+    options = make_options(
+        broken,
+        validators=5,
+        powers=(100, 100, 1, 100, 100),
+        epochs="always",
+        byzantine=1,
+        behaviours=("equivocating_leader",),
+    )
+    simulation = Simulation(1, options)
+    assert HUB not in simulation.genesis.committee.schedule
+    result = simulation.run()
+    assert (result.violations, result.fired["links_left_broken"]) == ((), len(broken))
+    (equivocator,) = simulation.evidence.equivocators
+    assert simulation.reference.staking.stakes[equivocator].is_slashed
 
 
 def test_F9_validator_that_reaches_only_executors_follows_the_chain_and_gets_its_transactions_ordered() -> None:
