@@ -7,6 +7,10 @@ from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import (
     FORGED_SIGNATURE,
+    FORWARD_DELAY_MS,
+    IDLE_MS,
+    IDLE_VIEW_MS,
+    RETRY_MS,
     Suite,
 )
 from sequencer_spec.generators.samples import fill
@@ -97,7 +101,7 @@ def _add_assembly(suite: Suite) -> None:
     scenario.expect("get_certificates", view=1)
 
     scenario = suite.case("An assembled nullification is broadcast, and its votes are not", "F6.1 G4.2")
-    scenario.wait(1400)  # An idle view times out after 500 + 3 * 300 ms (T2).
+    scenario.wait(IDLE_VIEW_MS)
     scenario.vote([scenario.peer2, scenario.peer3], NULLIFY, 1)
     scenario.expect("certificate", view=2)
 
@@ -205,18 +209,18 @@ def _add_entry_certificates(suite: Suite) -> None:
     """Add cases for the certificates that lead into a view, which travel alone, in proposals and in nullify votes."""
     scenario = suite.case("The entry certificate goes to a silent leader after half a view timeout", "F1.1")
     scenario.nullify_views(1)
-    scenario.expect_after(150, "certificate")
+    scenario.expect_after(FORWARD_DELAY_MS, "certificate")
 
     scenario = suite.negative("The entry certificate is not sent to a leader that has proposed", "F1.1")
     scenario.nullify_views(1)
     scenario.propose_block(view=2)
-    scenario.expect_silence_for(150)
+    scenario.expect_silence_for(FORWARD_DELAY_MS)
 
     scenario = suite.negative("The entry certificate is not sent to a leader that has voted to finalize", "F1.1")
     block = scenario.make_block(view=1)
     scenario.certify(NOTARIZE, block)
     scenario.vote([scenario.peer2], FINALIZE, block)
-    scenario.expect_silence_for(150)
+    scenario.expect_silence_for(FORWARD_DELAY_MS)
 
     scenario = suite.case("The certificates in a proposal move the validator into its view", "F2.1")
     parent = scenario.propose_block(view=1)
@@ -259,7 +263,7 @@ def _add_lagging_peers(suite: Suite) -> None:
     scenario.notarize_block(view=1)
     scenario.vote([scenario.peer3], NULLIFY, 1)
     scenario.expect("certificate")
-    scenario.wait(1499)  # The retry interval is five view timeouts, or 1,500 ms.
+    scenario.wait(RETRY_MS - 1)
     scenario.vote([scenario.peer3], NULLIFY, 1, is_resend=True)
     scenario.expect_silence()
     scenario.wait(1)
@@ -313,7 +317,7 @@ def _add_lagging_peers(suite: Suite) -> None:
     scenario.expect(banned=[scenario.peer3], view=1)
 
     scenario = suite.case("A leader sends its proposal to a peer that connects", "F5.3", leads=1)
-    scenario.wait(500)
+    scenario.wait(IDLE_MS)
     scenario.connect(scenario.peer1)
     scenario.expect("hello proposal")
 
@@ -376,7 +380,7 @@ def _add_stored_proposals(suite: Suite) -> None:
     scenario = suite.case("A timeout that completes a nullification leads straight to the next proposal", "C3.1 V1.1")
     scenario.propose_block(view=2)
     scenario.vote([scenario.peer2, scenario.peer3], NULLIFY, 1)
-    scenario.expect_after(1400, "nullify certificate notarize")
+    scenario.expect_after(IDLE_VIEW_MS, "nullify certificate notarize")
 
     scenario = suite.case("A proposal 16 views ahead is stored", "C1")
     parent = scenario.propose_block(view=15)
@@ -437,9 +441,10 @@ def _add_requests(suite: Suite) -> None:
     )
     scenario.commit()
     scenario.nullify_views(2, 4)
+    # A vote causes a request if it is more than `MAX_FUTURE_VIEWS` above the current view, which is 5.
     scenario.vote([scenario.peer2], NULLIFY, 30)
     scenario.expect_sent("low", 3)
-    scenario.wait(1499)  # The retry interval is five view timeouts, or 1,500 ms.
+    scenario.wait(RETRY_MS - 1)
     scenario.vote([scenario.peer2], NULLIFY, 30)
     scenario.expect_silence()
     scenario.wait(1)
@@ -457,6 +462,7 @@ def _add_requests(suite: Suite) -> None:
 
     scenario = suite.case("A leader requests at most 32 views", "P1")
     scenario.nullify_views(39)
+    # The leader of view 40 lacks the views 1 to 38, and requests the highest 32 of them.
     scenario.expect_sent("low", 7, 7, 7)
 
     name = "A voter's request starts at a parent that is nullified but not notarized"
@@ -519,14 +525,14 @@ def _add_responses(suite: Suite) -> None:
     scenario = suite.negative("The entry certificate is not sent to a leader that has proposed in a later view", "F1.1")
     scenario.nullify_views(1)
     scenario.propose_block(view=6)
-    scenario.expect_silence_for(150)
+    scenario.expect_silence_for(FORWARD_DELAY_MS)
 
     scenario = suite.case("The entry certificate is sent to a leader that has reconnected since its vote", "F1.1 F5")
     block = scenario.make_block(view=1)
     scenario.certify(NOTARIZE, block)
     scenario.vote([scenario.peer2], FINALIZE, block)
     scenario.connect_with_hello(scenario.peer2)
-    scenario.expect_after(150, "certificate")
+    scenario.expect_after(FORWARD_DELAY_MS, "certificate")
 
     scenario = suite.negative(
         "The entry certificate is not sent to a leader that has reconnected since its proposal", "F1.1"
@@ -534,4 +540,4 @@ def _add_responses(suite: Suite) -> None:
     scenario.nullify_views(1)
     scenario.propose_block(view=2)
     scenario.connect_with_hello(scenario.peer2)
-    scenario.expect_silence_for(150)
+    scenario.expect_silence_for(FORWARD_DELAY_MS)

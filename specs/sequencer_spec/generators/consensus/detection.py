@@ -5,8 +5,10 @@ from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSA
 from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import (
+    DEFAULTS,
     FORGED_SIGNATURE,
     HAVE_DELAY_MS,
+    IDLE_MS,
     Scenario,
     Suite,
 )
@@ -151,7 +153,7 @@ def _add_proposals(suite: Suite) -> None:
     scenario.expect("evidence")
 
     scenario = suite.case("A proposal with an invalid cut is evidence", "X7 ordering#handling-evidence")
-    scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer2, position=5)])
+    scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer2, position=DEFAULTS.max_lane_advance + 1)])
     scenario.expect("evidence")
 
     scenario = suite.negative("A proposal with an invalid timestamp is no evidence", "X7 ordering#handling-evidence")
@@ -193,7 +195,8 @@ def _add_batches(suite: Suite) -> None:
     _report(scenario, BATCH, signer=scenario.peer1, number=1)
     scenario.expect("evidence")
 
-    for fault, size in {"too large a size": 500_001, "a false size equal to the limit": 500_000}.items():
+    limit = DEFAULTS.max_batch_bytes
+    for fault, size in {"too large a size": limit + 1, "a false size equal to the limit": limit}.items():
         scenario = suite.negative(f"A batch header with {fault} is evidence", "X7 L3.1 ordering#handling-evidence")
         scenario.push_batch(scenario.peer1, payload_bytes=size)
         scenario.expect("evidence", banned=[scenario.peer1])
@@ -220,7 +223,7 @@ def _add_proven_forks(suite: Suite) -> None:
     _prove_fork(scenario, scenario.peer1)
     batch = scenario.push_batch(scenario.peer1)
     scenario.announce(scenario.others, batch)
-    scenario.expect_after(500, "proposal notarize")
+    scenario.expect_after(IDLE_MS, "proposal notarize")
     scenario.expect_block(parent_view=0, tips=[])
 
     name = "A withheld vote is cast once the overdue lane is proven to have forked"

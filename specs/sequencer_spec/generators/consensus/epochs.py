@@ -3,7 +3,7 @@
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
-from sequencer_spec.generators.consensus.scenario import Scenario, Suite
+from sequencer_spec.generators.consensus.scenario import IDLE_MS, Scenario, Suite
 from sequencer_spec.types.block import FLAG_CLOSING, FLAG_SUFFIX, BlockHeader
 
 EPOCH_MS = 500
@@ -71,7 +71,7 @@ def _add_closing_blocks(suite: Suite) -> None:
     scenario.expect("notarize")
     scenario.certify(NOTARIZE, block)
     scenario.expect("finalize")
-    scenario.wait(500)
+    scenario.wait(IDLE_MS)
     scenario.expect_block(parent_view=1)
 
 

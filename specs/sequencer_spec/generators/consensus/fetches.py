@@ -4,10 +4,15 @@ L6 does not order the peers of one rank, so each rank has two peers wherever a c
 """
 
 from sequencer_spec import peer_messages as messages
+from sequencer_spec.consensus.fetches import MAX_REQUESTS_PER_PEER, MAX_VOTE_ATTEMPTS, PEERS_PER_ATTEMPT
+from sequencer_spec.consensus.validator.delivery import BACKLOG_BLOCKS, BACKLOG_DELAY_MS, SYNC_DELAY_MS
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import (
+    DEFAULTS,
     HAVE_DELAY_MS,
+    IDLE_MS,
+    PUSH_WAIT_MS,
     Scenario,
     Suite,
 )
@@ -38,16 +43,16 @@ def _add_votes(suite: Suite) -> None:
     scenario.push(lane[0])
     scenario.commit(lane[0])
     scenario.propose_block(view=2, tips=[lane[2]])
-    scenario.expect_after(150, "fetch")
+    scenario.expect_after(PUSH_WAIT_MS, "fetch")
     scenario.expect_sent("to", scenario.peer2, scenario.peer3)
     scenario.expect_sent("low", 2, 2)
-    scenario.expect_after(500, "fetch")
+    scenario.expect_after(DEFAULTS.fetch_retry_ms, "fetch")
 
     scenario = suite.negative("A fetch for a vote in a view that has ended stops after 8 attempts", "L6")
     scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer1)])
     scenario.nullify_views(1)
     scenario.wait(6_000)
-    scenario.expect_count("sent", 8)
+    scenario.expect_count("sent", MAX_VOTE_ATTEMPTS)
 
     scenario = suite.case("A fetch starts at once after the owner has disconnected", "L6")
     scenario.step({"disconnect": scenario.peer2})
@@ -57,7 +62,7 @@ def _add_votes(suite: Suite) -> None:
     scenario = suite.negative("A fetch ends when the push arrives", "L6")
     batch = scenario.make_batch(scenario.peer2)
     scenario.propose_block(view=1, tips=[batch])
-    scenario.wait(150)
+    scenario.wait(PUSH_WAIT_MS)
     scenario.push(batch)
     scenario.expect_silence_for(1_000)
 
@@ -85,9 +90,9 @@ def _add_concurrent_fetches(suite: Suite) -> None:
     scenario.wait(100)
     scenario.respond(lane[1])
     scenario.expect_silence()
-    scenario.expect_after(400, "fetch")
+    scenario.expect_after(DEFAULTS.fetch_retry_ms - 100, "fetch")
     scenario.expect_sent("to", scenario.peer2, scenario.peer3)
-    scenario.expect_after(500, "fetch")
+    scenario.expect_after(DEFAULTS.fetch_retry_ms, "fetch")
     scenario.expect_sent("to", scenario.peer1, scenario.peer2)
 
     name = "A digest that a leader names in two lanes is fetched in each, and is valid in one"
@@ -98,7 +103,7 @@ def _add_concurrent_fetches(suite: Suite) -> None:
     for owner in (scenario.peer2, scenario.peer3):
         cut[owner] = Tip(position=1, digest=batch.digest)
     scenario.propose_block(view=1, cut=tuple(cut))
-    scenario.expect_after(150, "fetch")
+    scenario.expect_after(PUSH_WAIT_MS, "fetch")
     scenario.respond(batch)
     scenario.expect_silence()
 
@@ -106,12 +111,13 @@ def _add_concurrent_fetches(suite: Suite) -> None:
     scenario.boot(offline=scenario.others[1:])
     batches = [scenario.make_batch(owner) for owner in scenario.others]
     scenario.propose_block(view=1, tips=batches)
-    scenario.expect_count("sent", 16)
+    # The fetches of the eight offline lanes start at once, and each asks the leader and the lane's owner.
+    scenario.expect_count("sent", MAX_REQUESTS_PER_PEER * PEERS_PER_ATTEMPT)
     scenario.expect_silence_for(200)
     scenario.respond(batches[1])
     scenario.expect_sent("lane", scenario.peer1)
-    scenario.expect_after(300, "fetch")
-    scenario.expect_count("sent", 14)
+    scenario.expect_after(DEFAULTS.fetch_retry_ms - 200, "fetch")
+    scenario.expect_count("sent", (MAX_REQUESTS_PER_PEER - 1) * PEERS_PER_ATTEMPT)
 
 
 def _add_delivery(suite: Suite) -> None:
@@ -128,10 +134,10 @@ def _add_delivery(suite: Suite) -> None:
     scenario = suite.case(name, "L6 O1", powers=(1,) * 5)
     peers = sorted(scenario.others)
     commit_missing(scenario, scenario.make_batch(scenario.peer1), announcers=peers[2:])
-    scenario.expect_after(500, "fetch")
+    scenario.expect_after(DEFAULTS.fetch_retry_ms, "fetch")
     scenario.expect_sent("to", *peers[:2])
-    scenario.wait(5_000)
-    scenario.expect_count("sent", 20)
+    scenario.wait(10 * DEFAULTS.fetch_retry_ms)
+    scenario.expect_count("sent", 10 * PEERS_PER_ATTEMPT)
 
     name = "A fetch for delivery asks the peers that last served the lane before the announcers"
     scenario = suite.case(name, "L6", powers=(1,) * 5)
@@ -149,25 +155,26 @@ def _add_delivery(suite: Suite) -> None:
     scenario.announce(peers[:2], lane[0])
     scenario.announce(peers[2:], lane[1])
     scenario.commit_without_proposals(lane[1])
-    scenario.expect_after(150, "fetch")
+    scenario.expect_after(PUSH_WAIT_MS, "fetch")
     scenario.expect_sent("to", *peers[2:])
 
     scenario = suite.case(
         "A fetch for a vote goes on to the other peers once its block is final", "L6 O1", powers=(1,) * 5
     )
     scenario.commit(scenario.make_batch(scenario.peer2))
-    scenario.wait(150)
+    scenario.wait(PUSH_WAIT_MS)
     scenario.expect_sent("to", scenario.peer1, scenario.peer2)
-    scenario.wait(500)
+    scenario.wait(DEFAULTS.fetch_retry_ms)
     scenario.expect_sent("to", *scenario.others[2:])
 
     name = "A fetch for delivery reaches the last of 18 peers, although it began for a vote"
     scenario = suite.case(name, "L6 I12.1", powers=(1,) * 19)
     scenario.commit(scenario.make_batch(scenario.peer2))
-    scenario.wait(150 + 8 * 500)
+    # Two peers per attempt make nine attempts, which is one more than a fetch for a vote gets.
+    scenario.wait(PUSH_WAIT_MS + MAX_VOTE_ATTEMPTS * DEFAULTS.fetch_retry_ms)
     scenario.expect_sent("to", *scenario.others)
 
-    delay_ms_by_block_count = {8: 150, 9: 400}
+    delay_ms_by_block_count = {BACKLOG_BLOCKS: PUSH_WAIT_MS, BACKLOG_BLOCKS + 1: PUSH_WAIT_MS + BACKLOG_DELAY_MS}
     for count, delay_ms in delay_ms_by_block_count.items():
         scenario = suite.case(
             f"With {count} waiting blocks, a fetch starts after {delay_ms} ms", "R2 L6", observe="lanes"
@@ -183,7 +190,7 @@ def _add_delivery(suite: Suite) -> None:
     scenario.wait(400)
     scenario.commit(scenario.make_batch(scenario.peer2))
     scenario.respond(batch)
-    scenario.expect_after(1_000, "sync_request")
+    scenario.expect_after(SYNC_DELAY_MS, "sync_request")
     scenario.expect_sent("height", 2)
 
 
@@ -196,7 +203,7 @@ def _add_responses(suite: Suite) -> None:
     lane = scenario.make_lane(scenario.peer3, length=2)
     parent = scenario.notarize_block(view=1, tips=[lane[0]])
     scenario.propose_block(view=2, parent=parent, tips=[lane[1]])
-    scenario.wait(150)
+    scenario.wait(PUSH_WAIT_MS)
     scenario.respond(lane[1])
     scenario.expect("notarize")
 
@@ -260,10 +267,10 @@ def _add_gaps(suite: Suite) -> None:
     scenario = suite.negative(name, "L4.3 L4.4", observe="consensus")
     forked_lane = scenario.make_forked_lane(scenario.peer1, length=2)
     scenario.propose_block(view=1, tips=[forked_lane[1]])
-    scenario.wait(150)
+    scenario.wait(PUSH_WAIT_MS)
     scenario.respond(forked_lane[1])
     lane = scenario.push_lane(scenario.peer1, length=2)
-    scenario.wait(200)
+    scenario.wait(DEFAULTS.have_interval_ms)
     scenario.restart()
     scenario.connect(scenario.peer2)
     assert scenario.run.validator.lanes.lanes[scenario.peer1].top.digest == lane[1].digest
@@ -338,7 +345,7 @@ def _add_headers(suite: Suite) -> None:
     scenario.certify(FINALIZE, grandparent)
     scenario.serve(scenario.others, parent)
     scenario.nullify_views(3)
-    scenario.wait(500)
+    scenario.wait(IDLE_MS)
     scenario.expect_block(parent_view=2)
 
     name = "An empty list of headers and a request for an unknown header have no effect"

@@ -180,6 +180,7 @@ def _list_synced_blocks() -> Iterator[Case]:
     yield _make_case(
         "A long synced run supplies the header that a finalization lacked",
         "R2 I11.1",
+        # The run is longer than the 1,024 headers that the table `headers_finalized` holds.
         last=1_030,
         steps=[_headers(2, through=1_030) | _finalize(1_030), _headers(1) | {"synced": 1_029}],
     )

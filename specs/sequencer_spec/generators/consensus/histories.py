@@ -5,14 +5,21 @@ from dataclasses import replace
 
 from sequencer_spec.consensus.host import Disk, Host
 from sequencer_spec.consensus.lanes import Lane, Lanes
-from sequencer_spec.consensus.timeouts import ViewTimeout
+from sequencer_spec.consensus.timeouts import DECAY_FINALIZATIONS, MAX_EXPONENT, ViewTimeout
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json
-from sequencer_spec.generators.consensus.scenario import make_genesis
+from sequencer_spec.generators.consensus.scenario import (
+    DEFAULTS,
+    make_genesis,
+)
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.block import FinalizedBlock, Tip
 from sequencer_spec.types.committee import Committee, Validator
+from sequencer_spec.types.primitives import MAX_ITEM_BYTES
+
+LOWEST_BATCH_LIMIT = MAX_ITEM_BYTES + 16
+"""The lowest `max_batch_bytes` that a genesis may have."""
 
 
 def _make_committee(given: Json) -> Committee:
@@ -20,7 +27,7 @@ def _make_committee(given: Json) -> Committee:
 
 
 def _run_backoff(given: Json) -> Json:
-    timeout = ViewTimeout(_make_committee(given), 300, 2_000)
+    timeout = ViewTimeout(_make_committee(given), DEFAULTS.view_timeout_base_ms, DEFAULTS.max_view_timeout_ms)
     results = []
     for count, nullified, latency_ms in given["finalizations"]:
         for _ in range(count):
@@ -67,16 +74,17 @@ def _list_backoffs() -> Iterator[Case]:
     )
     yield case(
         "The backoff falls by one every 32 finalizations after a rise",
+        # Only a backoff of 2, with a timeout of 675 ms, covers this latency, so the median never lowers it.
         finalize(count=5, latency_ms=1_300),
         finalize(nullified=4, latency_ms=1_300),
-        finalize(count=31, latency_ms=1_300),
+        finalize(count=DECAY_FINALIZATIONS - 1, latency_ms=1_300),
         finalize(latency_ms=1_300),
-        finalize(count=31, latency_ms=1_300),
+        finalize(count=DECAY_FINALIZATIONS - 1, latency_ms=1_300),
         finalize(latency_ms=1_300),
     )
     yield case(
         "The backoff never falls below zero",
-        finalize(count=32, latency_ms=900),
+        finalize(count=DECAY_FINALIZATIONS, latency_ms=900),
         finalize(nullified=2, latency_ms=900),
         is_negative=True,
     )
@@ -84,8 +92,8 @@ def _list_backoffs() -> Iterator[Case]:
         "The backoff never rises above 40",
         finalize(nullified=100, latency_ms=5_000),
         # The backoff falls from 40 to 5, the lowest value at which the timeout still has its maximum.
-        finalize(count=35 * 32, latency_ms=None),
-        finalize(count=32, latency_ms=None),
+        finalize(count=(MAX_EXPONENT - 5) * DECAY_FINALIZATIONS, latency_ms=None),
+        finalize(count=DECAY_FINALIZATIONS, latency_ms=None),
         is_negative=True,
     )
 
@@ -119,6 +127,7 @@ def _list_penalties() -> Iterator[Case]:
     yield case("Penalties double from 64 up to 4,096 blocks", late_at(0, 64, 192, 448, 960, 1_984, 4_032, 8_128))
     yield case("An offence during a penalty has no effect", late_at(0, 63), is_negative=True)
     yield case("A penalty is remembered until a period of its own length has passed", late_at(0, 127))
+    # The second penalty lasts 128 blocks and ends at 192. It halves at 192 + 128, and is cleared 64 blocks later.
     yield case("A penalty halves after a period of its own length", late_at(0, 64, 320))
     yield case("A penalty is cleared after its last halving", late_at(0, 64, 384))
     yield case(
@@ -185,17 +194,17 @@ def _list_batching() -> Iterator[Case]:
         {"items": [600]},
         {"items": [400]},
         {"items": [10]},
-        {"time": 99},
-        {"time": 100},
+        {"time": DEFAULTS.batch_interval_ms - 1},
+        {"time": DEFAULTS.batch_interval_ms},
         batch_target_bytes=1_000,
     )
     yield case(
         "Of large items, a batch takes as many as fit, and the next one the rest",
         "L1 X7.2",
         {"items": [30_000] * 3},
-        {"time": 100},
-        max_batch_bytes=65_552,
-        batch_target_bytes=65_552,
+        {"time": DEFAULTS.batch_interval_ms},
+        max_batch_bytes=LOWEST_BATCH_LIMIT,
+        batch_target_bytes=LOWEST_BATCH_LIMIT,
     )
     yield case(
         "No batch of items is created until a quorum has confirmed the lane",
@@ -208,6 +217,7 @@ def _list_batching() -> Iterator[Case]:
         "No queue of items exceeds its bound while the window is full",
         "L1.1 I11.1",
         small,
+        # These items exceed the 4 MiB of the table `own_lane_waiting_bytes`.
         {"items": [65_000] * 72},
         {"time": 1_000},
         is_negative=True,
@@ -221,7 +231,7 @@ def _list_batching() -> Iterator[Case]:
         "A14.19",
         {"items": [60_000] * 4},
         *({"certificates": [20_000], "delivered": position} for position in (1, 2, 3)),
-        max_batch_bytes=65_552,
+        max_batch_bytes=LOWEST_BATCH_LIMIT,
         lane_window=1,
     )
     yield case(
@@ -229,7 +239,7 @@ def _list_batching() -> Iterator[Case]:
         "A14.19",
         {"certificates": [20_000], "items": [60_000] * 2},
         {"certificates": [10_000] * 3, "delivered": 1},
-        max_batch_bytes=65_552,
+        max_batch_bytes=LOWEST_BATCH_LIMIT,
         lane_window=1,
     )
     # The payload's framing takes 13 bytes, and the share of each of 128 lanes is 512 KiB.
@@ -238,13 +248,14 @@ def _list_batching() -> Iterator[Case]:
         1: "A batch is created if undelivered ones fill a byte less than half",
     }
     for spare, outcome in outcomes_by_spare_bytes.items():
+        # With the framing and `BATCH_OVERHEAD_BYTES`, these items take 256 KiB less the spare bytes.
         large = {"items": [65_276] * 3 + [65_279 - spare]}
         yield case(
             f"{outcome} of the share",
             "L2.3",
             large,
             small,
-            {"time": 100},
+            {"time": DEFAULTS.batch_interval_ms},
             {"delivered": 1},
             validators=128,
             is_negative=spare == 0,
@@ -253,7 +264,7 @@ def _list_batching() -> Iterator[Case]:
             f"{outcome} of the share after a restart",
             "L2.3",
             large,
-            {"restart": True, "time": 100},
+            {"restart": True, "time": DEFAULTS.batch_interval_ms},
             small,
             validators=128,
             is_negative=spare == 0,

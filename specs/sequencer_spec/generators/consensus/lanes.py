@@ -8,15 +8,19 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.outcomes import add_outcomes
 from sequencer_spec.generators.consensus.scenario import (
+    DEFAULTS,
     FORGED_SIGNATURE,
     HAVE_DELAY_MS,
+    LATE_LANE_MS,
+    PUSH_WAIT_MS,
+    VIEW_TIMEOUT_MS,
     Scenario,
     Suite,
     make_have_record,
 )
 from sequencer_spec.generators.obligations import containing
 from sequencer_spec.generators.samples import fill
-from sequencer_spec.types.batch import Batch
+from sequencer_spec.types.batch import BATCH_OVERHEAD_BYTES, LANE_MEMORY_BYTES, Batch
 
 
 def list_cases() -> list[Case]:
@@ -53,19 +57,20 @@ def _add_own_batches(suite: Suite) -> None:
     scenario.wait(30)
     scenario.submit(1)
     scenario.submit(2)
-    scenario.expect_after(70, "batch")
+    scenario.expect_after(DEFAULTS.batch_interval_ms - 30, "batch")
 
     name = "The interval doubles when two blocks are needed for the lane"
+    # The first HAVE waits a sixteenth of its interval, so none is sent within this case.
     scenario = suite.case(name, "L1", max_lane_advance=1, have_interval_ms=9_600)
     scenario.submit(0)
     scenario.submit(1)
-    scenario.wait(100)
+    scenario.wait(DEFAULTS.batch_interval_ms)
     scenario.submit(2)
-    scenario.expect_after(200, "batch")
+    scenario.expect_after(2 * DEFAULTS.batch_interval_ms, "batch")
 
     scenario = suite.negative("A resent item gets no second copy", "O5.2")
     scenario.submit(0)
-    scenario.wait(100)
+    scenario.wait(DEFAULTS.batch_interval_ms)
     scenario.submit(0)
     scenario.expect_silence()
     scenario.expect_silence_for(300)
@@ -91,7 +96,7 @@ def _add_own_batches(suite: Suite) -> None:
 
     scenario = suite.case("After a restart the lane continues after its logged position", "R1.3 L1.5 X5.1 L2b.1")
     scenario.submit(0)
-    scenario.wait(100)
+    scenario.wait(DEFAULTS.batch_interval_ms)
     scenario.restart()
     scenario.expect("batch")
     scenario.wait(200)
@@ -174,7 +179,10 @@ def _add_received_pushes(suite: Suite) -> None:
     scenario.expect_after(HAVE_DELAY_MS, "have")
 
     name = "A batch is not buffered if that leaves no room for a parent of maximum size"
-    scenario = suite.negative(name, "L3.2", powers=(1,) * 64, max_batch_bytes=(1 << 20) - 1_024)
+    # One batch of maximum size fills a lane's whole share.
+    scenario = suite.negative(
+        name, "L3.2", powers=(1,) * 64, max_batch_bytes=LANE_MEMORY_BYTES // 64 - BATCH_OVERHEAD_BYTES
+    )
     parent = scenario.make_batch(scenario.peer1)
     child = scenario.make_batch(scenario.peer1, parent=parent, payload=encode([bytes(2_000)]))
     scenario.push(child, parent)
@@ -203,7 +211,7 @@ def _add_haves(suite: Suite) -> None:
     scenario.push_batch(scenario.peer2)
     scenario.expect_after(HAVE_DELAY_MS, "have")
     scenario.push(lane[2])
-    scenario.expect_after(200, "have")
+    scenario.expect_after(DEFAULTS.have_interval_ms, "have")
 
     scenario = suite.case("A pending HAVE is sent with a notarize vote", "L4.1", observe="consensus lanes")
     batch = scenario.push_batch(scenario.peer2)
@@ -257,7 +265,7 @@ def _add_fetches(suite: Suite) -> None:
     scenario = suite.case("A missing batch is fetched after half a view timeout", "L6.1 L8", observe="consensus lanes")
     lane = scenario.make_lane(scenario.peer2, length=2)
     scenario.propose_block(view=1, tips=[lane[1]])
-    scenario.expect_after(150, "get_batches")
+    scenario.expect_after(PUSH_WAIT_MS, "get_batches")
     scenario.respond(lane[1], lane[0])
     scenario.expect("notarize have")
 
@@ -318,7 +326,7 @@ def _add_delivery(suite: Suite) -> None:
     scenario.expect(delivered=None)
     scenario.commit(lane[2])
     scenario.expect(delivered=None)
-    scenario.wait(150)
+    scenario.wait(PUSH_WAIT_MS)
     scenario.respond(missing, sender=scenario.peer2)
     scenario.expect_count("delivered", 2)
 
@@ -344,9 +352,9 @@ def _add_delivery(suite: Suite) -> None:
     batch = scenario.push_batch(scenario.peer1)
     scenario.commit(batch)
     scenario.expect("commitment_vote")
-    scenario.commit(time_ms=scenario.root.time_ms + 199)
+    scenario.commit(time_ms=scenario.root.time_ms + DEFAULTS.commitment_interval_ms - 1)
     scenario.expect_silence()
-    scenario.commit(time_ms=scenario.root.time_ms + 200)
+    scenario.commit(time_ms=scenario.root.time_ms + DEFAULTS.commitment_interval_ms)
     scenario.expect("commitment_vote")
 
 
@@ -412,7 +420,7 @@ def _add_late_lanes(suite: Suite) -> None:
     scenario = suite.case("A late lane is reported even if nothing else is announced", "L8")
     batch = scenario.make_batch(scenario.peer2)
     scenario.propose_block(view=1, tips=[batch])
-    scenario.wait(150)
+    scenario.wait(LATE_LANE_MS)
     scenario.announce([scenario.peer1, scenario.peer2], batch)
     scenario.expect_sent("late", [scenario.peer2])
 
@@ -420,7 +428,7 @@ def _add_late_lanes(suite: Suite) -> None:
     batch = scenario.make_batch(scenario.peer2)
     scenario.nullify_views(2)
     scenario.propose_block(view=3, tips=[batch])
-    scenario.wait(200)
+    scenario.wait(LATE_LANE_MS + 50)
     scenario.nullify_views(1)
     scenario.push(batch)
     scenario.expect_sent("late", [])
@@ -460,5 +468,6 @@ def _add_deferral(suite: Suite) -> None:
 
     scenario = start("A lane is deferred for at most two base timeouts", have_interval_ms=1_600, idle_ms=9_000)
     scenario.push_batch(scenario.peer2)
-    scenario.wait(700)
+    # After the deferral, the HAVE may still wait a sixteenth of its interval.
+    scenario.wait(2 * VIEW_TIMEOUT_MS + 1_600 // 16)
     scenario.expect("have")

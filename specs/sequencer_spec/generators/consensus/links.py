@@ -6,16 +6,17 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
+from sequencer_spec.consensus.validator.links import REPORT_INTERVAL_MS
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, PROPOSAL
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case
-from sequencer_spec.generators.consensus.scenario import Scenario, Suite
+from sequencer_spec.generators.consensus.scenario import PUSH_WAIT_MS, Scenario, Suite
 from sequencer_spec.peer_messages import ForwardedProposal, LinkReport
 from sequencer_spec.signatures import SignatureKind, encode_signers
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.commitment import CommitmentCertificate
 
-IDLE_MS = 20_000
+LONG_IDLE_MS = 20_000
 """No view times out within a case."""
 
 
@@ -59,32 +60,32 @@ def list_cases() -> list[Case]:
 def add_reports(suite: Suite) -> None:
     """Add the cases in which the validator lacks a link."""
     scenario = suite.case(
-        "A missing link is reported each second, and its return once", "F7.1 F7.2 F7.3", idle_ms=IDLE_MS
+        "A missing link is reported each second, and its return once", "F7.1 F7.2 F7.3", idle_ms=LONG_IDLE_MS
     )
     scenario.push_batch(scenario.peer2)
     scenario.step({"disconnect": scenario.peer1})
-    scenario.expect_after(1_000, "link_report")
+    scenario.expect_after(REPORT_INTERVAL_MS, "link_report")
     scenario.expect_sent("unreachable", [scenario.peer1])
-    scenario.expect_after(1_000, "link_report")
+    scenario.expect_after(REPORT_INTERVAL_MS, "link_report")
     scenario.connect_with_hello(scenario.peer1)
-    scenario.expect_after(1_000, "link_report")
+    scenario.expect_after(REPORT_INTERVAL_MS, "link_report")
     scenario.expect_sent("unreachable", [])
     scenario.expect_silence_for(3_000)
 
-    scenario = suite.negative("A link that returns within a second is not reported", "F7.4", idle_ms=IDLE_MS)
+    scenario = suite.negative("A link that returns within a second is not reported", "F7.4", idle_ms=LONG_IDLE_MS)
     scenario.step({"disconnect": scenario.peer1})
-    scenario.wait(999)
+    scenario.wait(REPORT_INTERVAL_MS - 1)
     scenario.connect_with_hello(scenario.peer1)
     scenario.expect_silence_for(3_000)
 
-    scenario = suite.case("A connection without a HELLO is no link", "F7.1", idle_ms=IDLE_MS)
+    scenario = suite.case("A connection without a HELLO is no link", "F7.1", idle_ms=LONG_IDLE_MS)
     scenario.connect(scenario.peer2)
-    scenario.expect_after(1_000, "link_report")
+    scenario.expect_after(REPORT_INTERVAL_MS, "link_report")
     scenario.expect_sent("unreachable", [scenario.peer2])
 
-    scenario = suite.case("A validator that has not heard a quorum asks for reports", "F7.1 F7.3", idle_ms=IDLE_MS)
+    scenario = suite.case("A validator that has not heard a quorum asks for reports", "F7.1 F7.3", idle_ms=LONG_IDLE_MS)
     scenario.boot(offline=[scenario.peer1, scenario.peer2])
-    scenario.expect_after(1_000, "link_report")
+    scenario.expect_after(REPORT_INTERVAL_MS, "link_report")
     scenario.expect_sent("needs_reports", True)
 
     scenario = suite.negative("A report that does not fit the committee is refused", "F7.5")
@@ -138,21 +139,23 @@ def add_forwarding(suite: Suite) -> None:
     scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
     scenario.expect("finalize")
 
-    scenario = suite.case("A new report is answered with what its author has missed", "F8.3 F8.5", idle_ms=IDLE_MS)
+    scenario = suite.case("A new report is answered with what its author has missed", "F8.3 F8.5", idle_ms=LONG_IDLE_MS)
     scenario.commit()
     scenario.nullify_views(2)
     scenario.propose_block(view=3)
     receive_report(scenario, scenario.peer1, unreachable=[scenario.peer3])
     scenario.expect("certificate forwarded_proposal")
     scenario.expect_count("sent", 3)
-    scenario.wait(1_000)
+    scenario.wait(REPORT_INTERVAL_MS)
     receive_report(scenario, scenario.peer1, unreachable=[scenario.peer3])
     scenario.expect_silence()
 
-    scenario = suite.negative("Forwarding ends with an empty report or with the connection", "F8.5", idle_ms=IDLE_MS)
+    scenario = suite.negative(
+        "Forwarding ends with an empty report or with the connection", "F8.5", idle_ms=LONG_IDLE_MS
+    )
     receive_report(scenario, scenario.peer2, unreachable=[scenario.peer1])
     receive_report(scenario, scenario.peer3, unreachable=[scenario.peer1])
-    scenario.wait(1_000)
+    scenario.wait(REPORT_INTERVAL_MS)
     receive_report(scenario, scenario.peer2, unreachable=[])
     scenario.connect_with_hello(scenario.peer3)
     scenario.propose_block(view=1)
@@ -183,7 +186,7 @@ def add_forwarded_proposals(suite: Suite) -> None:
     )
     block = scenario.make_block(view=1, tips=[scenario.make_batch(scenario.peer3)])
     forward(scenario, block, signer=scenario.peer1, sender=scenario.peer2)
-    scenario.expect_after(150, "fetch")
+    scenario.expect_after(PUSH_WAIT_MS, "fetch")
     scenario.expect_sent("to", scenario.peer1, scenario.peer3)
 
     scenario = suite.case("A forwarded proposal waits for its certificates", "F8.6")

@@ -1,14 +1,16 @@
 """Cases for the leader (P1-P6), including the rules that limit its cut (L8, L9, O1, E2)."""
 
 from sequencer_spec.consensus.host import Record
-from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
+from sequencer_spec.consensus.voting import FINALIZE, FULL_PACE_BATCHES, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case, Json
-from sequencer_spec.generators.consensus.scenario import Suite
+from sequencer_spec.generators.consensus.scenario import DEFAULTS, IDLE_MS, LATE_LANE_MS, VIEW_TIMEOUT_MS, Suite
 from sequencer_spec.generators.obligations import containing, other_than
 from sequencer_spec.hashing import ZERO_DIGEST
 
 PROPOSES = "proposal notarize"
 """What a leader sends when it proposes."""
+PACE_PER_BATCH_MS = DEFAULTS.pace_ms // FULL_PACE_BATCHES
+"""How long a leader waits for each batch of the parent block, up to `pace_ms` in all (P4)."""
 
 
 def list_cases() -> list[Case]:
@@ -26,23 +28,23 @@ def list_cases() -> list[Case]:
 
 
 def _add_parents(suite: Suite) -> None:
-    """Add cases for the block that a leader extends. An idle leader proposes after 500 ms."""
+    """Add cases for the block that a leader extends."""
     scenario = suite.case("The leader extends the notarized block of the previous view", "P1.2 P3.1 P5.1", leads=2)
     scenario.notarize_block(view=1)
-    scenario.expect_after(500, PROPOSES)
+    scenario.expect_after(IDLE_MS, PROPOSES)
     scenario.expect_block(parent_view=1)
 
     scenario = suite.case("The leader extends the finalized block across nullified views", "P1.2 P3.1 P5.1")
     scenario.commit()
     scenario.nullify_views(2, 3)
-    scenario.wait(500)
+    scenario.wait(IDLE_MS)
     scenario.expect_block(parent_view=1)
 
     scenario = suite.case("A view that is both notarized and nullified supplies the parent", "P1.2", leads=3)
     block = scenario.propose_block(view=1)
     scenario.nullify_views(1, 2)
     scenario.certify(NOTARIZE, block)
-    scenario.wait(500)
+    scenario.wait(IDLE_MS)
     scenario.expect_block(parent_view=1)
 
     scenario = suite.case(
@@ -50,7 +52,7 @@ def _add_parents(suite: Suite) -> None:
     )
     scenario.commit()
     scenario.nullify_views(2, 3)
-    scenario.wait(500)
+    scenario.wait(IDLE_MS)
     scenario.expect_block(parent_view=1)
 
     scenario = suite.case("A leader that lacks a certificate requests it and then proposes", "P1.2", leads=3)
@@ -58,27 +60,27 @@ def _add_parents(suite: Suite) -> None:
     scenario.expect("get_certificates")
     scenario.wait(100)
     scenario.nullify_views(1)
-    scenario.expect_after(400, PROPOSES)
+    scenario.expect_after(IDLE_MS - 100, PROPOSES)
 
     scenario = suite.negative(
         "A leader that cannot justify a parent nullifies and never proposes", "P6.1 P1.1", leads=3
     )
     scenario.nullify_views(2)
-    scenario.expect_after(300, "nullify")
+    scenario.expect_after(VIEW_TIMEOUT_MS, "nullify")
     scenario.nullify_views(1)
-    scenario.expect_silence_for(500)
+    scenario.expect_silence_for(IDLE_MS)
 
     scenario = suite.negative(
         "A leader without the parent's header nullifies after one view timeout", "P6.1 V11.1", leads=2
     )
     scenario.certify(NOTARIZE, scenario.make_block(view=1))
-    scenario.expect_after(300, "nullify")
+    scenario.expect_after(VIEW_TIMEOUT_MS, "nullify")
 
 
 def _add_permissions(suite: Suite) -> None:
     """Add cases which show that only a view's leader proposes, and at most once."""
     scenario = suite.negative("A leader does not propose again after a restart", "P1.1 P5.2 X4.1", leads=1)
-    scenario.wait(500)
+    scenario.wait(IDLE_MS)
     scenario.restart()
     scenario.push_batch(scenario.peer1)
     scenario.expect_silence()
@@ -103,13 +105,13 @@ def _add_permissions(suite: Suite) -> None:
         name = f"The weighted schedule decides who proposes in view {view}"
         scenario = suite.case(name, "E7.1", leads=view, powers=(3, 1, 2, 2, 1))
         scenario.nullify_views(*range(1, view))
-        scenario.expect_after(500, PROPOSES)
+        scenario.expect_after(IDLE_MS, PROPOSES)
 
 
 def _add_tips(suite: Suite) -> None:
     """Add cases for the tips that a leader takes from well-behaved lanes."""
     scenario = suite.case("The cut has the highest held tip of each lane, up to max_lane_advance", "P2 X7.1", leads=2)
-    lane = scenario.push_lane(scenario.peer1, length=5)
+    lane = scenario.push_lane(scenario.peer1, length=DEFAULTS.max_lane_advance + 1)
     other_batch = scenario.push_batch(scenario.peer3)
     scenario.nullify_views(1)
     scenario.expect_block(parent_view=0, tips=[lane[3], other_batch])
@@ -175,7 +177,7 @@ def _add_limited_cuts(suite: Suite) -> None:
     scenario.commit(scenario.make_batch(scenario.peer1))
     scenario.commit()
     scenario.push_batch(scenario.peer2)
-    scenario.expect_after(500, PROPOSES)
+    scenario.expect_after(IDLE_MS, PROPOSES)
     scenario.expect_block(parent_view=2, tips=[])
     scenario.forbid("O1.1", sent=_proposal_with(other_than([tip.position for tip in scenario.head.cut])))
 
@@ -184,14 +186,14 @@ def _add_limited_cuts(suite: Suite) -> None:
     )
     scenario.commit(scenario.make_batch(scenario.peer1))
     scenario.push_batch(scenario.peer2)
-    scenario.wait(499)
+    scenario.wait(IDLE_MS - 1)
     scenario.expect(PROPOSES)
 
     name = "A leader with too many uncertified signed heights proposes its parent's cut"
     scenario = suite.negative(name, "E2.5", leads=2, max_uncertified_commitments=1)
     scenario.commit_signed_height()
     scenario.push_batch(scenario.peer2)
-    scenario.expect_after(500, PROPOSES)
+    scenario.expect_after(IDLE_MS, PROPOSES)
     scenario.expect_block(parent_view=1, tips=[])
 
 
@@ -199,18 +201,18 @@ def _add_pace(suite: Suite) -> None:
     """Add cases for the timestamp of a proposal, and for the least time since its parent's."""
     scenario = suite.case("An idle leader proposes an empty block with the wall clock's time", "P4 P5.1 P5.3", leads=1)
     scenario.step({"wall_offset": 7_000})
-    scenario.expect_after(500, PROPOSES)
+    scenario.expect_after(IDLE_MS, PROPOSES)
 
     scenario = suite.case("A leader whose clock is behind adds 1 ms to the parent's time", "P5.3 G5.4", leads=1)
     scenario.step({"wall_offset": -7_000})
-    scenario.expect_after(500, PROPOSES)
+    scenario.expect_after(IDLE_MS, PROPOSES)
 
     scenario = suite.case("A batch is proposed at once after an empty parent", "P4", leads=2)
     scenario.commit()
     scenario.push_batch(scenario.peer1)
     scenario.expect(PROPOSES)
 
-    pace_ms_by_advance = {1: 50, 2: 100, 4: 150}
+    pace_ms_by_advance = {1: PACE_PER_BATCH_MS, 2: 2 * PACE_PER_BATCH_MS, FULL_PACE_BATCHES + 1: DEFAULTS.pace_ms}
     for advance, pace_ms in pace_ms_by_advance.items():
         scenario = suite.case(
             f"The pace is {pace_ms} ms after a parent that advanced a lane by {advance}", "P4", leads=2
@@ -243,25 +245,25 @@ def _add_pace(suite: Suite) -> None:
     )
     lane = scenario.push_lane(scenario.peer1, length=3)
     scenario.commit(lane[1])
-    scenario.expect_after(100, PROPOSES)
+    scenario.expect_after(2 * PACE_PER_BATCH_MS, PROPOSES)
 
     scenario = suite.negative("A public network keeps the pace after a lone final batch", "P4", leads=2)
     lane = scenario.push_lane(scenario.peer1, length=2)
     scenario.commit(lane[0])
-    scenario.expect_after(50, PROPOSES)
+    scenario.expect_after(PACE_PER_BATCH_MS, PROPOSES)
 
 
 def _add_idle_waits(suite: Suite) -> None:
     """Add cases for what makes a leader propose before or after `idle_ms`."""
     scenario = suite.case("A leader that lacks a weakly held batch proposes after one view timeout", "P4", leads=1)
     scenario.announce([scenario.peer1, scenario.peer2], scenario.make_batch(scenario.peer1))
-    scenario.expect_after(300, PROPOSES)
+    scenario.expect_after(VIEW_TIMEOUT_MS, PROPOSES)
     scenario.expect_block(parent_view=0, tips=[])
 
     scenario = suite.negative("One HAVE does not shorten the idle wait", "P4", leads=1)
     scenario.announce([scenario.peer1], scenario.make_batch(scenario.peer1))
     scenario.propose_block(view=2)
-    scenario.expect_after(500, PROPOSES)
+    scenario.expect_after(IDLE_MS, PROPOSES)
 
     scenario = suite.case("A weakly held batch does not delay the proposal beyond idle_ms", "P4", leads=1, idle_ms=100)
     scenario.announce([scenario.peer1, scenario.peer2], scenario.make_batch(scenario.peer1))
@@ -270,13 +272,13 @@ def _add_idle_waits(suite: Suite) -> None:
     scenario = suite.negative("A short idle_ms does not shorten the pace", "P4", leads=2, idle_ms=20)
     lane = scenario.push_lane(scenario.peer1, length=2)
     scenario.commit(lane[0])
-    scenario.expect_after(50, PROPOSES)
+    scenario.expect_after(PACE_PER_BATCH_MS, PROPOSES)
 
     name = "A weakly held batch does not shorten the idle wait while commitments are uncertified"
     scenario = suite.negative(name, "P4", leads=2, max_uncertified_commitments=1)
     scenario.commit_signed_height()
     scenario.announce([scenario.peer1, scenario.peer2], scenario.make_batch(scenario.peer1))
-    scenario.expect_after(500, PROPOSES)
+    scenario.expect_after(IDLE_MS, PROPOSES)
 
     scenario = suite.case(
         "An interactive leader proposes a batch at once after a restart", "P4", leads=2, is_development=True
@@ -303,7 +305,7 @@ def _add_support(suite: Suite) -> None:
     scenario.announce([scenario.peer2], scenario.make_fork(scenario.peer1))
     scenario.push(*lane)
     scenario.nullify_views(1, 2, 3)
-    scenario.wait(300)
+    scenario.wait(VIEW_TIMEOUT_MS)
     scenario.expect_block(parent_view=0, tips=[])
 
     scenario = suite.case("HAVEs that arrive before their batch support it", "L5 P2")
@@ -318,22 +320,23 @@ def _add_support(suite: Suite) -> None:
     scenario.announce(scenario.others, lane[0])
     scenario.notarize_block(view=1, tips=[lane[1]])
     scenario.nullify_views(2, 3)
-    scenario.wait(500)
+    scenario.wait(IDLE_MS)
     scenario.expect_block(parent_view=1, tips=[])
     scenario.forbid("X7.1", sent=_proposal_with(containing(1)))
 
     scenario = suite.negative("A lane that delayed the validator's own vote gets no optimistic tip", "L8 P2", leads=2)
     batch = scenario.make_batch(scenario.peer2)
     scenario.propose_block(view=1, tips=[batch])
-    scenario.wait(150)
+    scenario.wait(LATE_LANE_MS)
     scenario.push(batch)
     scenario.nullify_views(1)
-    scenario.expect_after(500, PROPOSES)
+    scenario.expect_after(IDLE_MS, PROPOSES)
     scenario.expect_block(parent_view=0, tips=[])
 
     scenario = suite.case("A late lane gets optimistic tips again after 64 finalized blocks", "L8 P2")
     scenario.announce([scenario.peer2, scenario.peer3], late=[scenario.peer1])
     scenario.commit_without_proposals(count=64)
+    # The blocks skip every fourth view, which the validator leads. They end in view 85, and its next turn is view 88.
     scenario.nullify_views(86, 87)
     batch = scenario.push_batch(scenario.peer1)
     scenario.expect_block(parent_view=85, tips=[batch])

@@ -12,6 +12,8 @@ from typing import Any, NamedTuple
 
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.host import HAVE_RECORD, Record
+from sequencer_spec.consensus.lanes import HAVE_WAIT_DIVISOR, POSITIONS_PER_LANE
+from sequencer_spec.consensus.timeouts import CERTIFICATE_TIMEOUTS, PROPOSAL_TIMEOUTS, RETRY_TIMEOUTS
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators import samples
@@ -28,7 +30,25 @@ from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 FORGED_SIGNATURE = bytes(64)
-HAVE_DELAY_MS = 12
+DEFAULTS = Parameters()
+"""The parameters of a case that changes none. The durations below follow from them."""
+VIEW_TIMEOUT_MS = DEFAULTS.view_timeout_base_ms
+"""The view timeout before it has grown (T1)."""
+IDLE_MS = DEFAULTS.idle_ms
+"""How long a leader without batches waits before it proposes (P4)."""
+IDLE_VIEW_MS = IDLE_MS + PROPOSAL_TIMEOUTS * VIEW_TIMEOUT_MS
+"""How long a validator stays in a view without a proposal or a supported tip before it votes to nullify (T2)."""
+CERTIFICATE_TIMEOUT_MS = CERTIFICATE_TIMEOUTS * VIEW_TIMEOUT_MS
+"""How long a validator that has the view's proposal waits for a certificate (T3)."""
+RETRY_MS = RETRY_TIMEOUTS * VIEW_TIMEOUT_MS
+"""How long a validator waits before it repeats a vote, a request for certificates or a response to one (T4)."""
+FORWARD_DELAY_MS = VIEW_TIMEOUT_MS // 2
+"""How long a validator waits before it sends a view's entry certificate to a silent leader (F1)."""
+PUSH_WAIT_MS = VIEW_TIMEOUT_MS // 2
+"""How long a validator waits for the owner's push before it fetches a batch (L6)."""
+LATE_LANE_MS = VIEW_TIMEOUT_MS // 2
+"""How long a missing batch must delay a vote for its lane to count as late (L8)."""
+HAVE_DELAY_MS = DEFAULTS.have_interval_ms // HAVE_WAIT_DIVISOR
 """How long the first HAVE waits, which is a sixteenth of the default `have_interval_ms` (L4)."""
 
 
@@ -53,7 +73,8 @@ def make_genesis(
 def make_have_record(batch: Batch) -> Record:
     """Return the entry of the vote log which says that this batch was announced at its position (L4)."""
     header = batch.header
-    return Record(HAVE_RECORD, header.epoch, number=header.lane << 48 | header.position, digest=batch.digest)
+    number = header.lane * POSITIONS_PER_LANE + header.position
+    return Record(HAVE_RECORD, header.epoch, number=number, digest=batch.digest)
 
 
 def _get_view_and_digest(subject: BlockHeader | int) -> tuple[int, bytes]:

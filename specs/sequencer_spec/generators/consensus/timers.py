@@ -1,13 +1,25 @@
 """Cases for timeouts (T1-T6). By default the view timeout is 300 ms and `idle_ms` is 500."""
 
+from sequencer_spec.consensus.timeouts import PROPOSAL_TIMEOUTS, RETRY_TIMEOUTS
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import (
+    CERTIFICATE_TIMEOUT_MS,
     FORGED_SIGNATURE,
+    FORWARD_DELAY_MS,
+    IDLE_MS,
+    IDLE_VIEW_MS,
+    RETRY_MS,
+    VIEW_TIMEOUT_MS,
     Scenario,
     Suite,
 )
 from sequencer_spec.types.block import FinalizedBlock
+
+GROWN_TIMEOUT_MS = VIEW_TIMEOUT_MS * 3 // 2
+"""The view timeout after it has grown once (T1)."""
+COVERED_LATENCY_MS = 2 * VIEW_TIMEOUT_MS
+"""The highest latency of a block that does not raise the backoff from 0 (T6)."""
 
 
 def list_cases() -> list[Case]:
@@ -27,52 +39,52 @@ def list_cases() -> list[Case]:
 def _add_deadlines(suite: Suite) -> None:
     """Add cases for when a validator sends and resends its nullify vote."""
     scenario = suite.case("An idle view is nullified after idle_ms and three view timeouts", "T2 V11.1 V11.2 F3.1")
-    scenario.expect_after(1400, "nullify")
+    scenario.expect_after(IDLE_VIEW_MS, "nullify")
 
     scenario = suite.case("The timeouts follow the genesis", "T1.1 T2", view_timeout_base_ms=100, idle_ms=70)
-    scenario.expect_after(370, "nullify")
+    scenario.expect_after(70 + PROPOSAL_TIMEOUTS * 100, "nullify")
 
     scenario = suite.case("A supported tip starts the proposal timeout", "T2")
     batch = scenario.push_batch(scenario.peer2)
     scenario.wait(100)
     scenario.announce([scenario.peer2, scenario.peer3], batch)
-    scenario.expect_after(900, "nullify")
+    scenario.expect_after(PROPOSAL_TIMEOUTS * VIEW_TIMEOUT_MS, "nullify")
 
     scenario = suite.negative("A tip that is not supported does not start the timers", "T2")
     batch = scenario.push_batch(scenario.peer2)
     scenario.announce([scenario.peer2], batch)
-    scenario.expect_after(1400, "nullify")
+    scenario.expect_after(IDLE_VIEW_MS, "nullify")
 
     scenario = suite.case("A proposal starts the certificate timeout of five view timeouts", "T3 V11.1")
     scenario.wait(100)
     scenario.propose_block(view=1)
-    scenario.expect_after(1500, "nullify")
+    scenario.expect_after(CERTIFICATE_TIMEOUT_MS, "nullify")
 
     scenario = suite.negative("A late proposal does not move the start of the timers", "T3")
-    scenario.wait(1399)
+    scenario.wait(IDLE_VIEW_MS - 1)
     scenario.propose_block(view=1)
     scenario.expect("notarize")
-    # The timers started after `idle_ms`, so the certificate timeout expires at 500 + 5 * 300 = 2,000 ms.
-    scenario.expect_after(601, "nullify")
+    # The timers started after `idle_ms`, and the certificate timeout counts from there.
+    scenario.expect_after(IDLE_MS + CERTIFICATE_TIMEOUT_MS - (IDLE_VIEW_MS - 1), "nullify")
 
     scenario = suite.case("A pending proposal also cancels the proposal timeout", "T2 T3")
     scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer2)])
-    scenario.expect_after(1500, "nullify")
+    scenario.expect_after(CERTIFICATE_TIMEOUT_MS, "nullify")
 
     scenario = suite.case("The timers of an early proposal start on entry into its view", "T3")
     scenario.propose_block(view=2)
     scenario.wait(200)
     scenario.nullify_views(1)
-    scenario.expect_after(1500, "nullify")
+    scenario.expect_after(CERTIFICATE_TIMEOUT_MS, "nullify")
 
     scenario = suite.case("A nullify vote is resent every five view timeouts", "V11.3 T4 F3.1")
     scenario.nullify_views(1)
-    scenario.wait(1400)
-    scenario.expect_after(1500, "nullify")
-    scenario.expect_after(1500, "nullify")
+    scenario.wait(IDLE_VIEW_MS)
+    scenario.expect_after(RETRY_MS, "nullify")
+    scenario.expect_after(RETRY_MS, "nullify")
 
     scenario = suite.negative("A nullify vote is not resent after its view has ended", "V11.3")
-    scenario.wait(1400)
+    scenario.wait(IDLE_VIEW_MS)
     scenario.wait(1000)
     scenario.nullify_views(1)
     scenario.wait(1000)
@@ -81,7 +93,7 @@ def _add_deadlines(suite: Suite) -> None:
     scenario = suite.negative("A jump of the wall clock does not fire a timer", "G5.4")
     scenario.step({"wall_offset": 3_600_000})
     scenario.expect_silence()
-    scenario.expect_after(1400, "nullify")
+    scenario.expect_after(IDLE_VIEW_MS, "nullify")
 
 
 def _notarize_then_finalize(scenario: Scenario, *, view: int, delay_ms: int) -> None:
@@ -100,9 +112,11 @@ def _add_growth(suite: Suite) -> None:
         scenario = suite.case(name, "T1.1", leads=view + 1, powers=(1,) * validators)
         scenario.nullify_views(view - 1)
         scenario.expect_after(timeout_ms // 2, "certificate")
-        scenario.expect_after(500 + 3 * timeout_ms - timeout_ms // 2, "nullify")
-        scenario.expect_after(5 * timeout_ms, "nullify")
+        scenario.expect_after(IDLE_MS + PROPOSAL_TIMEOUTS * timeout_ms - timeout_ms // 2, "nullify")
+        scenario.expect_after(RETRY_TIMEOUTS * timeout_ms, "nullify")
 
+    # Beyond two unfinalized views, the timeout grows by half every two views with 4 validators, and every three views
+    # with 7, up to `max_view_timeout_ms`.
     add_timeout(validators=4, view=4, timeout_ms=300)
     add_timeout(validators=4, view=5, timeout_ms=450)
     add_timeout(validators=4, view=7, timeout_ms=675)
@@ -113,11 +127,11 @@ def _add_growth(suite: Suite) -> None:
 
     scenario = suite.case("A finalization that lowers the timeout restarts the timers", "T1.2", leads=2)
     _notarize_then_finalize(scenario, view=4, delay_ms=400)
-    scenario.expect_after(1400, "nullify")
+    scenario.expect_after(IDLE_VIEW_MS, "nullify")
 
     scenario = suite.negative("A finalization that leaves the timeout unchanged does not restart the timers", "T1.2")
     _notarize_then_finalize(scenario, view=1, delay_ms=400)
-    scenario.expect_after(1000, "nullify")
+    scenario.expect_after(IDLE_VIEW_MS - 400, "nullify")
 
 
 def _add_inactivity(suite: Suite) -> None:
@@ -130,12 +144,12 @@ def _add_inactivity(suite: Suite) -> None:
     scenario.vote([scenario.peer1], NOTARIZE, scenario.make_block(view=1))
     scenario.fail_views(count=4, voters=[scenario.peer2, scenario.peer3])
     scenario.expect("certificate", view=5)
-    scenario.expect_after(500 + 3 * 450, "nullify")
+    scenario.expect_after(IDLE_MS + PROPOSAL_TIMEOUTS * GROWN_TIMEOUT_MS, "nullify")
 
     scenario = suite.negative("A leader that was silent since the start three views ago is not skipped", "T5", leads=3)
     scenario.fail_views(count=3, voters=[scenario.peer1, scenario.peer2])
     scenario.expect("certificate", view=4)
-    scenario.expect_after(1400, "nullify")
+    scenario.expect_after(IDLE_VIEW_MS, "nullify")
 
 
 def _commit_slowly(scenario: Scenario, *, latency_ms: int) -> None:
@@ -151,76 +165,75 @@ def _add_backoff(suite: Suite) -> None:
     def add_timeout(*, failed_views: int, latency_ms: int, timeout_ms: int) -> None:
         failures = "one nullified view" if failed_views == 1 else f"{failed_views} nullified views"
         name = f"After {failures} and a latency of {latency_ms} ms, the timeout is {timeout_ms} ms"
-        scenario = suite.case(name, "T6 T1.1", is_negative=timeout_ms == 300, leads=1)
+        scenario = suite.case(name, "T6 T1.1", is_negative=timeout_ms == VIEW_TIMEOUT_MS, leads=1)
         scenario.fail_views(count=failed_views)
         _commit_slowly(scenario, latency_ms=latency_ms)
-        scenario.expect_after(500 + 3 * timeout_ms, "nullify")
+        scenario.expect_after(IDLE_MS + PROPOSAL_TIMEOUTS * timeout_ms, "nullify")
 
-    # A timeout covers a latency of twice its length, so 601 ms is the least that raises it.
-    add_timeout(failed_views=2, latency_ms=601, timeout_ms=450)
-    add_timeout(failed_views=2, latency_ms=600, timeout_ms=300)
+    add_timeout(failed_views=2, latency_ms=COVERED_LATENCY_MS + 1, timeout_ms=450)
+    add_timeout(failed_views=2, latency_ms=COVERED_LATENCY_MS, timeout_ms=300)
     add_timeout(failed_views=1, latency_ms=700, timeout_ms=300)
 
     scenario = suite.case("The backoff falls once the median latency is covered", "T6", leads=2)
     scenario.fail_views(count=2)
     for latency_ms in (700, 10):
         _commit_slowly(scenario, latency_ms=latency_ms)
-        scenario.expect_after(225, "certificate")
+        scenario.expect_after(GROWN_TIMEOUT_MS // 2, "certificate")
     _commit_slowly(scenario, latency_ms=10)
-    scenario.wait(500)
+    scenario.wait(IDLE_MS)
     scenario.expect("proposal notarize")
-    scenario.expect_after(1500, "nullify")
+    scenario.expect_after(CERTIFICATE_TIMEOUT_MS, "nullify")
 
     scenario = suite.case("A latency runs from the notarization if no proposal arrived", "T6", leads=1)
     scenario.fail_views(count=2)
-    _notarize_then_finalize(scenario, view=3, delay_ms=601)
+    _notarize_then_finalize(scenario, view=3, delay_ms=COVERED_LATENCY_MS + 1)
     scenario.nullify_views(5)
-    scenario.expect_after(225, "certificate")
+    scenario.expect_after(GROWN_TIMEOUT_MS // 2, "certificate")
 
     scenario = suite.negative("A latency is unknown if a later view ended first", "T6", leads=1)
     scenario.fail_views(count=2)
     block = scenario.make_block(view=3)
     scenario.certify(NOTARIZE, block)
     scenario.nullify_views(4)
-    scenario.wait(601)
+    scenario.wait(COVERED_LATENCY_MS + 1)
     scenario.certify(FINALIZE, block)
     scenario.nullify_views(5)
-    scenario.expect_after(150, "certificate")
+    scenario.expect_after(FORWARD_DELAY_MS, "certificate")
 
     scenario = suite.negative("A nullify vote counts towards one finalization only", "T6", leads=1)
     scenario.fail_views(count=1)
-    scenario.wait(1400)
+    scenario.wait(IDLE_VIEW_MS)
     scenario.commit()
     scenario.fail_views(count=1)
     _commit_slowly(scenario, latency_ms=700)
     scenario.nullify_views(5)
-    scenario.expect_after(150, "certificate")
+    scenario.expect_after(FORWARD_DELAY_MS, "certificate")
 
 
 def _add_starts(suite: Suite) -> None:
     """Add cases for what starts the timers before `idle_ms` has passed."""
     scenario = suite.case("The leader's own proposal starts its certificate timeout", "T3", leads=1)
     scenario.push_batch(scenario.peer1)
-    scenario.expect_after(1500, "nullify")
+    scenario.expect_after(CERTIFICATE_TIMEOUT_MS, "nullify")
 
     scenario = suite.negative("A supported tip that the notarized parent includes does not start the timers", "T2")
     batch = scenario.push_batch(scenario.peer2)
     scenario.announce(scenario.others, batch)
     scenario.notarize_block(view=1, tips=[batch])
-    scenario.expect_after(1400, "nullify")
+    scenario.expect_after(IDLE_VIEW_MS, "nullify")
 
     name = "A supported tip does not start the timers while commitments are uncertified"
     scenario = suite.negative(name, "T2", max_uncertified_commitments=1)
     scenario.commit_signed_height()
     batch = scenario.push_batch(scenario.peer2)
     scenario.announce(scenario.others, batch)
-    scenario.expect_after(1400, "nullify")
+    scenario.expect_after(IDLE_VIEW_MS, "nullify")
 
     scenario = suite.negative("A delivered batch whose finalization was lost does not start the timers", "T2 R1")
     batch = scenario.make_batch(scenario.peer2)
     header = scenario.make_block(view=1, tips=[batch])
     scenario.boot(blocks=[FinalizedBlock(header, finalization=None, batches=(batch,))])
-    scenario.expect_after(1400, "nullify")
+    scenario.expect_after(IDLE_VIEW_MS, "nullify")
 
 
 def _add_lower_timeouts(suite: Suite) -> None:
@@ -228,25 +241,26 @@ def _add_lower_timeouts(suite: Suite) -> None:
     scenario = suite.case("A lower timeout restarts a certificate timeout that is running", "T1.2", leads=2)
     scenario.propose_block(view=5, parent=scenario.make_block(view=4))
     _notarize_then_finalize(scenario, view=4, delay_ms=400)
-    scenario.expect_after(1500, "nullify")
+    scenario.expect_after(CERTIFICATE_TIMEOUT_MS, "nullify")
 
     scenario = suite.case("A lower timeout brings the forwarding of the entry certificate forward", "T1.2", leads=2)
     _notarize_then_finalize(scenario, view=4, delay_ms=10)
-    scenario.expect_after(150, "certificate")
+    scenario.expect_after(FORWARD_DELAY_MS, "certificate")
 
     scenario = suite.negative(
         "A lower timeout does not postpone the forwarding of the entry certificate", "T1.2", leads=2
     )
     _notarize_then_finalize(scenario, view=4, delay_ms=200)
     # The certificate stays due at half of the old timeout, which is 225 ms.
-    scenario.expect_after(25, "certificate")
+    scenario.expect_after(GROWN_TIMEOUT_MS // 2 - 200, "certificate")
 
     scenario = suite.case("A lower timeout brings a resend forward", "T1.2", leads=2)
     # The first nullify vote is sent at 500 + 3 * 450 = 1,850 ms.
     _notarize_then_finalize(scenario, view=4, delay_ms=1_900)
-    scenario.expect_after(1_500, "nullify")
+    scenario.expect_after(RETRY_MS, "nullify")
 
     scenario = suite.negative("A lower timeout does not postpone a resend", "T1.2", leads=2)
+    # With the old timeout, the resend is due at 1,850 + 5 * 450 = 4,100 ms.
     _notarize_then_finalize(scenario, view=4, delay_ms=4_000)
     scenario.expect_after(100, "nullify")
 

@@ -1,10 +1,17 @@
 """Cases for notarize, nullify and finalize votes (V1-V12), and for the vote log (R1, D3)."""
 
 from sequencer_spec.consensus.host import Record
+from sequencer_spec.consensus.validator.state import MAX_RESUME_AGE_MS
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import (
+    CERTIFICATE_TIMEOUT_MS,
+    DEFAULTS,
     FORGED_SIGNATURE,
+    IDLE_VIEW_MS,
+    PUSH_WAIT_MS,
+    RETRY_MS,
+    VIEW_TIMEOUT_MS,
     Scenario,
     Suite,
 )
@@ -215,11 +222,11 @@ def _add_timestamps(suite: Suite) -> None:
     scenario.expect("nullify")
 
     scenario = suite.case("A timestamp exactly max_clock_drift_ms ahead gets its vote at once", "V7.2")
-    scenario.propose_block(view=1, time_ms=scenario.root.time_ms + 500)
+    scenario.propose_block(view=1, time_ms=scenario.root.time_ms + DEFAULTS.max_clock_drift_ms)
     scenario.expect("notarize")
 
     scenario = suite.negative("A timestamp further ahead delays the vote", "V7.2 I10.3")
-    scenario.propose_block(view=1, time_ms=scenario.root.time_ms + 700)
+    scenario.propose_block(view=1, time_ms=scenario.root.time_ms + DEFAULTS.max_clock_drift_ms + 200)
     scenario.expect_silence()
     scenario.expect_after(200, "notarize")
 
@@ -265,7 +272,7 @@ def _add_throttled_lanes(suite: Suite) -> None:
     scenario.commit()
     lane = scenario.push_lane(scenario.peer2, length=2)
     scenario.propose_block(view=3, tips=[lane[1]])
-    scenario.expect_silence_for(150)
+    scenario.expect_silence_for(PUSH_WAIT_MS)
     scenario.respond(missing, sender=scenario.peer2)
     scenario.expect("notarize")
 
@@ -322,8 +329,8 @@ def _add_inclusion(suite: Suite) -> None:
     scenario.propose_block(view=5)
     scenario.expect("notarize")
 
-    for delay_ms in (300, 301):
-        is_suspended = delay_ms > 300
+    for delay_ms in (VIEW_TIMEOUT_MS, VIEW_TIMEOUT_MS + 1):
+        is_suspended = delay_ms > VIEW_TIMEOUT_MS
         outcome = "suspends" if is_suspended else "does not suspend"
         name = f"A withheld vote in a view that ends {delay_ms} ms after the proposal {outcome} the rule"
         scenario = suite.case(name, "V8.3", is_negative=not is_suspended, inclusion_views=1)
@@ -351,7 +358,7 @@ def _add_second_votes(suite: Suite) -> None:
     scenario.expect(banned=[scenario.peer1])
 
     scenario = suite.negative("A proposal after the nullify vote gets no vote", "V11.4 V1.3")
-    scenario.wait(1400)  # An idle view times out after 500 + 3 * 300 ms (T2).
+    scenario.wait(IDLE_VIEW_MS)
     scenario.expect("nullify")
     scenario.propose_block(view=1)
     scenario.expect_silence()
@@ -360,7 +367,7 @@ def _add_second_votes(suite: Suite) -> None:
         "A notarization after the nullify vote gets no finalize vote", "V11.4 V12.1 X3.1 I4.1 I9.1"
     )
     block = scenario.propose_block(view=1)
-    scenario.wait(1500)
+    scenario.wait(CERTIFICATE_TIMEOUT_MS)
     scenario.expect("nullify")
     scenario.certify(NOTARIZE, block)
     scenario.expect(view=2)
@@ -405,7 +412,7 @@ def _add_restarts(suite: Suite) -> None:
     scenario.expect_silence()
 
     scenario = suite.negative("After a restart, a logged nullify vote still forbids both other votes", "V11.4 X3.1")
-    scenario.wait(1400)  # An idle view times out after 500 + 3 * 300 ms (T2).
+    scenario.wait(IDLE_VIEW_MS)
     scenario.restart()
     block = scenario.propose_block(view=1)
     scenario.expect_silence()
@@ -443,8 +450,8 @@ def _add_restarts(suite: Suite) -> None:
 
     scenario = suite.negative("A logged finalize vote is resent instead of a nullify vote", "R1.2 V11.5 X3.1")
     scenario.boot(log=[Record(FINALIZE, epoch=0, number=1, digest=scenario.make_block(view=1).digest)])
-    scenario.expect_after(1400, "finalize")
-    scenario.expect_after(1500, "finalize")
+    scenario.expect_after(IDLE_VIEW_MS, "finalize")
+    scenario.expect_after(RETRY_MS, "finalize")
 
     scenario = suite.negative("A logged finalize vote forbids one for another block", "X2.1 V12.1")
     scenario.boot(log=[Record(FINALIZE, epoch=0, number=1, digest=fill(1))])
@@ -488,12 +495,12 @@ def _add_forgotten_signatures(suite: Suite) -> None:
     scenario.expect(observer=True)
 
     scenario = suite.case("A validator whose newest block is 10 s old votes at once after a restart", "D3.4")
-    scenario.restart_with_one_peer(age_ms=10_000)
+    scenario.restart_with_one_peer(age_ms=MAX_RESUME_AGE_MS)
     scenario.propose_block(view=1)
     scenario.expect("notarize")
 
     scenario = suite.negative("A validator that restarts with an old block votes only after a quorum of HELLOs", "D3.4")
-    scenario.restart_with_one_peer(age_ms=10_001)  # A block is old after 10,000 ms.
+    scenario.restart_with_one_peer(age_ms=MAX_RESUME_AGE_MS + 1)
     scenario.propose_block(view=1)
     scenario.expect_silence()
     scenario.connect_with_hello(scenario.peer2)
@@ -502,7 +509,7 @@ def _add_forgotten_signatures(suite: Suite) -> None:
     scenario = suite.negative(
         "A leader that restarts with an old block neither proposes nor nullifies", "D3.4", leads=1
     )
-    scenario.restart_with_one_peer(age_ms=10_001)  # A block is old after 10,000 ms.
+    scenario.restart_with_one_peer(age_ms=MAX_RESUME_AGE_MS + 1)
     scenario.expect_silence_for(3_000)
 
     scenario = suite.negative("A finalized batch of the own lane that is not logged ends signing", "D3.1")
@@ -539,7 +546,7 @@ def _add_boundaries(suite: Suite) -> None:
     scenario.nullify_views(3)
     scenario.expect("notarize")
 
-    for vote, advance in {"notarize": 1, "nullify": 5}.items():
+    for vote, advance in {"notarize": 1, "nullify": DEFAULTS.max_lane_advance + 1}.items():
         name = f"An advance by {advance} gets a {vote} vote without waiting for the spam window"
         scenario = suite.case(name, "L9.2 V5.3", is_negative=vote == "nullify", max_delivery_lag=1)
         scenario.commit(scenario.make_batch(scenario.peer1))
@@ -672,6 +679,7 @@ def _add_overdue_boundaries(suite: Suite) -> None:
     scenario = suite.case("The suspension of the rule ends after 64 views per validator", "V8.3", inclusion_views=1)
     _omit_twice(scenario)
     scenario.propose_block(view=3)
+    # View 3 fails, so the rule applies again from view 3 + 64 * 4 = 259.
     scenario.nullify_views(256)
     scenario.commit()
     block = scenario.propose_block(view=258)
