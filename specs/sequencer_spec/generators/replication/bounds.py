@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from sequencer_spec.attestation.lists import INITIAL_ALLOWANCE
 from sequencer_spec.evidence import INVALID_OBJECT, InvalidBatch
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello
@@ -25,8 +26,12 @@ from sequencer_spec.peer_messages import (
     GetEpochChanges,
     SyncResponse,
 )
+from sequencer_spec.pvss import SHARE_BYTES
+from sequencer_spec.replication.events import MAX_DEFERRED_MESSAGES
+from sequencer_spec.replication.shares import MAX_EARLY_BYTES, MAX_EARLY_MESSAGES
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.attestation import BundleVerdict
+from sequencer_spec.types.batch import MAX_BATCH_ITEMS
 from sequencer_spec.types.encryption import ValidatorShares
 
 
@@ -67,6 +72,7 @@ def _add_executor_votes(suite: Suite) -> None:
     bundle = scenario.add_bundle(put(OWN))
     block = scenario.extend()
     yes = scenario.predict(bundle)
+    # The table `early_votes` holds 16,384 verdicts and outputs. Each list counts 1,024, so the 17th exceeds it.
     _flood(scenario, yes, count=17, outputs=1_023)
     scenario.deliver(block)
     scenario.expect_relayed([])
@@ -89,9 +95,13 @@ def _add_executor_votes(suite: Suite) -> None:
             scenario.gossip(true_list)
         scenario.expect_relayed([scenario.certify(true_list)])
 
-    add_revision("A seat's 64th revision is taken", "A14.11", revision=63)
-    add_revision("A seat's 65th revision is taken only after a tick", "A14.13", revision=64, must_wait=True)
-    add_revision("A missing final verdict is taken beyond the allowance", "A14.12", revision=64, is_final=True)
+    add_revision("A seat's 64th revision is taken", "A14.11", revision=INITIAL_ALLOWANCE - 1)
+    add_revision(
+        "A seat's 65th revision is taken only after a tick", "A14.13", revision=INITIAL_ALLOWANCE, must_wait=True
+    )
+    add_revision(
+        "A missing final verdict is taken beyond the allowance", "A14.12", revision=INITIAL_ALLOWANCE, is_final=True
+    )
 
 
 def _add_submissions(suite: Suite) -> None:
@@ -100,6 +110,8 @@ def _add_submissions(suite: Suite) -> None:
     scenario = suite.case(name, "O5 O6", start_member(Network(), "lane responses exceeded"))
     item = scenario.network.make_item()
     forged = item[:-64] + bytes(64)
+    # If these requests kept their places, they would overfill the admission window, which starts at 256 in this
+    # project's node (O6).
     scenario.step(submit=[to_hex(forged)], repeat=2_048, wait=200)
     scenario.expect(responses=2_048, lane=[])
     scenario.step(submit=[to_hex(item)], wait=200)
@@ -109,17 +121,19 @@ def _add_submissions(suite: Suite) -> None:
 def _add_commitments(suite: Suite) -> None:
     """Add cases with votes and certificates for heights that the validator has not executed."""
     network = Network()
-    network.grow(65)
+    # The tables `commitment_votes_per_signer` and `commitments_ahead` each hold 64 heights.
+    last_height = 64 + 1
+    network.grow(last_height)
 
     name = "A signer's commitment votes for 65 heights are not all held"
     scenario = suite.case(name, "I11.1", start_member(network, "exceeded"))
-    for height in range(1, 66):
-        scenario.receive(0, network.vote(signer=0, height=height), merge=height < 65)
+    for height in range(1, last_height + 1):
+        scenario.receive(0, network.vote(signer=0, height=height), merge=height < last_height)
 
     name = "The certificates of 65 unexecuted heights are not all held"
     scenario = suite.case(name, "I11.1", start_member(network, "exceeded"))
-    for height in range(1, 66):
-        scenario.receive(0, network.certify_height(height), merge=height < 65)
+    for height in range(1, last_height + 1):
+        scenario.receive(0, network.certify_height(height), merge=height < last_height)
 
 
 def _add_shares(suite: Suite) -> None:
@@ -138,16 +152,17 @@ def _add_shares(suite: Suite) -> None:
         scenario.receive_shares(height=1, peers=[0])
         scenario.expect(height=1)
 
-    add_early_shares("63 messages", message_count=63, message_bytes=97, is_held=True)
-    add_early_shares("64 messages", message_count=64, message_bytes=97, is_held=False)
-    add_early_shares("256 KiB", message_count=32, message_bytes=8_192, is_held=False)
+    add_early_shares("63 messages", message_count=MAX_EARLY_MESSAGES - 1, message_bytes=SHARE_BYTES, is_held=True)
+    add_early_shares("64 messages", message_count=MAX_EARLY_MESSAGES, message_bytes=SHARE_BYTES, is_held=False)
+    add_early_shares("256 KiB", message_count=32, message_bytes=MAX_EARLY_BYTES // 32, is_held=False)
 
     name = "Synced shares are held for at most 64 heights"
     scenario = suite.case(name, "I11.1", start_follower(Network(), "exceeded"))
     scenario.respond(0, scenario.network.extend())
     scenario.wait(500)
+    # The node has executed height 1, so the table `synced_shares` takes neither that height nor height 66.
     for height in range(1, 67):
-        shares = BlockShares(height, (ValidatorShares(0, bytes(97)),))
+        shares = BlockShares(height, (ValidatorShares(0, bytes(SHARE_BYTES)),))
         response = SyncResponse(blocks=(), commitment=None, oldest=1, newest=1, first_shares=shares)
         scenario.receive(scenario.sync_peer, response, wait=500, merge=height < 66)
 
@@ -158,7 +173,7 @@ def _add_deferred_messages(suite: Suite) -> None:
     network.grow(4)
     offer, chunk = network.take_snapshot()
     request = GetEpochChanges(first=0)
-    senders = [0] * 1_023 + [1, 2]  # Only the message of peer 2 exceeds the bound.
+    senders = [0] * (MAX_DEFERRED_MESSAGES - 1) + [1, 2]  # Only the message of peer 2 exceeds the bound.
 
     def start_installing() -> Scenario:
         scenario = start_member(network, "epoch_changes")
@@ -174,8 +189,7 @@ def _add_deferred_messages(suite: Suite) -> None:
 
     name = "Repeated HELLOs count among the messages that wait for a snapshot"
     scenario = suite.case(name, "I11.1", start_installing())
-    # At most 1,024 messages wait.
-    scenario.receive([0] * 1_025, make_first_hello(network.genesis), merge=True)
+    scenario.receive([0] * (MAX_DEFERRED_MESSAGES + 1), make_first_hello(network.genesis), merge=True)
     scenario.receive(1, request)
     scenario.expect_silence()
 
@@ -196,7 +210,9 @@ def _add_batches(suite: Suite) -> None:
     bundle = leader.add_bundle(put(OWN))
     leader.deliver_block()
     yes = leader.predict(bundle)
-    for batch in leader.network.make_lane(lane=2, length=16, items=[b"x"] * 4_096):
+    # This project's node counts 1,025 bytes for each rejected item, so 16 full batches just exceed the 64 MiB of the
+    # table `batches_checked_bytes`.
+    for batch in leader.network.make_lane(lane=2, length=16, items=[b"x"] * MAX_BATCH_ITEMS):
         leader.receive(2, batch, merge=True)
     leader.step(observe=["exceeded"])
     leader.gossip(yes)
@@ -225,4 +241,5 @@ def _add_requests(suite: Suite) -> None:
 
     name = "A peer's repeated requests do not all wait for the store"
     scenario = suite.case(name, "I11.1", start_member(network, "exceeded"))
-    scenario.receive([0] * 3_201, GetEpochChanges(first=0), at_once=True)
+    # The table `store_requests_open` holds one request of each of 5 types for each of at most 640 peers.
+    scenario.receive([0] * (5 * 640 + 1), GetEpochChanges(first=0), at_once=True)

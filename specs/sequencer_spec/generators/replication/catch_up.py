@@ -19,6 +19,8 @@ from sequencer_spec.generators.replication.scenario import (
     strip_finalizations,
 )
 from sequencer_spec.peer_messages import Batches, BlockShares, DecryptionShares, GetBatches, SyncRequest, SyncResponse
+from sequencer_spec.replication import block_sync, epochs
+from sequencer_spec.replication.shares import MAX_BLOCK_SHARE_BYTES
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.encryption import ValidatorShares
 
@@ -43,14 +45,14 @@ def _add_lagging_validators(suite: Suite) -> None:
 
     name = "Once a peer is 8 blocks ahead, a validator asks one that is ahead, and a second one after 1 s"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
-    scenario.hello(1, finalized_height=7)
+    scenario.hello(1, finalized_height=block_sync.BEHIND_HEIGHTS - 1)
     scenario.expect_silence()
-    scenario.hello(2, finalized_height=8)
+    scenario.hello(2, finalized_height=block_sync.BEHIND_HEIGHTS)
     scenario.expect("sync_request 1 to 1")
     scenario.hello(0)
     scenario.hello(2)
     scenario.step(disconnect=0)
-    scenario.expect_after(1_000, "sync_request 1 to 2")
+    scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 2")
     scenario.respond(2, *prove_by_last(blocks))
     scenario.expect(height=10)
     scenario.step(connect=0)
@@ -60,7 +62,7 @@ def _add_lagging_validators(suite: Suite) -> None:
 
     name = "A certificate shows how far its signers are, until they fail to serve the next block"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
-    scenario.receive(1, network.certify_height(8))
+    scenario.receive(1, network.certify_height(block_sync.BEHIND_HEIGHTS))
     scenario.expect("sync_request 1 to 0")
     scenario.respond(0)
     scenario.expect("sync_request 1 to 1")
@@ -72,12 +74,12 @@ def _add_lagging_validators(suite: Suite) -> None:
     name = "A validator skips the peers that are not connected or have pruned the next block"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
     scenario.step(disconnect=0)
-    scenario.receive(1, network.certify_height(8))
+    scenario.receive(1, network.certify_height(block_sync.BEHIND_HEIGHTS))
     scenario.expect("sync_request 1 to 1")
     scenario.respond(1, oldest=2)
     scenario.expect("sync_request 1 to 2")
-    scenario.hello(1, finalized_height=8)
-    scenario.wait(2_000)
+    scenario.hello(1, finalized_height=block_sync.BEHIND_HEIGHTS)
+    scenario.wait(block_sync.TIMEOUT_MS)
     scenario.expect("sync_request 1 to 2")
 
 
@@ -89,9 +91,9 @@ def _add_missing_batches(suite: Suite) -> None:
     name = "A validator requests a block that has lacked a batch for 1 s"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
     scenario.finalize(*strip_batches(blocks[:7]))
-    scenario.expect_after(1_000, "sync_request 1 to 0")
+    scenario.expect_after(block_sync.DATA_WAIT_MS, "sync_request 1 to 0")
     scenario.respond(0)
-    scenario.expect_after(250, "sync_request 1 to 1")
+    scenario.expect_after(block_sync.DATA_RETRY_MS, "sync_request 1 to 1")
     scenario.respond(1, blocks[0])
     scenario.expect(height=7)
     scenario.wait(3_000)
@@ -107,9 +109,9 @@ def _add_missing_batches(suite: Suite) -> None:
     name = "Headers without batches are final, and are requested again after 1 s"
     scenario = suite.case(name, "R2.3", start_follower(network))
     scenario.respond(0, *strip_batches(blocks[:2]))
-    scenario.expect_after(1_000, "sync_request 1 to 0 1")
+    scenario.expect_after(block_sync.DATA_WAIT_MS, "sync_request 1 to 0 1")
     scenario.respond(0)
-    scenario.expect_after(250, "sync_request 1 to 1")
+    scenario.expect_after(block_sync.DATA_RETRY_MS, "sync_request 1 to 1")
     scenario.receive(0, Batches(lane=0, batches=blocks[0].batches))
     scenario.expect(height=2)
 
@@ -123,7 +125,7 @@ def _add_unreliable_peers(suite: Suite) -> None:
     scenario = suite.case(name, "R2", start_follower(network))
     scenario.respond(2, blocks[0])
     scenario.expect(height=0)
-    scenario.wait(2_000)
+    scenario.wait(block_sync.TIMEOUT_MS)
     scenario.respond(0, blocks[0])
     scenario.expect(height=1)
     scenario.respond(0, blocks[1])
@@ -135,12 +137,12 @@ def _add_unreliable_peers(suite: Suite) -> None:
 
     name = "A full node skips the peers that have left or have pruned the next block"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.step(disconnect=1)
     scenario.respond(0, oldest=2)
     scenario.expect("sync_request 1 to 2")
-    scenario.wait(2_000)
-    scenario.wait(2_000)
+    scenario.wait(block_sync.TIMEOUT_MS)
+    scenario.wait(block_sync.TIMEOUT_MS)
     scenario.expect("sync_request 1 to 2")
 
     name = "A full node without peers waits for one"
@@ -161,7 +163,7 @@ def _add_unreliable_peers(suite: Suite) -> None:
     scenario = suite.case(name, "R2.5", start_follower(network, observe=""))
     scenario.respond(0, *prove_by_last(blocks[:33]))
     scenario.expect(banned=[0])
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(1, *prove_by_last(blocks[:32]))
     scenario.expect(height=32)
 
@@ -182,7 +184,7 @@ def _add_ended_epochs(suite: Suite) -> None:
     name = "A certificate or a late block of the next epoch bans nobody"
     scenario = suite.case(name, "E6.1", start_follower(network))
     scenario.respond(0, first, commitment=network.certify_height(3))
-    scenario.wait(2_050)  # The request times out after 2,000 ms.
+    scenario.wait(block_sync.TIMEOUT_MS + 50)
     scenario.respond(1, closing)
     scenario.respond(0, following)
     scenario.expect(height=2)
@@ -194,7 +196,7 @@ def _add_ended_epochs(suite: Suite) -> None:
     scenario.receive_changes(1, network.end_epoch(0))
     scenario.respond(0, *strip_finalizations([first, closing]), epoch_change=network.end_epoch(0, signers=(0, 1)))
     scenario.expect(banned=[0], height=0)
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(1, first, replace(closing, finalization=first.finalization), epoch_change=network.end_epoch(0))
     scenario.expect(banned=[1])
 
@@ -202,7 +204,7 @@ def _add_ended_epochs(suite: Suite) -> None:
     scenario = suite.case(name, "E6.4", start_member(network, "get_epoch_changes"))
     scenario.hello(1, newest_epoch=1)
     scenario.hello(0)
-    scenario.wait(500)
+    scenario.wait(epochs.TIMEOUT_MS)
     scenario.expect("get_epoch_changes 0 to 1")
     scenario.step(disconnect=1)
     scenario.wait(1_000)
@@ -211,8 +213,9 @@ def _add_ended_epochs(suite: Suite) -> None:
     name = "After the trusting period, a new validator syncs only until it knows of a later epoch"
     network = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
     network.grow(2)
+    # Epoch 0 ends at 2,000 ms, and is trusted for two thirds of the unbonding period after that.
     scenario = suite.case(name, "E13.4", start_member(network, "sync_request", start_ms=4_000))
-    scenario.hello(0, finalized_height=8)
+    scenario.hello(0, finalized_height=block_sync.BEHIND_HEIGHTS)
     scenario.expect("sync_request 1 to 0")
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.wait(3_000)
@@ -234,14 +237,14 @@ def _add_missing_parts(suite: Suite) -> None:
     scenario = suite.case(name, "H10.2", start_member(network, "sync_request", offline=[1, 2]))
     scenario.finalize(network.extend_encrypted())
     scenario.step(disconnect=0)
-    scenario.wait(1_000)
+    scenario.wait(block_sync.DATA_WAIT_MS)
     scenario.step(connect=1)
-    scenario.receive(1, make_first_hello(network.genesis), wait=250)
+    scenario.receive(1, make_first_hello(network.genesis), wait=block_sync.DATA_RETRY_MS)
     scenario.expect("sync_request 1 to 1")
     scenario.step(connect=0)
     scenario.step(connect=2)
     scenario.respond(1, oldest=2)
-    scenario.receive(PEERS, NO_OFFER, wait=250)
+    scenario.receive(PEERS, NO_OFFER, wait=block_sync.DATA_RETRY_MS)
     scenario.expect("sync_request 1 to 1")
 
     network = Network(epoch_ms=1_000)
@@ -250,7 +253,7 @@ def _add_missing_parts(suite: Suite) -> None:
     name = "A validator requests a final block whose header it has lacked for 1 s"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
     scenario.receive(1, closing.finalization)
-    scenario.expect_after(1_000, "sync_request 1 to 0")
+    scenario.expect_after(block_sync.DATA_WAIT_MS, "sync_request 1 to 0")
     scenario.respond(0, closing)
     scenario.expect(height=1)
 
@@ -351,13 +354,12 @@ def _add_synced_shares(suite: Suite) -> None:
     scenario.respond(0, first_with_shares, closing)
     scenario.wait(1_000)
     scenario.respond(1, oldest=3)
-    scenario.wait(250)
+    scenario.wait(block_sync.DATA_RETRY_MS)
     scenario.respond(2, oldest=3)
     scenario.expect("get_snapshot *")
 
-    max_size = 28_906
-    for size in (max_size, max_size + 1):
-        is_valid = size <= max_size
+    for size in (MAX_BLOCK_SHARE_BYTES, MAX_BLOCK_SHARE_BYTES + 1):
+        is_valid = size <= MAX_BLOCK_SHARE_BYTES
         name = f"A response with {size} bytes of shares for a block is {'valid' if is_valid else 'invalid'}"
         scenario = suite.case(name, "H10.5", start_follower(network))
         shares = (ValidatorShares(0, bytes(size - 1)), ValidatorShares(1, b"x"))
@@ -412,11 +414,11 @@ def _add_served_ranges(suite: Suite) -> None:
     scenario.respond(
         0, *prove_by_last(blocks[:2]), *strip_finalizations(blocks[2:4]), epoch_change=network.end_epoch(0)
     )
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(0, blocks[4])
     _expect_served(
         scenario,
-        SyncRequest(from_height=1, count=32),
+        SyncRequest(from_height=1, count=block_sync.MAX_BLOCKS),
         heights=[1, 2, 3, 4],
         batch_count=4,
         has_epoch_change=True,
@@ -444,7 +446,9 @@ def _add_served_ranges(suite: Suite) -> None:
     scenario.finalize(network.extend_encrypted())
     scenario.receive_shares(height=1, peers=[0, 1])
     scenario.finalize(network.extend_encrypted())
-    _expect_served(scenario, SyncRequest(from_height=1, count=32), heights=[1], with_shares=[1], batch_count=1)
+    _expect_served(
+        scenario, SyncRequest(from_height=1, count=block_sync.MAX_BLOCKS), heights=[1], with_shares=[1], batch_count=1
+    )
     _expect_served(scenario, SyncRequest(from_height=2, count=1), heights=[2])
     _expect_served(scenario, SyncRequest(from_height=2, count=0), heights=[])
     _expect_served(scenario, SyncRequest(from_height=3, count=1), heights=[])
@@ -453,7 +457,7 @@ def _add_served_ranges(suite: Suite) -> None:
 
 def _add_serving_limits(suite: Suite) -> None:
     """Add cases in which the requested blocks lack a nearby proof or do not fit in a response."""
-    request = SyncRequest(from_height=1, count=32)
+    request = SyncRequest(from_height=1, count=block_sync.MAX_BLOCKS)
 
     name = "A run of 33 blocks is served as headers, with the shares of the first"
     network = Network()
@@ -481,6 +485,7 @@ def _add_serving_limits(suite: Suite) -> None:
     name = "A block above 4 MiB is served as a header, and its batches as far as they fit"
     network = Network(max_lane_advance=9)
     scenario = suite.case(name, "R2 L6", start_member(network, "sync_response batches details"))
+    # Eight of these batches of 480,000 bytes fit in 4 MiB, and nine do not.
     batches = network.make_lane(lane=0, length=9, items=[bytes(60_000)] * 8)
     for batch in batches:
         scenario.receive(0, batch, merge=True)

@@ -18,6 +18,8 @@ from sequencer_spec.generators.replication.scenario import (
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.peer_messages import SnapshotChunk, SnapshotOffer
+from sequencer_spec.replication import block_sync, state_sync
+from sequencer_spec.replication.node import CONNECT_WAIT_MS, FIRST_PAUSE_MS
 
 OBSERVED = "get_snapshot get_snapshot_chunk"
 NEW_ROUND = "get_snapshot to 0 1 2"
@@ -59,7 +61,7 @@ class _Chain:
     def start_with_one_peer(self, observe: str = OBSERVED) -> Scenario:
         """Return a full node that has requested an offer from its only peer."""
         scenario = Scenario(self.network, observe, offline=[1, 2, 3])
-        scenario.wait(1_000)
+        scenario.wait(CONNECT_WAIT_MS)
         return scenario
 
     def make_false_offer(self, *chunks: bytes, signers: Sequence[int] = PEERS) -> SnapshotOffer:
@@ -83,34 +85,34 @@ def _add_round_starts(suite: Suite, chain: _Chain) -> None:
     scenario.expect_silence()
     scenario.hello(1, finalized_height=2)
     scenario.expect(NEW_ROUND)
-    for pause_ms in (1_000, 2_000, 4_000, 4_000):
+    for pause_ms in (FIRST_PAUSE_MS, 2 * FIRST_PAUSE_MS, state_sync.MAX_PAUSE_MS, state_sync.MAX_PAUSE_MS):
         scenario.receive(PEERS, chain.offers[1])
         scenario.expect_after(pause_ms, NEW_ROUND)
 
     name = "If its only peer has pruned the next block, a node takes any newer snapshot"
     scenario = suite.case(name, "R2", Scenario(chain.network, f"{OBSERVED} sync_request", offline=[1, 2, 3]))
-    scenario.expect_after(1_000, "get_snapshot to 0")
+    scenario.expect_after(CONNECT_WAIT_MS, "get_snapshot to 0")
     scenario.receive(0, NO_OFFER)
     scenario.respond(0, oldest=2)
-    scenario.wait(1_000)
+    scenario.wait(FIRST_PAUSE_MS)
     scenario.expect("get_snapshot to 0", "sync_request 1 to 0")
     scenario.receive(0, chain.offers[1])
     scenario.expect("get_snapshot_chunk 1 0 to 0")
 
     name = "A validator turns to state sync if the only peer that is ahead has pruned the next block"
     scenario = suite.case(name, "R2", start_member(Network(), OBSERVED))
-    scenario.hello(0, finalized_height=8)
+    scenario.hello(0, finalized_height=block_sync.BEHIND_HEIGHTS)
     scenario.respond(0, oldest=2)
     scenario.expect(NEW_ROUND)
 
     name = "Neither a peer that has the next block nor an old connection counts as having pruned it"
     scenario = suite.case(name, "R2", start_follower(chain.network, OBSERVED))
-    scenario.wait(1_000)
+    scenario.wait(FIRST_PAUSE_MS)
     scenario.respond(0, oldest=1)
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(1, oldest=2)
     scenario.step(connect=1)
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(2, oldest=2)
     scenario.expect_silence()
 
@@ -120,19 +122,19 @@ def _add_offer_collection(suite: Suite, chain: _Chain) -> None:
     name = "The wait for offers doubles up to 16 s while no weak quorum responds"
     scenario = suite.case(name, "R2", chain.start_behind())
     for failed_rounds in range(5):
-        timeout_ms = min(2_000 * 2**failed_rounds, 16_000)
-        pause_ms = min(1_000 * 2**failed_rounds, 4_000)
+        timeout_ms = state_sync.OFFER_TIMEOUT_MS * min(2**failed_rounds, state_sync.MAX_WAIT_FACTOR)
+        pause_ms = min(FIRST_PAUSE_MS * 2**failed_rounds, state_sync.MAX_PAUSE_MS)
         scenario.receive(0, NO_OFFER)
         scenario.expect_after(timeout_ms + pause_ms, NEW_ROUND)
 
     scenario = suite.case("The first requested offer of a peer is taken when the wait ends", "R2", chain.start_behind())
     scenario.receive((0, 1), NO_OFFER)
-    scenario.wait(3_000)
+    scenario.wait(state_sync.OFFER_TIMEOUT_MS + FIRST_PAUSE_MS)
     scenario.receive(0, chain.offers[2])
     scenario.receive(0, chain.offers[3])
     scenario.step(connect=1)
     scenario.receive(1, chain.offers[3])
-    scenario.expect_after(2_000, "get_snapshot_chunk 2 0 to 0")
+    scenario.expect_after(state_sync.OFFER_TIMEOUT_MS, "get_snapshot_chunk 2 0 to 0")
 
     scenario = suite.case("No offer is awaited from a connection that has ended", "R2", chain.start_behind())
     scenario.receive(0, chain.offers[2])
@@ -165,7 +167,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
     scenario = suite.case(name, "R2", chain.start_behind())
     scenario.receive(PEERS, chain.offers[2])
     scenario.expect("get_snapshot_chunk 2 0 to 0")
-    scenario.expect_after(2_000, "get_snapshot_chunk 2 0 to 1")
+    scenario.expect_after(state_sync.REQUEST_TIMEOUT_MS, "get_snapshot_chunk 2 0 to 1")
     scenario.receive(0, chunk)
     scenario.receive(1, unrequested_chunk)
     scenario.step(disconnect=2)
@@ -186,18 +188,18 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
     scenario = suite.case(name, "R2", chain.start_behind())
     scenario.receive((1, 2), NO_OFFER)
     scenario.receive(0, chain.offers[2])
-    scenario.wait(2_000)
-    scenario.wait(2_000)
+    scenario.wait(state_sync.REQUEST_TIMEOUT_MS)
+    scenario.wait(state_sync.REQUEST_TIMEOUT_MS)
     scenario.expect("get_snapshot_chunk 2 0 to 0")
-    scenario.expect_after(3_000, NEW_ROUND)
+    scenario.expect_after(state_sync.REQUEST_TIMEOUT_MS + FIRST_PAUSE_MS, NEW_ROUND)
     scenario.receive(0, chain.offers[2])
     scenario.receive(1, NO_OFFER)
     scenario.receive(2, chain.offers[3])
-    scenario.expect_after(4_000, "get_snapshot_chunk 3 0 to 2")
+    scenario.expect_after(2 * state_sync.REQUEST_TIMEOUT_MS, "get_snapshot_chunk 3 0 to 2")
     scenario.receive(2, chain.chunks[3])
     scenario.hello(PEERS, finalized_height=5)
     scenario.expect(NEW_ROUND)
-    scenario.expect_after(3_000, NEW_ROUND)
+    scenario.expect_after(state_sync.OFFER_TIMEOUT_MS + FIRST_PAUSE_MS, NEW_ROUND)
 
     for failure in ("miss the deadline", "stop serving it"):
         name = f"The manifest with the most power wins until its providers {failure}"
@@ -207,13 +209,13 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
         if failure == "miss the deadline":
             scenario.wait(500)
             scenario.receive(0, unrequested_chunk)
-            scenario.wait(9_500)
+            scenario.wait(state_sync.DOWNLOAD_MS - 500)
         else:
             scenario.receive((0, 1), empty_chunk)
-        scenario.expect_after(1_000, NEW_ROUND)
+        scenario.expect_after(FIRST_PAUSE_MS, NEW_ROUND)
         chain.offer_two_heights(scenario)
         scenario.expect("get_snapshot_chunk 3 0 to 2")
-        scenario.expect_after(4_000, "get_snapshot_chunk 3 0 to 2")
+        scenario.expect_after(2 * state_sync.REQUEST_TIMEOUT_MS, "get_snapshot_chunk 3 0 to 2")
 
 
 def _add_dishonest_providers(suite: Suite, chain: _Chain) -> None:
@@ -238,9 +240,10 @@ def _add_dishonest_providers(suite: Suite, chain: _Chain) -> None:
             scenario.receive(0, replace(chain.chunks[2], data=b"x"))
         scenario.expect(banned=[0])
         scenario.step(connect=0)
-        scenario.expect_after(1_000, "get_snapshot to 1 2")
-        scenario.wait(58_999)  # This ends 1 ms before the peer's exclusion of 60 s does.
+        scenario.expect_after(FIRST_PAUSE_MS, "get_snapshot to 1 2")
+        scenario.wait(state_sync.PENALTY_MS - FIRST_PAUSE_MS - 1)
         scenario.expect("get_snapshot to 1 2")
+        # A round starts within this time, because the wait for offers takes at most 16 s and the pause 4 s.
         scenario.wait(21_000)
         scenario.expect(NEW_ROUND)
 
@@ -253,13 +256,13 @@ def _add_concurrent_events(suite: Suite, chain: _Chain) -> None:
     scenario = suite.case(name, "R2", Scenario(network, "sync_request"))
     scenario.receive(0, chain.offers[2])
     scenario.receive((1, 2, 3), NO_OFFER)
-    scenario.expect_after(2_000, "sync_request 1 to 0")
+    scenario.expect_after(state_sync.BLOCK_SYNC_PAUSE_MS, "sync_request 1 to 0")
 
     name = "Block sync stays paused if a weak quorum offers the snapshot"
     scenario = suite.case(name, "R2", Scenario(network, "sync_request"))
     scenario.receive((0, 1), chain.offers[2])
     scenario.receive((2, 3), NO_OFFER)
-    scenario.expect_after(2_000)  # No message is expected.
+    scenario.expect_after(state_sync.BLOCK_SYNC_PAUSE_MS)  # No message is expected.
 
     scenario = suite.case("A snapshot that the node has overtaken is not installed", "R2.10", chain.start_behind())
     scenario.receive(PEERS, chain.offers[2])
@@ -267,7 +270,7 @@ def _add_concurrent_events(suite: Suite, chain: _Chain) -> None:
     scenario.receive(0, chain.chunks[2])
     scenario.expect(height=3)
     scenario.hello(PEERS, finalized_height=5)
-    scenario.expect_after(1_000, NEW_ROUND)
+    scenario.expect_after(FIRST_PAUSE_MS, NEW_ROUND)
 
     name = "What arrives during the installation of a snapshot takes effect after it"
     scenario = suite.case(name, "R2.9", chain.start_behind())
@@ -294,7 +297,7 @@ def _add_repeated_rounds(suite: Suite, chain: _Chain) -> None:
     scenario.expect(banned=[0])
     scenario.step(connect=0)
     scenario.respond(0, oldest=2)
-    scenario.expect_after(60_000, "get_snapshot to 0")
+    scenario.expect_after(state_sync.PENALTY_MS, "get_snapshot to 0")
 
     name = "A second snapshot keeps the connections that were made after the first"
     scenario = suite.case(name, "R2", chain.start_behind())
@@ -308,7 +311,7 @@ def _add_repeated_rounds(suite: Suite, chain: _Chain) -> None:
     scenario.receive(PEERS, longer_chain.offers[4])
     scenario.receive(0, longer_chain.chunks[4])
     scenario.receive((0, 1), NO_OFFER)
-    scenario.expect_after(3_000, NEW_ROUND)
+    scenario.expect_after(state_sync.OFFER_TIMEOUT_MS + FIRST_PAUSE_MS, NEW_ROUND)
 
     scenario = suite.case("The exclusion of a peer doubles up to an hour", "R2", chain.start_with_one_peer())
     for minutes in (1, 2, 4, 8, 16, 32, 60):
@@ -324,17 +327,19 @@ def _add_durations(suite: Suite, chain: _Chain) -> None:
     scenario = suite.case("A chunk resets its provider's timeouts and extends the deadline", "R2", chain.start_behind())
     scenario.receive((1, 2), NO_OFFER)
     scenario.receive(0, chain.make_false_offer(bytes(CHUNK_BYTES), b"x"))
+    # Two requests time out before the chunk and two after it. Three in a row would end the download.
     scenario.wait(5_000)
     scenario.receive(0, SnapshotChunk(height=2, index=0, data=bytes(CHUNK_BYTES)))
-    scenario.wait(4_000)
+    scenario.wait(2 * state_sync.REQUEST_TIMEOUT_MS)
     scenario.expect("get_snapshot_chunk 2 1 to 0")
-    scenario.expect_after(2_500, NEW_ROUND)
+    # The download has taken 9,000 ms so far.
+    scenario.expect_after(state_sync.DOWNLOAD_MS + state_sync.MS_PER_CHUNK - 9_000 + FIRST_PAUSE_MS, NEW_ROUND)
 
     name = "Block sync stays paused during a download if the next block is pruned"
     scenario = suite.case(name, "R2", chain.start_with_one_peer("sync_request"))
     scenario.receive(0, NO_OFFER)
     scenario.respond(0, oldest=2)
-    scenario.wait(1_000)
+    scenario.wait(FIRST_PAUSE_MS)
     scenario.receive(0, chain.offers[2])
     scenario.wait(5_000)
     scenario.expect_silence()
@@ -348,8 +353,8 @@ def _add_durations(suite: Suite, chain: _Chain) -> None:
     scenario.hello(PEERS, finalized_height=9)
     scenario.expect("get_snapshot to 0 1")
 
-    for elapsed_ms in (59_999, 60_000):
-        count_again = elapsed_ms >= 60_000
+    for elapsed_ms in (state_sync.PENALTY_MS - 1, state_sync.PENALTY_MS):
+        count_again = elapsed_ms >= state_sync.PENALTY_MS
         name = f"Providers count {'again' if count_again else 'for nothing'} {elapsed_ms} ms after failing"
         scenario = suite.case(name, "R2", chain.start_behind())
         chain.offer_two_heights(scenario)

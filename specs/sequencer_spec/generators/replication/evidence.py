@@ -14,6 +14,7 @@ from sequencer_spec.generators.replication.scenario import (
 )
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.peer_messages import EvidenceMessage
+from sequencer_spec.replication.evidence import SHARING_WINDOW_MS
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.commitment import CommitmentVote
 
@@ -103,6 +104,7 @@ def _add_closing_commitments(suite: Suite) -> None:
     _receive_votes(scenario, height=1, signers=[2])
     _receive_votes(scenario, height=1, signers=[2], exec_root=WRONG_DIGEST)
     scenario.receive(0, network.certify_height(1))
+    # These are more than the 64 heights that the table `commitment_votes_per_signer` holds.
     for height in range(3, 72):
         scenario.receive(2, _make_arbitrary_vote(network, signer=2, height=height, digest=fill(height)), merge=True)
     _receive_votes(scenario, height=2, signers=[0, 1])
@@ -130,6 +132,7 @@ def _add_signed_heights(suite: Suite) -> None:
         scenario.receive(2, network.vote(signer=2, height=height), merge=True)
     scenario.receive(0, network.certify_height(2))
     scenario.receive(2, network.vote(signer=2, height=3), merge=True)
+    # With height 3, these fill the signer's 64 places exactly, provided that heights 1 and 2 take none.
     for height in range(4, 67):
         scenario.receive(2, _make_arbitrary_vote(network, signer=2, height=height, digest=WRONG_DIGEST), merge=True)
     _receive_votes(scenario, height=3, signers=[0])
@@ -204,7 +207,7 @@ def _add_conflicts(suite: Suite) -> None:
         scenario.expect(f"signed_digest 1 {height} to 0 1")
         _receive_votes(scenario, height=height, signers=[1], exec_root=WRONG_DIGEST)
         scenario.expect_silence()
-    scenario.wait(9_999)  # This ends 1 ms before the sharing window of 10 s does.
+    scenario.wait(SHARING_WINDOW_MS - 1)
     _receive_votes(scenario, height=5, signers=[1], exec_root=WRONG_DIGEST)
     scenario.expect_silence()
     scenario.wait(1)

@@ -5,11 +5,21 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from sequencer_spec.attestation.lists import INITIAL_ALLOWANCE, MAX_SHARED_OUTPUTS
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.execution.scenario import DIFFER, fail, leg, op, put, ref
-from sequencer_spec.generators.replication.rollups import ALPHA, NEW, OPTIMISTIC, OTHER, OWN, STEP_MS, RollupScenario
+from sequencer_spec.generators.replication.rollups import (
+    ALPHA,
+    MIN_DECIDE_WITHIN,
+    NEW,
+    OPTIMISTIC,
+    OTHER,
+    OWN,
+    STEP_MS,
+    RollupScenario,
+)
 from sequencer_spec.generators.replication.scenario import (
     WRONG_DIGEST,
     Suite,
@@ -17,7 +27,9 @@ from sequencer_spec.generators.replication.scenario import (
 )
 from sequencer_spec.generators.samples import ALICE, BOB, CAROL
 from sequencer_spec.peer_messages import Batches, HeadProof, SyncResponse
-from sequencer_spec.types.attestation import HeartbeatAttestation, Verdict
+from sequencer_spec.replication import block_sync, state_sync
+from sequencer_spec.replication.node import FIRST_PAUSE_MS
+from sequencer_spec.types.attestation import MAX_LISTED_VERDICTS, HeartbeatAttestation, Verdict
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.block import FLAG_SUFFIX
 from sequencer_spec.types.bundle import Argument, Leg
@@ -140,7 +152,7 @@ def _add_predicted_aborts(suite: Suite) -> None:
 
     name = "A bundle is predicted to abort only while it awaits the verdict of a suspended rollup"
     scenario = suite.case(name, "A14.1 A14.6", RollupScenario("verdict"))
-    scenario.add_bundle(put(OTHER, "kv/b"), within=6)  # Its timeout suspends the other rollup.
+    scenario.add_bundle(put(OTHER, "kv/b"), within=MIN_DECIDE_WITHIN)  # Its timeout suspends the other rollup.
     scenario.deliver_at_once(4)
     first = scenario.add_bundle(_spend(OWN), put(OTHER))
     second = scenario.add_bundle(_spend(OWN))
@@ -212,7 +224,7 @@ def _add_list_parts(suite: Suite) -> None:
     """Add cases for the division of verdicts into lists, which appear as "list HEIGHT PART REVISION"."""
     name = "Each run of 128 items in a block has its own list"
     scenario = suite.case(name, "A14.4", RollupScenario("list"))
-    scenario.pad(126)
+    scenario.pad(MAX_LISTED_VERDICTS - 2)
     for _ in range(3):
         scenario.add_bundle(put(OWN))
     scenario.deliver_block()
@@ -223,7 +235,7 @@ def _add_list_parts(suite: Suite) -> None:
 
     name = "A verdict with more than 8 outputs has its own list"
     scenario = suite.case(name, "A14.4", RollupScenario("list"))
-    for output_count in (8, 9):
+    for output_count in (MAX_SHARED_OUTPUTS, MAX_SHARED_OUTPUTS + 1):
         reads = [_read(OWN)] * output_count
         writes = [op("put", "kv/a", ref(index, "value")) for index in range(output_count)]
         scenario.add_bundle(*reads, leg(OTHER, *writes))
@@ -257,13 +269,14 @@ def _add_revisions(suite: Suite) -> None:
     scenario.deliver_block()
     true_verdicts = [scenario.predict(first, OTHER), scenario.predict(second, OTHER)]
     # Two lists of the other rollup take turns, so that neither of them uses up its own allowance.
-    for turn in range(68):
+    for turn in range(INITIAL_ALLOWANCE + 4):
+        # This project's node predicts at most 32 times per block, so a new block comes before that.
         if turn % 24 == 23:
-            scenario.deliver_block()  # A block renews the budget of walks.
+            scenario.deliver_block()
         scenario.gossip(replace(true_verdicts[turn % 2], outputs=((0, "value", 100 + turn),)))
     scenario.expect_published([])
     scenario.deliver_block(*true_verdicts, scenario.predict(first, known=true_verdicts))
-    scenario.expect_published(["list 2 0 64"])
+    scenario.expect_published([f"list 2 0 {INITIAL_ALLOWANCE}"])
 
 
 def _add_missing_inputs(suite: Suite) -> None:
@@ -285,6 +298,7 @@ def _add_missing_inputs(suite: Suite) -> None:
     first = scenario.add_bundle(_read(OTHER), _spend(OWN, ref(0, "value")))
     scenario.add_bundle(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
     scenario.deliver_block()
+    # Alice can afford 100 - 7 + 1 usd only after the delivery.
     second = scenario.add_bundle(_spend(OWN, 94))
     scenario.deliver_block()
     scenario.expect_published([])
@@ -392,6 +406,7 @@ def _add_repetitions(suite: Suite) -> None:
 
     name = "Frequent blocks do not make an executor send a verdict again sooner"
     scenario = suite.case(name, "A14.7", RollupScenario("verdict"))
+    # A list is signed again only after `RESEND_TICKS` times `idle_ms`, which is 8 of these blocks.
     scenario.network.block_interval_ms = scenario.state.parameters.idle_ms // 4
     bundle = scenario.add_bundle(put(OWN))
     scenario.deliver_block()
@@ -482,7 +497,7 @@ def _add_status_changes(suite: Suite) -> None:
     """Add cases in which a rollup is suspended, freezes or gets a new executor key."""
     name = "A heartbeat is signed at each even height of a suspension"
     scenario = suite.case(name, "A13.5", RollupScenario("heartbeat"))
-    scenario.add_bundle(put(OWN), within=6)
+    scenario.add_bundle(put(OWN), within=MIN_DECIDE_WITHIN)
     scenario.deliver_at_once(5)
     scenario.deliver_blocks(3)
     scenario.expect_published(["heartbeat 8"])
@@ -636,6 +651,7 @@ def _add_roots(suite: Suite) -> None:
     scenario.add_transfer(OTHER)
     scenario.deliver_block()
     scenario.expect_published([])
+    # Roots are due when the second plus the rollup's id, which is 2, reaches a multiple of 32: at heights 30 and 62.
     scenario.deliver_at_once(27)
     scenario.deliver_block()
     scenario.expect_published([])
@@ -666,7 +682,8 @@ def _add_required_states(suite: Suite) -> None:
         if not has_executed_change:
             required_root = to_hex(roots.state_root) if is_root_certified else None
             scenario.expect(height=1, needs_state=[2, required_root])
-            scenario.wait(11_000)
+            # The deadline of the snapshot's download does not apply to the rollup's state.
+            scenario.wait(state_sync.DOWNLOAD_MS + 1_000)
             scenario.send_state()
         scenario.expect(height=3)
 
@@ -696,7 +713,7 @@ def _add_state_downloads(suite: Suite) -> None:
     scenario.install_snapshot()
     scenario.step(rollup_state=None)
     scenario.expect(height=0)
-    scenario.expect_after(1_000, "get_snapshot to 0 1 2 3")
+    scenario.expect_after(FIRST_PAUSE_MS, "get_snapshot to 0 1 2 3")
 
     name = "An executor whose rollup has started in the skipped blocks uses its initial state"
     scenario = suite.case(name, "A49", _start_with_registration())
@@ -728,7 +745,7 @@ def _add_state_downloads(suite: Suite) -> None:
 
     name = "An executor that overtakes a snapshot during the download of its rollup resumes block sync"
     scenario = suite.case(name, "A49 R2", RollupScenario(observe=""))
-    scenario.wait(2_000)
+    scenario.wait(block_sync.TIMEOUT_MS)
     scenario.add_transfer()
     block = scenario.extend()
     scenario.install_snapshot()
@@ -772,7 +789,7 @@ def _add_skipped_blocks(suite: Suite) -> None:
     scenario.expect("get_snapshot to 0 1 2 3")
     scenario.send_snapshot()
     scenario.expect(height=1)
-    scenario.wait(1_000)
+    scenario.wait(FIRST_PAUSE_MS)
     scenario.deliver(blocks[1])
     scenario.expect(height=2)
     scenario.deliver(blocks[2])

@@ -30,6 +30,8 @@ from sequencer_spec.peer_messages import (
     SnapshotOffer,
     StateNodes,
 )
+from sequencer_spec.replication import block_sync, epochs, state_sync
+from sequencer_spec.replication.node import FIRST_PAUSE_MS
 from sequencer_spec.replication.state_sync import read_tree
 from sequencer_spec.snapshots import Snapshot
 from sequencer_spec.state_tree import list_preimages
@@ -108,7 +110,7 @@ def _make_run(network: Network, *, faults: dict[str, str]) -> list[FinalizedBloc
 def _expect_rejection(scenario: Scenario) -> None:
     """Check that the node has executed nothing, has banned peer 0 and turns to peer 1."""
     scenario.expect(banned=[0], height=0)
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.expect("sync_request 1 to 1")
 
 
@@ -122,7 +124,7 @@ def _add_valid_blocks(suite: Suite) -> None:
     scenario.expect("sync_request 1 to 0")
     scenario.respond(0, *blocks, commitment=network.certify_height(3))
     scenario.expect(height=3, alarm=None)
-    scenario.expect_after(10, "sync_request 4 to 0")
+    scenario.expect_after(block_sync.REQUEST_INTERVAL_MS, "sync_request 4 to 0")
 
     for height in (1, 3):
         name = f"A certificate for another result of block {height} raises the alarm"
@@ -178,7 +180,7 @@ def _add_block_proofs(suite: Suite) -> None:
     scenario = suite.case(name, "R2", start_follower(network))
     scenario.respond(0, second, last)
     scenario.expect(height=0)
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.expect("sync_request 1 to 1")
     scenario.respond(1, first, second, last)
     scenario.expect(height=3)
@@ -198,20 +200,20 @@ def _add_sources(suite: Suite) -> None:
 
     name = "Silence, an empty response and a disconnection each switch to the next validator"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
-    scenario.expect_after(1_000, "sync_request 1 to 1")
-    scenario.expect_after(1_000, "sync_request 1 to 1 2")
+    scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")
+    scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1 2")
     scenario.respond(1)
-    scenario.expect_after(10, "sync_request 1 to 2")
-    scenario.wait(10)
+    scenario.expect_after(block_sync.REQUEST_INTERVAL_MS, "sync_request 1 to 2")
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.step(disconnect=2)
     scenario.expect("sync_request 1 to 3")
 
     def add_comparison(name: str, *, faster: int, slower: int) -> None:
         scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
-        scenario.expect_after(1_000, "sync_request 1 to 1")
+        scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")
         scenario.respond(faster, first)
         scenario.expect(f"sync_request 2 to {faster}")
-        scenario.wait(10)
+        scenario.wait(block_sync.REQUEST_INTERVAL_MS)
         scenario.respond(slower, first)
         scenario.expect_silence()
         scenario.respond(faster, second)
@@ -222,10 +224,10 @@ def _add_sources(suite: Suite) -> None:
 
     name = "A source that answers at once, but supplies fewer blocks than another, is left"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
-    scenario.expect_after(1_000, "sync_request 1 to 1")
+    scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")
     scenario.respond(0, first)
     scenario.expect("sync_request 2 to 0")
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(1, first, second, third)
     scenario.expect("sync_request 4 to 1")
 
@@ -234,14 +236,14 @@ def _add_sources(suite: Suite) -> None:
     scenario = suite.case(name, "p2p#requesting-blocks.1", start_follower(network, observe))
     network.grow(3)
     data = encode(network.ledger.take_snapshot())
-    scenario.wait(1_000)
+    scenario.wait(FIRST_PAUSE_MS)
     scenario.respond(0, oldest=5)
     scenario.expect("sync_request 1 to 1")
     scenario.respond(1, oldest=5)
     scenario.expect("get_snapshot to 0 1 2 3")
     _offer(scenario, network.make_manifest(data, height=6))
     scenario.expect("get_snapshot_chunk 6 0 to 1")
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.expect_silence()
     scenario.receive(1, SnapshotChunk(height=6, index=0, data=data))
     scenario.expect("sync_request 7 to 2", height=6)
@@ -465,14 +467,14 @@ def _add_state_providers(suite: Suite) -> None:
     _offer(scenario, large.manifest)
     scenario.wait(1_500)
     scenario.receive(1, large.chunk)
-    scenario.expect_after(500, "sync_request 1 to 0")
+    scenario.expect_after(state_sync.BLOCK_SYNC_PAUSE_MS - 1_500, "sync_request 1 to 0")
     scenario.receive(1, replace(large.list_responses()[0], preimages=()))
-    scenario.wait(1_000)
+    scenario.wait(FIRST_PAUSE_MS)
     scenario.hello((0, 1), finalized_height=5)
     scenario.step(disconnect=0)
     scenario.step(connect=0)
     _offer(scenario, large.manifest)
-    scenario.expect_after(2_000, "sync_request 1 *")
+    scenario.expect_after(state_sync.BLOCK_SYNC_PAUSE_MS, "sync_request 1 *")
 
 
 def _add_closing_blocks(suite: Suite) -> None:
@@ -485,7 +487,7 @@ def _add_closing_blocks(suite: Suite) -> None:
     scenario = suite.case(name, "E6.10 R2.2", start_follower(network))
     scenario.respond(0, *unproven, epoch_change=network.end_epoch(0))
     scenario.expect(height=2, epoch=1)
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(0, following)
     scenario.expect(height=3)
 
@@ -509,7 +511,7 @@ def _add_closing_blocks(suite: Suite) -> None:
     scenario = suite.case(name, "E6.5 E5.10", start_follower(network, "get_epoch_changes"))
     scenario.respond(0, first, closing)
     scenario.expect("get_epoch_changes 0 to 0", epoch=0)
-    scenario.expect_after(500, "get_epoch_changes 0 to 1")
+    scenario.expect_after(epochs.TIMEOUT_MS, "get_epoch_changes 0 to 1")
     scenario.receive_changes(1, network.end_epoch(0))
     scenario.expect(epoch=1)
     scenario.wait(900)
@@ -521,7 +523,7 @@ def _add_closing_blocks(suite: Suite) -> None:
     scenario.expect(changes=1, epoch=0)
     scenario.respond(0, first)
     scenario.expect(epoch=0)
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(0, closing)
     scenario.expect(epoch=1)
 
@@ -550,7 +552,7 @@ def _add_later_offers(suite: Suite) -> None:
 
     name = "An offer of a later epoch waits for its committee, and the changes outlast the blocks"
     scenario = suite.case(name, "E6.4 E6.7 E6.11", start_with_offer(providers=[1, 3]))
-    scenario.expect_after(500, "get_epoch_changes 0 to 3")
+    scenario.expect_after(epochs.TIMEOUT_MS, "get_epoch_changes 0 to 3")
     scenario.receive_changes(3, changes[0])
     scenario.expect("get_epoch_changes 1 to 1")
     scenario.receive_changes(1, changes[1])

@@ -8,7 +8,7 @@ from typing import Any
 from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.generators.execution.scenario import fail, leg, op, put
-from sequencer_spec.generators.replication.rollups import OTHER, OWN, RollupScenario
+from sequencer_spec.generators.replication.rollups import MIN_DECIDE_WITHIN, OTHER, OWN, RollupScenario
 from sequencer_spec.generators.replication.scenario import WRONG_DIGEST, Suite
 from sequencer_spec.generators.samples import bind, make_transaction, sign_as_sender
 from sequencer_spec.types.attestation import BundleVerdict, RootAttestation
@@ -118,8 +118,8 @@ def _add_delayed_verdicts(suite: Suite) -> None:
 
     name = "The bundles that were pending at a suspension get their verdicts"
     scenario = suite.case(name, "A38.2 A14.1", GethScenario("verdict"))
-    scenario.add_bundle(put(OTHER), within=6)
-    scenario.add_bound(nonce=0, within=6)
+    scenario.add_bundle(put(OTHER), within=MIN_DECIDE_WITHIN)
+    scenario.add_bound(nonce=0, within=MIN_DECIDE_WITHIN)
     scenario.deliver_block()
     scenario.deliver_at_once(4)
     first = scenario.add_bound(nonce=0)
@@ -142,7 +142,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
 
     name = "A plain wrapper on a suspended rollup is still predicted to commit"
     scenario = suite.case(name, "A14.1", GethScenario("verdict", key="other-a", executes=OTHER))
-    scenario.add_bound(nonce=0, within=6)
+    scenario.add_bound(nonce=0, within=MIN_DECIDE_WITHIN)
     scenario.deliver_at_once(4)
     scenario.add_bound(nonce=1)
     wrapper = scenario.add_plain(nonce=2)
@@ -292,6 +292,7 @@ def _add_long_histories(suite: Suite) -> None:
     """Add cases with many bundles, predictions or blocks."""
     name = "An executor forgets its results and votes on decided bundles"
     scenario = suite.case(name, "I11.1", GethScenario("verdict exceeded", max_pending_items_per_rollup=2))
+    # The table `client_results` holds 8 times `max_pending_items_per_rollup`, which is one less than this count.
     for nonce in range(17):
         bundle = scenario.add_bound(nonce=nonce)
         scenario.deliver_block()

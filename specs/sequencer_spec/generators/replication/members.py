@@ -17,6 +17,9 @@ from sequencer_spec.generators.replication.scenario import (
 )
 from sequencer_spec.generators.samples import get_decryption_key
 from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.replication import block_sync, epochs
+from sequencer_spec.replication.inbox import MAX_RANGES
+from sequencer_spec.replication.shares import RESENT_BLOCKS
 from sequencer_spec.types.inbox import RangeVote, extend_hash
 from sequencer_spec.types.vote import VoteKind
 
@@ -95,7 +98,7 @@ def _add_epoch_changes(suite: Suite) -> None:
     scenario = suite.case(name, "E6.4", start_member(network, "get_epoch_changes"))
     scenario.hello(1, epoch=2, newest_epoch=2)
     scenario.expect("get_epoch_changes 0 to 1")
-    scenario.expect_after(500, "get_epoch_changes 0 to 1")
+    scenario.expect_after(epochs.TIMEOUT_MS, "get_epoch_changes 0 to 1")
     scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1))
     scenario.wait(900)
     scenario.expect(changes=2)
@@ -114,12 +117,12 @@ def _add_epoch_changes(suite: Suite) -> None:
     scenario = suite.case(name, "E6.4", start_member(network, "get_epoch_changes"))
     scenario.hello(1, newest_epoch=1)
     scenario.hello(1, newest_epoch=2)
-    scenario.receive_changes(1, wait=500)
+    scenario.receive_changes(1, wait=epochs.TIMEOUT_MS)
     scenario.expect("get_epoch_changes 0 to 1")
-    scenario.receive_changes(1, network.end_epoch(0), wait=500)
+    scenario.receive_changes(1, network.end_epoch(0), wait=epochs.TIMEOUT_MS)
     scenario.expect("get_epoch_changes 1 to 1")
     offer = messages.SnapshotOffer(oldest=1, newest=1, manifest=network.make_manifest(b"x", height=1))
-    scenario.receive(1, offer, wait=500)
+    scenario.receive(1, offer, wait=epochs.TIMEOUT_MS)
     scenario.expect("get_epoch_changes 1 to 1")
 
 
@@ -171,7 +174,7 @@ def _add_l1_votes(suite: Suite) -> None:
     scenario.expect(changes=1, epoch=0)
     scenario.wait(1_000)
     scenario.expect(epoch=0)
-    scenario.receive(2, messages.SyncRequest(from_height=1, count=32))
+    scenario.receive(2, messages.SyncRequest(from_height=1, count=block_sync.MAX_BLOCKS))
     scenario.expect("sync_response 1 2 shares to 2")
     scenario.receive(2, messages.GetEpochChanges(first=0))
     scenario.expect("epoch_changes 0 to 2")
@@ -180,7 +183,7 @@ def _add_l1_votes(suite: Suite) -> None:
 def _add_released_shares(suite: Suite) -> None:
     """Add cases for the exchange of decryption shares. Each block needs a share of 97 bytes from three members."""
     network = Network()
-    blocks = [network.extend_encrypted() for _ in range(9)]
+    blocks = [network.extend_encrypted() for _ in range(RESENT_BLOCKS + 1)]
     first, second = blocks[:2]
 
     name = "Shares are released once a block is final and its parent is executed"
@@ -246,7 +249,7 @@ def _add_released_shares(suite: Suite) -> None:
         scenario.finalize(block)
         scenario.receive_shares(height=block.header.height, peers=[0, 1])
     scenario.step(connect=2)
-    scenario.expect(*(f"decryption_shares {height} 97 to 2" for height in range(2, 10)))
+    scenario.expect(*(f"decryption_shares {height} 97 to 2" for height in range(2, 2 + RESENT_BLOCKS)))
 
 
 def _add_synced_shares(suite: Suite) -> None:
@@ -261,14 +264,14 @@ def _add_synced_shares(suite: Suite) -> None:
         """Return a validator that has asked peer 0 for the shares of block 1."""
         scenario = start_member(network, observe)
         scenario.finalize(first)
-        scenario.wait(1_000)
+        scenario.wait(block_sync.DATA_WAIT_MS)
         return scenario
 
     name = "A block that has lacked shares for 1 s is requested from each peer in turn"
     scenario = suite.case(name, "H10.2", start_member(network, "sync_request"))
     scenario.finalize(first)
-    scenario.expect_after(1_000, "sync_request 1 to 0")
-    scenario.expect_after(1_000, "sync_request 1 to 1")
+    scenario.expect_after(block_sync.DATA_WAIT_MS, "sync_request 1 to 0")
+    scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")
     scenario.respond(1, replace(first, shares=valid_shares))
     scenario.expect(height=1)
 
@@ -287,7 +290,7 @@ def _add_synced_shares(suite: Suite) -> None:
     name = "A block that lacks shares is served with the headers up to its finalization"
     scenario = suite.case(name, "H10.4", start_member(network, "sync_response"))
     scenario.finalize(first, second)
-    scenario.receive(2, messages.SyncRequest(from_height=1, count=32))
+    scenario.receive(2, messages.SyncRequest(from_height=1, count=block_sync.MAX_BLOCKS))
     scenario.expect("sync_response 1 2 shares to 2", height=0)
     scenario.require("H10.4", sent={"sync_response 1 2 shares*": [2]})
 
@@ -295,7 +298,7 @@ def _add_synced_shares(suite: Suite) -> None:
     scenario = suite.case(name, "H10.3 H10.4", start_member(network, "sync_response"))
     scenario.finalize(first, second)
     scenario.receive_shares(height=1, peers=[0, 1])
-    scenario.receive(2, messages.SyncRequest(from_height=1, count=32))
+    scenario.receive(2, messages.SyncRequest(from_height=1, count=block_sync.MAX_BLOCKS))
     scenario.expect("sync_response 1 2 shares 1 to 2", height=1)
     scenario.require("H10.3", sent={"sync_response *shares 1*": [2]})
 
@@ -311,7 +314,7 @@ def _add_synced_shares(suite: Suite) -> None:
 def _add_range_votes(suite: Suite) -> None:
     """Add cases for votes on the inbox's ranges, which appear as "range_vote EPOCH END_INDEX SIGNATURE"."""
     network = Network(has_l1=True, epoch_ms=2_000)
-    entries = [checkpoint(epoch, height=1) for epoch in range(33)]
+    entries = [checkpoint(epoch, height=1) for epoch in range(MAX_RANGES + 1)]
     first = network.extend(network.make_inbox_item(entries[:1]))
     closing = network.extend()
     forged = RangeVote(epoch=0, end_index=1, inbox_hash=extend_hash(ZERO_DIGEST, entries[:1]), signature=bytes(64))
@@ -346,10 +349,10 @@ def _add_range_votes(suite: Suite) -> None:
     name = "A validator holds and signs at most 32 unexecuted ranges"
     scenario = suite.case(name, "B4.6", start_member(network, "range_vote"), is_negative=True)
     scenario.read_l1(entries)
-    scenario.expect(*["range_vote 0 *"] * 32)
+    scenario.expect(*["range_vote 0 *"] * MAX_RANGES)
 
-    for count in (32, 33):
-        is_held = count <= 32
+    for count in (MAX_RANGES, MAX_RANGES + 1):
+        is_held = count <= MAX_RANGES
         name = f"The lowest of a peer's {count} votes is {'held' if is_held else 'forgotten'}"
         scenario = suite.case(name, "B4.6", start_member(network))
         for end_index in range(1, count + 1):

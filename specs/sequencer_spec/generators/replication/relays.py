@@ -9,6 +9,7 @@ from typing import Any
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.evidence import Equivocation
+from sequencer_spec.execution.certificates import MAX_ASSUMPTIONS
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.execution.scenario import DIFFER, leg, op, put
 from sequencer_spec.generators.inbox import checkpoint, deposit
@@ -35,7 +36,7 @@ from sequencer_spec.types.attestation import (
     combine_votes,
 )
 from sequencer_spec.types.genesis import RollupKind
-from sequencer_spec.types.inbox import RangeVote, extend_hash
+from sequencer_spec.types.inbox import MAX_RANGE_ENTRIES, RangeVote, extend_hash
 from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.staking import Accusation, ConsensusOffence
 
@@ -153,7 +154,7 @@ def _add_revisions(suite: Suite) -> None:
     scenario.deliver_block(yes)
     scenario.gossip(yes)
     scenario.expect_relayed([])
-    other_verdicts = [replace(yes, assumption=fill(byte)) for byte in range(8)]
+    other_verdicts = [replace(yes, assumption=fill(byte)) for byte in range(MAX_ASSUMPTIONS)]
     scenario.deliver_block(*other_verdicts)
     scenario.expect_relayed([scenario.certify(yes)])
 
@@ -330,7 +331,7 @@ class InboxScenario(RollupScenario):
     def __init__(self) -> None:
         evm = {"vm": "evm", "kind": RollupKind.EMBEDDED, "state": (), "executors": (), "chain_id": 901}
         super().__init__("lane", own=evm, has_l1=True)
-        checkpoints = [checkpoint(epoch, height=1) for epoch in range(65)]
+        checkpoints = [checkpoint(epoch, height=1) for epoch in range(MAX_RANGE_ENTRIES + 1)]
         self.entries = [deposit(OWN, make_transaction().sender, gwei=10**9), *checkpoints]
         self.deliver_block(self.make_range(start=0, end=1))
 
@@ -426,6 +427,7 @@ def _add_inbox_lag(suite: Suite) -> None:
             scenario.forbid("B4.12", lane=containing(describe_item(payment)))
 
     scenario = suite.case("With 31 ranges, an Ethereum transaction does not wait", "B4.12", InboxScenario())
+    # The first entry is executed, and each other one forms a range. A validator holds `MAX_RANGES`, which is 32.
     scenario.read_l1(scenario.entries[:32])
     submit_payment(scenario, voters=[0, 1], must_wait=False)
 

@@ -21,6 +21,9 @@ from sequencer_spec.generators.replication.scenario import (
 )
 from sequencer_spec.generators.samples import BOB, make_leg, sign_digest
 from sequencer_spec.peer_messages import Batches, EvidenceMessage, Have, SyncResponse
+from sequencer_spec.replication import block_sync
+from sequencer_spec.replication.node import CONNECT_WAIT_MS, MAX_RESUME_AGE_MS
+from sequencer_spec.replication.serving import MAX_EPOCH_CHANGES
 from sequencer_spec.signatures import SignatureKind, encode_signers
 from sequencer_spec.types.block import FinalizedBlock, make_base_header
 from sequencer_spec.types.bundle import Operation
@@ -95,7 +98,7 @@ def _add_restart_sources(suite: Suite) -> None:
         blocks = [*network.grow(4), network.extend(b"item")]
         scenario = suite.case(name, "R1", start_follower(network, observe=""))
         scenario.respond(0, *blocks[:3], epoch_change=network.end_epoch(0))
-        scenario.wait(10)
+        scenario.wait(block_sync.REQUEST_INTERVAL_MS)
         scenario.respond(0, *strip_batches(blocks[3:]))
         scenario.step(restart=True)
         scenario.expect(height=4)
@@ -171,7 +174,7 @@ def _add_confirmations(suite: Suite) -> None:
         scenario.wait(0 if restarts else 6_000)
         scenario.expect_lane([])
 
-    for when, age_ms in {"at once": 10_000, "after a quorum of HELLOs": 10_001}.items():
+    for when, age_ms in {"at once": MAX_RESUME_AGE_MS, "after a quorum of HELLOs": MAX_RESUME_AGE_MS + 1}.items():
         name = f"With a block that is {age_ms} ms old, a validator votes {when}"
         scenario = suite.case(name, "D3.4", start_member(network, start_ms=age_ms, offline=[1, 2]))
         scenario.expect_voting(when == "at once")
@@ -213,7 +216,7 @@ def _add_continued_lanes(suite: Suite) -> None:
     _submit(scenario, first)
     scenario.receive(1, network.make_batch(network.genesis.header, [b"item"], lane=1))
     scenario.step(restart=True)
-    scenario.hello(0, finalized_height=8)
+    scenario.hello(0, finalized_height=block_sync.BEHIND_HEIGHTS)
     scenario.respond(0, network.extend(first, lane=ME))
     scenario.expect_voting(True)
     scenario.step(restart=True)
@@ -332,7 +335,7 @@ def _add_skipped_batches(suite: Suite) -> None:
 def _start_without_keys(network: Network, **options: Any) -> Scenario:
     """Return a validator that runs as a full node, and has asked peer 0 for block 1."""
     scenario = start_member(network, "commitment_vote decryption_shares", late_keys=True, **options)
-    scenario.wait(1_000)
+    scenario.wait(CONNECT_WAIT_MS)
     scenario.receive(PEERS, NO_OFFER)
     return scenario
 
@@ -353,7 +356,7 @@ def _add_late_keys(suite: Suite) -> None:
     name = "A key that arrives after a restart and the closing block signs in the next epoch"
     scenario = suite.case(name, "K2", _start_without_keys(network))
     scenario.respond(0, blocks[0])
-    scenario.step(restart=True, wait=1_000)
+    scenario.step(restart=True, wait=CONNECT_WAIT_MS)
     scenario.receive(PEERS, NO_OFFER)
     scenario.respond(0, blocks[1])
     scenario.step(add_keys=True, observe=[])
@@ -362,7 +365,7 @@ def _add_late_keys(suite: Suite) -> None:
     scenario.expect("commitment_vote 3 *")
 
     name = "A late key waits for a quorum of HELLOs if the newest block is old"
-    scenario = suite.case(name, "D3.4", _start_without_keys(network, start_ms=10_000))
+    scenario = suite.case(name, "D3.4", _start_without_keys(network, start_ms=MAX_RESUME_AGE_MS))
     scenario.step(add_keys=True)
     scenario.expect_voting(False)
     scenario.greet(0, 1)
@@ -379,7 +382,7 @@ def _add_late_keys(suite: Suite) -> None:
 
     scenario = suite.case("A new key does not clear the alarm", "E2.4", _start_without_keys(network))
     scenario.respond(0, blocks[0])
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(0, commitment=network.certify_height(1, exec_root=WRONG_DIGEST))
     scenario.step(add_keys=True)
     scenario.expect(alarm=True)
@@ -408,7 +411,7 @@ def _add_resumed_duties(suite: Suite) -> None:
         scenario.finalize(blocks[0])
         for block in blocks[1:3]:
             scenario.receive(0, block.batches[0])
-        scenario.step(restart="without_keys", wait=1_000)
+        scenario.step(restart="without_keys", wait=CONNECT_WAIT_MS)
         scenario.receive(PEERS, NO_OFFER)
         scenario.respond(0, *blocks[:height])
         scenario.step(add_keys=True, observe=["hello", "details"] if height == 1 else [])
@@ -594,10 +597,10 @@ def _add_old_epochs(suite: Suite) -> None:
     scenario.receive(0, NO_OFFER)
     scenario.receive_changes(0, changes[0])
     scenario.receive(0, EvidenceMessage(network.equivocate(signer=0, epoch=1)))
-    for first in range(1, len(changes), 32):
-        scenario.receive_changes(0, *changes[first : first + 32])
+    for first in range(1, len(changes), MAX_EPOCH_CHANGES):
+        scenario.receive_changes(0, *changes[first : first + MAX_EPOCH_CHANGES])
     scenario.respond(0, blocks[0])
-    scenario.wait(10)
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.receive(0, SyncResponse((blocks[1],), commitment=None, oldest=1, newest=2), wait=500, merge=True)
     scenario.receive_changes(0, changes[1], if_requested=1)
     scenario.expect(epoch=2)

@@ -55,6 +55,8 @@ OTHER = 3
 NEW = 4
 """The rollup that a case registers."""
 OPTIMISTIC = {"gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
+MIN_DECIDE_WITHIN = 6
+"""The `min_decide_within` of this network's genesis, which gives the earliest timeout and suspension (A21, A13)."""
 STEP_MS = 50
 """The time after each step, in which a node sends its next request or batch."""
 

@@ -2,6 +2,9 @@
 
 A node may hold, reject or batch an item that is not admissible yet. The cases therefore look for an item in the lane
 only after its client has resent it at a height at which it is admissible (I13).
+
+The mempool's limits count decoded sizes, which each node estimates for itself (O8). The cases are sized for this
+project's node, which counts a large bundle as a little more than twice its encoding.
 """
 
 from __future__ import annotations
@@ -44,9 +47,12 @@ from sequencer_spec.types.control import AccountEdit, EditAccounts
 from sequencer_spec.types.encryption import pad
 from sequencer_spec.types.genesis import Rollup, RollupKind
 from sequencer_spec.types.item import EvmBundle
+from sequencer_spec.types.parameters import Parameters
 
 DATA = Rollup(OWN, "own", "data", RollupKind.EMBEDDED, (), ())
 EVM = Rollup(OWN, "own", "evm", RollupKind.EMBEDDED, (), (), chain_id=901)
+TRANSFER_FEE = Parameters().fee_base
+"""The whole fee of a transfer in a network that charges nothing for bytes and for state."""
 
 
 def add_cases(suite: Suite) -> None:
@@ -166,6 +172,7 @@ def _add_predecessors(suite: Suite) -> None:
     network = Network()
     scenario = suite.case(name, "I13.2", _start(network))
     items = _make_items(network, 4)
+    # A node rejects sequence number 99, which is more than 16 above the first missing one (O6).
     _submit(scenario, items[3], items[1], network.make_item(sequence=99), b"item", network.make_item(payer=CAROL))
     _resend(scenario, items[:2])
     _order(scenario, items[2])
@@ -187,6 +194,7 @@ def _add_predecessors(suite: Suite) -> None:
     network = Network()
     scenario = suite.case(name, "I13.2", _start(network))
     expiring = _make_expiring_item(network)
+    # Setting `valid_from` to a time in the past only gives a bundle another id.
     replacement = network.make_item(valid_from=5)
     successors = [network.make_item(sequence=sequence, valid_from=1) for sequence in (1, 2)]
     _submit(scenario, expiring)
@@ -200,7 +208,7 @@ def _add_predecessors(suite: Suite) -> None:
 
 def _add_resent_bundles(suite: Suite) -> None:
     """Add cases in which an earlier bundle of the same payer must not hold up an admissible one."""
-    network = Network(funds={ALICE: 3_000}, fee_per_byte=0, fee_per_state_byte=0)
+    network = Network(funds={ALICE: 3 * TRANSFER_FEE}, fee_per_byte=0, fee_per_state_byte=0)
     scenario = suite.case("A payer can spend its whole fee balance", "I13.2", _start(network))
     _resend(scenario, [network.make_item(nonce_key=1), *_make_items(network, 2)])
 
@@ -268,7 +276,7 @@ def _add_resent_transactions(suite: Suite) -> None:
     _resend(scenario, [encode((EvmBundle.KIND, EvmTerms(), [delegation.raw])), _make_payment("bob", nonce=1)])
 
     scenario = suite.case("A transaction is batched after its nonce was ordered without funds", "I13.2", start_funded())
-    most_funds = 6 * 10**20
+    most_funds = 600 * 10**18  # Alice has 1,000 ether, so she can pay this only once.
     first = _make_payment("alice", nonce=0)
     second = _make_payment("alice", nonce=1, value=most_funds)
     _submit(scenario, first)
@@ -280,7 +288,10 @@ def _add_resent_transactions(suite: Suite) -> None:
 
 
 def _fill_with_gaps(scenario: Scenario, *, count: int, wait: int) -> None:
-    """Submit `count` large bundles on each of two nonce keys of Alice and Bob, but none with the sequence number 0."""
+    """Submit `count` large bundles on each of two nonce keys of Alice and Bob, but none with the sequence number 0.
+
+    A count of 13 is the lowest that exceeds the 6 MiB for gapped bundles (O8). A node rejects those above 16 (O6).
+    """
     for payer in (ALICE, BOB):
         for nonce_key in range(2):
             items = _make_data_items(scenario.network, payer, nonce_key=nonce_key, sequences=range(1, count + 1))
@@ -341,6 +352,7 @@ def _add_received_gossip(suite: Suite) -> None:
     scenario = suite.case("A validator whose lane is left out keeps batching", "I13.2", _start(Network()))
     scenario.step(gossip=[to_hex(scenario.network.make_item(nonce_key=1))])
     _submit(scenario, items[0])
+    # A validator may gossip its bundles once four consecutive blocks have left out its lane (O7).
     for _ in range(4):
         _order_empty_blocks(scenario, 1)
         scenario.wait(1_000)
@@ -361,6 +373,7 @@ def _add_withheld_gossip(suite: Suite) -> None:
             _order(scenario, item, lane=ME)
             scenario.wait(1_000)
 
+    # Each lane waits for more than the four blocks after which a lane that never advanced could be gossiped (O7).
     add_lane("advances", item_count=6, blocks_between=0)
     add_lane("advances in every other block", item_count=5, blocks_between=1)
 
@@ -372,7 +385,7 @@ def _add_withheld_gossip(suite: Suite) -> None:
 
 def _add_batched_bundles(suite: Suite) -> None:
     """Add cases for how long a validator remembers the bundles in its lane."""
-    network = Network(funds={ALICE: 1_000}, fee_per_byte=0, fee_per_state_byte=0)
+    network = Network(funds={ALICE: TRANSFER_FEE}, fee_per_byte=0, fee_per_state_byte=0)
     scenario = suite.case("A payer can spend the fee of a bundle that has expired", "I13.2", _start(network))
     expiring = _make_expiring_item(network, nonce_key=1)
     _submit(scenario, expiring)
@@ -416,6 +429,7 @@ def _add_unusual_networks(suite: Suite) -> None:
         scenario.expect(batched=1)
 
     name = "An encrypted bundle is batched although a block admits fewer than one per validator"
+    # A block admits at most `MAX_SHARES_PER_BLOCK` // 24 = 10 encrypted bundles (H6).
     network = Network(size=24)
     scenario = suite.case(name, "I13.2", start_member(network, "batched"))
     recipients = get_recipients(network.genesis.committee)
@@ -428,6 +442,8 @@ def _add_unusual_networks(suite: Suite) -> None:
 def _add_new_gaps(suite: Suite) -> None:
     """Add cases in which held items lose their predecessor while many others already wait behind gaps."""
     name = "Bundles stay within the bound on gaps when their predecessor becomes unaffordable"
+    # A byte costs 1, so Carol can afford either the 240,000 bytes that she submits or the 228,000 that are ordered.
+    # After the latter, she can still pay for a successor, but not for the predecessor.
     network = Network(rollups=[DATA], funds={CAROL: 280_000}, fee_per_state_byte=0)
     scenario = suite.case(name, "I11.1", start_follower(network, "exceeded responses"))
     small_items = _make_data_items(network, ALICE, nonce_key=5, sequences=range(15), size=2)
@@ -448,6 +464,7 @@ def _add_new_gaps(suite: Suite) -> None:
     scenario = suite.case(name, "I11.1", start_follower(network, "exceeded responses", without_gossip=True))
     _sync(scenario, _make_deposits(network, evm.id))
     _fill_with_gaps(scenario, count=13, wait=0)
+    # The gas covers the calldata floor of 21,000 + 10 * 60,000 (EIP-7623).
     successor = _make_payment("bob", nonce=1, data=bytes(60_000), gas=700_000)
     _submit(scenario, _make_joint_payment(network, nonce=0), successor)
     _submit(scenario, _make_payment("alice", nonce=0, max_fee=2 * make_transaction().max_fee), wait=0)
@@ -455,6 +472,7 @@ def _add_new_gaps(suite: Suite) -> None:
 
 def _add_overload(suite: Suite) -> None:
     """Add cases in which clients submit more than a node can check or hold."""
+    # Each bundle weighs 15, so 30 exceed 1.5 times the admission window, which starts at 256 in this project's node.
     payers = [fill(byte)[: len(ALICE)] for byte in range(1, 31)]
     network = Network(rollups=[DATA], funds=dict.fromkeys(payers, 10**9))
     scenario = suite.case("Forged bundles of many payers are not all checked at once", "I11.1", _start(network))
@@ -477,6 +495,7 @@ def _add_overload(suite: Suite) -> None:
     _submit(scenario, second, wait=3_000, repeat=1_030)
 
     name = "Bundles that no validator orders stay within the size of the mempool"
+    # A bundle leaves the admission window after 8 times `gossip_delay_ms` (O6), so the waits of 60 ms make room.
     network = Network(rollups=[DATA], gossip_delay_ms=5)
     scenario = suite.case(name, "I11.1", start_follower(network, "exceeded responses"))
     ordered = _make_items(network, 2, nonce_key=1)
@@ -484,6 +503,7 @@ def _add_overload(suite: Suite) -> None:
     behind_gap = _make_data_items(network, BOB, nonce_key=1, sequences=[1])
     _submit(scenario, *reversed(ordered), *reversed(unordered), *behind_gap, wait=0)
     _sync(scenario, *ordered)
+    # The 2 * 272 bundles exceed the mempool's 64 MiB, while each payer stays below its own limit of 48 MiB (O8).
     for first_sequence in range(0, 272, 8):
         request = []
         for sequence in range(first_sequence, first_sequence + 8):

@@ -5,10 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from sequencer_spec.attestation.watcher import ANNOUNCEMENT_MARGIN_MS, MAX_LAG_TO_WAIT, MIN_REMAINING_MS, RESEND_HEIGHTS
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.execution.security.window_clock import MAX_CHALLENGE_PRICE
 from sequencer_spec.generators.execution.scenario import leg, op, put
 from sequencer_spec.generators.obligations import containing
+from sequencer_spec.generators.replication.network import BLOCK_INTERVAL_MS
 from sequencer_spec.generators.replication.rollups import OPTIMISTIC, OWN, RollupScenario
 from sequencer_spec.generators.replication.scenario import WRONG_DIGEST, Suite
 from sequencer_spec.generators.samples import get_key, get_seed, make_bundle
@@ -19,7 +22,10 @@ from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.steps import Applied
 from sequencer_spec.types.uploads import AccountAssertion, Announcement
 
+BOND = 1_000
 DEPOSIT = 5_000_000
+SMALL_SPARE = 3_000_000
+"""Pays for a case's challenges, but is less than a second deposit and than the reserve for two challenges (W13)."""
 
 
 def add_cases(suite: Suite) -> None:
@@ -37,8 +43,9 @@ def _start(observe: str, spare: int = 10**9, **parameters: Any) -> RollupScenari
     defaults: dict[str, Any] = {
         "funds": {get_key("own-a"): DEPOSIT + spare},
         "upload_deposit": DEPOSIT,
-        "challenge_ms": 21_000,
-        "executor_bond": 1_000,
+        # The window is long enough for a watcher to announce its challenge.
+        "challenge_ms": ANNOUNCEMENT_MARGIN_MS + BLOCK_INTERVAL_MS,
+        "executor_bond": BOND,
     }
     scenario = RollupScenario(observe, OPTIMISTIC, **defaults | parameters)
     for value in (1, 2, 3):
@@ -79,6 +86,7 @@ def _add_assertions(suite: Suite) -> None:
     name = "An assertion is signed once it would be admitted, and again at multiples of 4"
     scenario = suite.case(name, "W10.4", _start("assertion"))
     scenario.expect_published(["assertion 2"])
+    # Height 4 is skipped, because it is less than `ASSERTION_HEIGHTS` above that of the first signature.
     scenario.deliver_blocks(6)
     scenario.expect_published(["assertion 8"])
     scenario.add_bundle(put(OWN), within=0)
@@ -109,7 +117,7 @@ def _add_assertions(suite: Suite) -> None:
     scenario.expect_published([])
 
     name = "A watcher keeps the fees of two challenges, and uses them for one"
-    scenario = suite.case(name, "W13.1 W13.4", _start("upload", spare=3_000_000, challenge_ms=2_000))
+    scenario = suite.case(name, "W13.1 W13.4", _start("upload", spare=SMALL_SPARE, challenge_ms=2_000))
     scenario.deliver_blocks(2)
     scenario.expect_published([])
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
@@ -130,7 +138,7 @@ def _add_challenges(suite: Suite) -> None:
     scenario.step(restart=True)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[1, 2]))
     scenario.expect_published(["upload 0 * announcement"])
-    scenario.deliver_blocks(8)
+    scenario.deliver_blocks(RESEND_HEIGHTS)
     scenario.expect_published(["upload 0 * announcement"])
     _order_part(scenario)
     scenario.expect_published(["upload 1 * challenge 1"])
@@ -141,7 +149,7 @@ def _add_challenges(suite: Suite) -> None:
 
     name = "A challenge is not announced with 20 s left, nor repeated while it is queued"
     # A watcher counts the remaining time from the earliest next block, which is 1 ms later.
-    scenario = suite.case(name, "W13.1", _start("upload", challenge_ms=20_001))
+    scenario = suite.case(name, "W13.1", _start("upload", challenge_ms=ANNOUNCEMENT_MARGIN_MS + 1))
     _upload(scenario, Announcement(WRONG_DIGEST))
     scenario.deliver_block(_make_false_assertion(scenario, steps=[2]))
     scenario.expect_published(["upload 0 * challenge 2"])
@@ -149,7 +157,10 @@ def _add_challenges(suite: Suite) -> None:
     scenario.deliver_block()
     scenario.expect_published([])
 
-    parts_by_lag = {8: ["upload 0 * announcement"], 9: ["upload 0 * announcement", "upload 1 * challenge 0"]}
+    parts_by_lag = {
+        MAX_LAG_TO_WAIT: ["upload 0 * announcement"],
+        MAX_LAG_TO_WAIT + 1: ["upload 0 * announcement", "upload 1 * challenge 0"],
+    }
     for lag, parts in parts_by_lag.items():
         name = f"A watcher that lags by {lag} blocks publishes {len(parts)} of its 2 parts"
         scenario = suite.case(name, "W13.1", _start("upload", max_delivery_lag=2))
@@ -162,14 +173,14 @@ def _add_challenges(suite: Suite) -> None:
 def _add_interruptions(suite: Suite) -> None:
     """Add cases in which a watcher challenges after a restart, an unfinished upload or a snapshot."""
     name = "A watcher resumes its challenge after a restart"
-    scenario = suite.case(name, "W13.2", _start("upload", spare=3_000_000))
+    scenario = suite.case(name, "W13.2", _start("upload", spare=SMALL_SPARE))
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
     scenario.step(restart=True, merge=True)
     scenario.deliver_block()
     scenario.expect_published(["upload 0 * challenge 0"])
 
     name = "An abandoned upload lends its deposit to a challenge"
-    scenario = suite.case(name, "W13.1", _start("upload", spare=3_000_000))
+    scenario = suite.case(name, "W13.1", _start("upload", spare=SMALL_SPARE))
     first_half = leg(0, op("upload", 2_048, 0), signer=get_key("own-a"), entries=[bytes(1_024)])
     part = make_bundle(first_half, network_id=scenario.genesis.network_id, payer=first_half.signer)
     _order_as_watcher(scenario, part)
@@ -194,6 +205,7 @@ def _add_obligations(suite: Suite) -> None:
     name = "A watcher challenges the first false result within the window"
     scenario = suite.case(name, "W13.1", _start("upload", challenge_ms=10_000))
     scenario.deliver_block(_make_false_assertion(scenario, steps=[1, 2]))
+    # The window lasts 10 blocks, so a challenge that is published within 8 can still be ordered in time.
     scenario.deliver_blocks(8)
     scenario.require("W13.1", published=containing("upload * challenge 1 *"))
 
@@ -208,9 +220,11 @@ def _add_obligations(suite: Suite) -> None:
 def _add_costs(suite: Suite) -> None:
     """Add cases in which an attacker makes challenges expensive."""
     name = "A watcher that has not recovered its fees challenges when 300 s remain"
-    scenario = suite.case(name, "W13.1", _start("upload", spare=3_000_000, challenge_ms=302_001))
+    # The watcher waits for two blocks. It counts the remaining time from 1 ms after the latest block.
+    challenge_ms = MIN_REMAINING_MS + 2 * BLOCK_INTERVAL_MS + 1
+    scenario = suite.case(name, "W13.1", _start("upload", spare=SMALL_SPARE, challenge_ms=challenge_ms))
     # The reward from so small a bond is less than the fees of the first challenge.
-    scenario.add_bundle(leg(0, op("bond", 1_000)), within=0)
+    scenario.add_bundle(leg(0, op("bond", BOND)), within=0)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
     scenario.expect_published(["upload 0 * announcement"])
     _order_part(scenario)
@@ -224,10 +238,11 @@ def _add_costs(suite: Suite) -> None:
 
     name = "A watcher accepts every price at which the window clock runs"
     scenario = suite.case(name, "W13.1", _start("upload"))
+    # The price of uploads rises once a block has 32 complete ones (A54). These raise it by almost half.
     for _ in range(44):
         _upload(scenario, Announcement(WRONG_DIGEST))
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
-    scenario.expect_published(["upload 0 32 "])
+    scenario.expect_published([f"upload 0 {MAX_CHALLENGE_PRICE} "])
 
 
 def _add_skipped_steps(suite: Suite) -> None:
