@@ -47,6 +47,63 @@ WITHDRAWAL_PROGRAM = bytes.fromhex(
 )
 """The code of `Withdrawals` on a secured rollup, where only the log matters (W9). Its calldata is the payee."""
 
+# Gas, from Ethereum's fee schedule
+
+COPY_WORD_GAS = 3
+MEMORY_WORD_GAS = 3
+LOG_GAS = 375
+LOG_TOPIC_GAS = 375
+LOG_BYTE_GAS = 8
+NEW_SLOT_GAS = 22_100
+"""The cost of an SSTORE to a cold slot that held zero."""
+_OPCODE_GAS = {
+    **dict.fromkeys(("STOP", "REVERT"), 0),
+    "JUMPDEST": 1,
+    **dict.fromkeys(("CALLDATASIZE", "CALLER", "CALLVALUE", "GAS", "POP", "PUSH0"), 2),
+    **dict.fromkeys(("ADD", "CALLDATACOPY", "CALLDATALOAD", "DUP", "GT", "ISZERO", "LT", "MSTORE", "PUSH", "SUB"), 3),
+    "JUMP": 8,
+    "JUMPI": 10,
+    "TLOAD": 100,
+}
+
+
+def price_opcodes(names: str) -> int:
+    """Return the fixed gas of the opcodes whose names are separated by spaces. PUSH and DUP omit their numbers."""
+    return sum(_OPCODE_GAS[name] for name in names.split())
+
+
+def count_words(data: bytes) -> int:
+    """Return the number of 32-byte words that the data takes."""
+    return (len(data) + 31) // 32
+
+
+def price_memory(words: int) -> int:
+    """Return the gas for growing an empty memory to this many words."""
+    return MEMORY_WORD_GAS * words + words**2 // 512
+
+
+def price_copy(data: bytes) -> int:
+    """Return the gas for copying data to an empty memory, without the fixed gas of the opcode."""
+    words = count_words(data)
+    return COPY_WORD_GAS * words + price_memory(words)
+
+
+def price_log(log: Log) -> int:
+    """Return the gas of the opcode that emits a log."""
+    return LOG_GAS + LOG_TOPIC_GAS * len(log.topics) + LOG_BYTE_GAS * len(log.data)
+
+
+def price_mailbox(log: Log) -> int:
+    """Return the gas with which the mailbox program emits a log."""
+    gas = price_opcodes("PUSH CALLDATALOAD PUSH0 CALLDATALOAD PUSH CALLDATASIZE SUB DUP PUSH PUSH0 CALLDATACOPY PUSH0")
+    return gas + price_copy(log.data) + price_log(log)
+
+
+RELAY_START_GAS = price_opcodes("CALLDATASIZE PUSH0 PUSH0 CALLDATACOPY PUSH0 PUSH0 CALLDATASIZE PUSH0 PUSH0 PUSH GAS")
+"""The fixed gas of the relay before its call."""
+RELAY_END_GAS = price_opcodes("CALLVALUE LT PUSH JUMPI JUMPDEST")
+"""The gas of the relay after its call, unless it reverts."""
+
 
 def encode_crossing(chain_id: int, data: bytes, target: bytes = MARKER_CONTRACT) -> bytes:
     """Return the calldata with which the relay calls the marker contract or the empty account of another chain."""
@@ -69,13 +126,13 @@ def run_program(evm: EvmRollup, leg: Transaction) -> CodeResult:
     if leg.to == CALLS_ADDRESS:
         return _run_relay(evm, leg, gas)
     if leg.to == MAILBOX_ADDRESS or evm.get_account(leg.to).code_hash == keccak(PROGRAMS[MAILBOX_ADDRESS]):
-        size = len(leg.data) - 64
-        words = (size + 31) // 32
         log = Log(leg.to, (leg.data[:32], leg.data[32:64]), leg.data[64:])
-        return _emit(evm, log, 1_157 + 6 * words + words**2 // 512 + 8 * size, gas)
+        return _emit(evm, log, price_mailbox(log), gas)
     if leg.to == WITHDRAWALS_ADDRESS:
         topics = WITHDRAWAL_TOPIC, bytes(12) + leg.sender, leg.data[:32].ljust(32, b"\0")
-        return _emit(evm, Log(leg.to, topics, leg.value.to_bytes(32)), 1_781, gas)
+        log = Log(leg.to, topics, leg.value.to_bytes(32))
+        fixed_gas = price_opcodes("CALLVALUE PUSH0 MSTORE PUSH0 CALLDATALOAD CALLER PUSH PUSH PUSH0")
+        return _emit(evm, log, fixed_gas + price_memory(words=1) + price_log(log), gas)
     failure, spent = _run_marker_contract(leg.data, gas)
     key = f"s/{leg.to.hex()}/{leg.data[:MARKER_BYTES].hex()}"
     return CodeResult(failure, spent, writes={} if failure else {evm.chain_id: {key: b"\1"}}, reads=(key,))
@@ -86,15 +143,15 @@ def _emit(evm: EvmRollup, log: Log, needed: int, gas: int) -> CodeResult:
 
 
 def _run_relay(evm: EvmRollup, leg: Transaction, gas: int) -> CodeResult:
-    spent = 24 + 6 * ((len(leg.data) + 31) // 32) + COLD_GAS
+    spent = RELAY_START_GAS + (COPY_WORD_GAS + MEMORY_WORD_GAS) * count_words(leg.data) + COLD_GAS
     forwarded = gas - spent - (gas - spent) // 64  # A call keeps back a 64th of its gas (EIP-150).
     chain_id = int.from_bytes(leg.data[:32])
     data = leg.data[HEADER_BYTES:]
     if chain_id not in evm.call_group:
         failure = "REVERT"
-        spent += 4
+        spent += price_opcodes("PUSH0 PUSH0 REVERT")  # The code at `SWITCH_ADDRESS` runs.
     elif leg.data[HEADER_BYTES - 20 : HEADER_BYTES] == EMPTY_ACCOUNT and not leg.value:
-        return CodeResult("", spent + FIRST_WRITE_GAS + COLD_GAS + 19)
+        return CodeResult("", spent + FIRST_WRITE_GAS + COLD_GAS + RELAY_END_GAS)
     elif forwarded < FIRST_WRITE_GAS + 2 * COLD_GAS:
         failure = "HALT"
         spent += forwarded
@@ -102,11 +159,12 @@ def _run_relay(evm: EvmRollup, leg: Transaction, gas: int) -> CodeResult:
         failure, remote = _run_marker_contract(data, forwarded - FIRST_WRITE_GAS - COLD_GAS)
         spent += FIRST_WRITE_GAS + COLD_GAS + remote
     if failure or leg.value:
-        return CodeResult("REVERT", spent + 22)
-    return CodeResult("", spent + 19, writes={chain_id: {f"s/{MARKER_CONTRACT.hex()}/{data.hex()}": b"\1"}})
+        return CodeResult("REVERT", spent + price_opcodes("CALLVALUE LT PUSH JUMPI PUSH0 PUSH0 REVERT"))
+    return CodeResult("", spent + RELAY_END_GAS, writes={chain_id: {f"s/{MARKER_CONTRACT.hex()}/{data.hex()}": b"\1"}})
 
 
 def _run_marker_contract(data: bytes, gas: int) -> tuple[str, int]:
-    # The store to a new slot costs 22,100, and the other opcodes cost the rest.
-    failure, needed = ("REVERT", 22_134) if len(data) > MARKER_BYTES else ("", 22_129)
+    failure = "REVERT" if len(data) > MARKER_BYTES else ""
+    needed = NEW_SLOT_GAS + price_opcodes("PUSH PUSH0 CALLDATALOAD PUSH CALLDATASIZE GT PUSH JUMPI")
+    needed += price_opcodes("JUMPDEST PUSH0 PUSH0 REVERT" if failure else "STOP")
     return (failure, needed) if gas >= needed else ("HALT", gas)

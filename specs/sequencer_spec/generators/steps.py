@@ -23,7 +23,14 @@ from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.code_results import CODE_DESCRIPTION, read_results, record_results, render_results
-from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, run_program
+from sequencer_spec.generators.evm_programs import (
+    MARKER_CONTRACT,
+    PROGRAMS,
+    price_copy,
+    price_log,
+    price_opcodes,
+    run_program,
+)
 from sequencer_spec.generators.execution.network import balance, change_rollup
 from sequencer_spec.generators.execution.scenario import leg, op, ref
 from sequencer_spec.generators.execution.security.network import make_secured_genesis
@@ -465,7 +472,8 @@ def _list_false_contract_cases(evm: _SecuredEvm) -> Iterator[Case]:
         code = bytes.fromhex("36 5f 5f 37")  # calldatacopy(0, 0, calldatasize())
         pushes = b"".join(b"\x7f" + topic for topic in reversed(topics))
         code += copies * (pushes + bytes([0x36, 0x5F, 0xA0 + topic_count]))  # log(0, calldatasize(), *topics)
-        gas = 9 + 6 * (size // 32) + copies * (379 + 378 * topic_count + 8 * size)
+        gas = price_opcodes("CALLDATASIZE PUSH0 PUSH0 CALLDATACOPY") + price_copy(log.data)
+        gas += copies * (topic_count * price_opcodes("PUSH") + price_opcodes("CALLDATASIZE PUSH0") + price_log(log))
         result = CodeResult("", gas, logs={evm.rollup.chain_id: (log,) * copies})
         account = Account(1, 0, keccak(code)).to_bytes()
         return evm.case(

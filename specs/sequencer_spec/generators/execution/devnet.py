@@ -17,7 +17,22 @@ from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.execution.evm.transactions import CodeResult, compute_contract_address
 from sequencer_spec.execution.vm import State, measure
 from sequencer_spec.generators import samples
-from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, encode_crossing, encode_send, encode_take
+from sequencer_spec.generators.evm_programs import (
+    COPY_WORD_GAS,
+    MARKER_CONTRACT,
+    PROGRAMS,
+    RELAY_END_GAS,
+    RELAY_START_GAS,
+    count_words,
+    encode_crossing,
+    encode_send,
+    encode_take,
+    price_copy,
+    price_log,
+    price_mailbox,
+    price_memory,
+    price_opcodes,
+)
 from sequencer_spec.generators.execution.network import ALPHA, BETA, BOB, GAMMA, change_rollup, make_genesis
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
 from sequencer_spec.generators.execution.wrappers import (
@@ -46,6 +61,15 @@ BATCH_PROGRAM = bytes.fromhex(
     "5f 5f 82 5f 5f 86 35 5a f1 50"  # call(gas(), calldataload(p), 0, 0, size, 0, 0)
     "01 6040 01 6001 56"
 )
+_LOOP_TEST_GAS = price_opcodes("JUMPDEST DUP CALLDATASIZE GT PUSH JUMPI")
+_LOOP_BODY_GAS = price_opcodes(
+    "JUMPDEST DUP PUSH ADD CALLDATALOAD DUP DUP PUSH ADD PUSH0 CALLDATACOPY "
+    "PUSH0 PUSH0 DUP PUSH0 PUSH0 DUP CALLDATALOAD GAS POP "
+    "ADD PUSH ADD PUSH JUMP"
+)
+"""The fixed gas of the last three lines of `BATCH_PROGRAM`, without the call."""
+_MAILBOX_TEST_GAS = price_opcodes("PUSH0 CALLDATALOAD ISZERO PUSH JUMPI")
+"""The gas of the first line of the mailbox below."""
 _CODE = PROGRAMS | {
     BATCH: BATCH_PROGRAM,
     MAILBOX_ADDRESS: bytes.fromhex(
@@ -114,42 +138,33 @@ class Batch:
 
     @property
     def result(self) -> CodeResult:
-        """The gas and the logs that an EVM gives the transaction. The numbers are the sums of fixed opcode costs."""
-        gas = 24
+        """The gas and the logs that an EVM gives the transaction."""
+        gas = price_opcodes("PUSH0") + _LOOP_TEST_GAS
         memory_words = 0
         logs: dict[int, tuple[Log, ...]] = {}
         accessed: list[tuple[RollupId, bytes]] = []
         for call in self.calls:
             recipient, data = self._route(call)
-            words = _count_words(data)
+            words = count_words(data)
             memory_words = max(memory_words, words)
-            gas += 93 + 3 * words + call.gas  # One round of the loop copies the data and makes the call.
+            gas += _LOOP_BODY_GAS + COPY_WORD_GAS * words + call.gas + _LOOP_TEST_GAS
             accessed.append((self.rollup, recipient))
             if recipient == CALLS_ADDRESS:
-                gas += 43 + 3 * words + _price_memory(words)  # The relay copies the data again.
+                gas += RELAY_START_GAS + price_copy(data) + RELAY_END_GAS
                 accessed += [(self.rollup, SWITCH_ADDRESS), (call.rollup, MAILBOX_ADDRESS)]
             chain_id = get_chain_id(call.rollup)
             logs[chain_id] = (*logs.get(chain_id, ()), call.log)
-        gas += _price_memory(memory_words)
+        gas += price_memory(memory_words)
         gas += WARM_GAS * len(accessed) + (COLD_GAS - WARM_GAS) * len(set(accessed))
         other_chains = logs.keys() - {get_chain_id(self.rollup)}
         gas += FIRST_WRITE_GAS * len(other_chains)
         return CodeResult(gas=gas, logs=logs)
 
 
-def _count_words(data: bytes) -> int:
-    return (len(data) + 31) // 32
-
-
-def _price_memory(words: int) -> int:
-    return 3 * words + words**2 // 512
-
-
 def _log(rollup: RollupId, data: bytes) -> Call:
     """Log the data, whose first two words are the topics."""
-    body = data[64:]
-    gas = 1_178 + 3 * _count_words(body) + _price_memory(_count_words(body)) + 8 * len(body)
-    return Call(rollup, data, gas, Log(MAILBOX_ADDRESS, (data[:32], data[32:64]), body))
+    log = Log(MAILBOX_ADDRESS, (data[:32], data[32:64]), data[64:])
+    return Call(rollup, data, _MAILBOX_TEST_GAS + price_mailbox(log), log)
 
 
 def _send(rollup: RollupId, message: Message) -> Call:
@@ -163,7 +178,11 @@ def _take(rollup: RollupId, message: Message) -> Call:
 
 def _read_slots(rollup: RollupId, key: bytes, expected: bytes) -> Call:
     """Log three transient slots from `key` on, which hold `expected` and then zeros."""
-    return Call(rollup, data=bytes(32) + key, gas=1_526, log=Log(MAILBOX_ADDRESS, (), expected.ljust(96, b"\0")))
+    log = Log(MAILBOX_ADDRESS, (), expected.ljust(96, b"\0"))
+    gas = _MAILBOX_TEST_GAS + price_opcodes("JUMPDEST PUSH CALLDATALOAD TLOAD PUSH0 MSTORE")
+    gas += 2 * price_opcodes("PUSH CALLDATALOAD PUSH ADD TLOAD PUSH MSTORE")
+    gas += price_opcodes("PUSH PUSH0") + price_memory(words=3) + price_log(log)
+    return Call(rollup, data=bytes(32) + key, gas=gas, log=log)
 
 
 def _peek(rollup: RollupId, message: Message, is_open: bool = True) -> Call:

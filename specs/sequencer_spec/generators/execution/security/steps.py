@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from sequencer_spec.execution.certificates import MAX_ASSUMPTIONS
+from sequencer_spec.execution.charges import STEP_BYTES_PER_WORK
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.generators.execution import wrappers
 from sequencer_spec.generators.execution.network import (
@@ -38,7 +40,9 @@ from sequencer_spec.generators.execution.wrappers import REMOTE, pay
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.types.attestation import Assertion, HeartbeatAttestation
-from sequencer_spec.types.steps import Void
+from sequencer_spec.types.bundle import MAX_OPERATIONS_PER_LEG
+from sequencer_spec.types.inbox import MAX_RANGE_ENTRIES
+from sequencer_spec.types.steps import MAX_SEGMENT_STEPS, Void
 from sequencer_spec.types.uploads import AccountAssertion
 
 STEPS = Suite(make_secured_genesis, executes=DELTA)
@@ -126,6 +130,8 @@ def _(scenario: Scenario) -> None:
 
 @STEPS.case("complete uploads raise the price of uploads", "A54.3 A54.4", upload_deposit=1)
 def _(scenario: Scenario) -> None:
+    # Each upload counts its byte and `LAST_PART_EXTRA_BYTES`, so 32 just exceed the meter's tolerance of 4 MiB. The
+    # surcharge of the 33rd rounds down to 0, and the 34th is the first to pay one.
     for _ in range(34):
         send_part(scenario, size=1, offset=0, part=b"\xc1", expect="UPLOAD_MALFORMED")
 
@@ -134,15 +140,18 @@ def _(scenario: Scenario) -> None:
     "each bundle takes gas for its work and its size, and only small escapes use the reserve", "W4.1 W4.2", has_l1=True
 )
 def _(scenario: Scenario) -> None:
-    long_leg = leg(DELTA, *[op("a")] * 64)
+    # The budget is 8,000,000 gas, of which an eighth is the reserve. Four operations are a unit of work, which takes
+    # 32,000 gas, so the first two bundles take almost 7,000,000.
+    long_leg = leg(DELTA, *[op("a")] * MAX_OPERATIONS_PER_LEG)
     short_leg = leg(DELTA, *[op("a")] * 15)
-    escape(scenario, put(DELTA, value=bytes(1_024)))
+    escape(scenario, put(DELTA, value=bytes(STEP_BYTES_PER_WORK)))
     scenario.bundle(*[long_leg] * 13, short_leg, expect="PENDING")
 
-    # Only the reserve is left.
+    # Only the reserve is left. An escape of three long legs takes more than `PAYMENT_GAS`, so it is not small.
     scenario.bundle(PAY, expect="GAS_FULL")
     scenario.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 1)), expect="GAS_FULL")
     escape(scenario, *[long_leg] * 3, expect="GAS_FULL")
+    # Small escapes may overdraw the budget by another 1,000,000 gas, and each of these takes 544,000.
     for _ in range(4):
         escape(scenario, long_leg, expect="PENDING")
 
@@ -161,10 +170,10 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     escape(scenario, PAY)
     scenario.advance()
-    for _ in range(4):
+    for _ in range(MAX_SEGMENT_STEPS // MAX_RANGE_ENTRIES):
         scenario.advance()
         with scenario.inbox_range():
-            for _ in range(64):
+            for _ in range(MAX_RANGE_ENTRIES):
                 scenario.entry(deposit(DELTA, BOB, 1), "deposit")
     escape(scenario, PAY)
     assert get_progress(scenario).closed == 2
@@ -212,7 +221,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes_to_all(second, third)
     assert len(scenario.state.signers) == 2
     scenario.advance(restart=True)
-    for number in range(8):
+    for number in range(MAX_ASSUMPTIONS):
         scenario.no(second, assumption=fill(number))
     assert len(scenario.state.signers) == 1
 
@@ -256,6 +265,7 @@ _SHORT_EPOCHS: dict[str, Any] = {"epoch_ms": 1_000, "unbonding_ms": 1_000}
 def _(scenario: Scenario) -> None:
     lie = steal(scenario)
     run(scenario, BOB, "unbond", BOND)
+    # This is beyond the 256 heights for which an assertion makes its signers liable, but within the window of 300.
     scenario.advance(270)
     assert scenario.state.staking.stakes[BOB].unbonding == BOND
     upload(scenario, make_challenge(scenario, lie))
