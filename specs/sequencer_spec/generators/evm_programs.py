@@ -143,7 +143,7 @@ def _emit(evm: EvmRollup, log: Log, needed: int, gas: int) -> CodeResult:
 
 
 def _run_relay(evm: EvmRollup, leg: Transaction, gas: int) -> CodeResult:
-    spent = RELAY_START_GAS + (COPY_WORD_GAS + MEMORY_WORD_GAS) * count_words(leg.data) + COLD_GAS
+    spent = RELAY_START_GAS + price_copy(leg.data) + COLD_GAS
     forwarded = gas - spent - (gas - spent) // 64  # A call keeps back a 64th of its gas (EIP-150).
     chain_id = int.from_bytes(leg.data[:32])
     data = leg.data[HEADER_BYTES:]

@@ -49,7 +49,10 @@ class Executor(SimulatedNode):
         self.downloads = 0
         """How often it has downloaded its rollup's state from other executors."""
         self.has_state_from_forgers = False
-        """Whether it has downloaded the state while a threshold of the executors forge, who can sign any (A49)."""
+        """Whether it has downloaded its rollup's state while a threshold of the executors were dishonest.
+
+        Those can make it accept any state (A49), so the checkers no longer judge its state or compare its verdicts.
+        """
         self.has_missed_blocks = False
         """Whether it has asked other executors for the state, because the validators had pruned its next block."""
         self._actions[FetchRollupState] = self._on_fetch_rollup_state

@@ -8,10 +8,7 @@ from sequencer_spec.consensus.lanes import Lane, Lanes
 from sequencer_spec.consensus.timeouts import DECAY_FINALIZATIONS, MAX_EXPONENT, ViewTimeout
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json
-from sequencer_spec.generators.consensus.scenario import (
-    DEFAULTS,
-    make_genesis,
-)
+from sequencer_spec.generators.consensus.scenario import DEFAULTS, make_genesis
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.block import FinalizedBlock, Tip

@@ -19,7 +19,7 @@ from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.execution.evm.snapshots import get_log
 from sequencer_spec.execution.evm.transactions import CodeResult, compute_contract_address
 from sequencer_spec.execution.vm import State
-from sequencer_spec.generators.evm_programs import MARKER_CONTRACT
+from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, count_words
 from sequencer_spec.generators.execution.devnet import THREE, bind, make_devnet_genesis, mark, transact
 from sequencer_spec.generators.execution.network import ALPHA, BOB, change_rollup
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, op, put, system_leg
@@ -585,7 +585,7 @@ def _(scenario: Scenario) -> None:
     chunks = [code[start : start + 1_024] for start in range(0, len(code), 1_024)]
     writes: State = {f"c/{code_hash.hex()}/{index}": chunk for index, chunk in enumerate(chunks)}
     writes[f"a/{compute_contract_address(creation).hex()}"] = Account(nonce=1, code_hash=code_hash).to_bytes()
-    words = (len(code) + 31) // 32
+    words = count_words(code)
     memory_gas = 3 * words + words**2 // 512
     gas = 5 + memory_gas + 200 * len(code)
     scenario.code_results[creation.hash] = CodeResult(gas=gas, writes={get_chain_id(ONE): writes})
