@@ -14,6 +14,8 @@ FaultKind: TypeAlias = Literal[
     "power_cut",
     "pause",
     "partition",
+    "hold",
+    "drop",
     "delay",
     "loss",
     "bandwidth",
@@ -43,6 +45,8 @@ class Fault(Struct, frozen=True, omit_defaults=True):
     at_sync: int | None = None
     blocks: int | None = None
     method: str | None = None
+    messages: str | None = None
+    """A phrase for the messages that it holds or drops."""
 
     def list_unreachable(self, sender: str) -> list[str]:
         """Return the nodes that this fault keeps `sender` from reaching."""
@@ -133,6 +137,8 @@ def get_provider_faults(faults: Sequence[Fault]) -> ProviderFaults:
 
 def describe_fault(fault: Mapping[str, Any]) -> str:
     """Format the JSON of a fault or of another verb, for example as `delay val0 milliseconds=200`."""
+    if "messages" in fault:
+        return f"{fault['kind']} {fault['messages']}"
     separator = " -/-> " if fault.get("one_way") else " | "
     nodes = separator.join(",".join(group) for group in fault.get("groups") or [fault["nodes"]])
     values = (f"{key}={value:.12g}" for key, value in fault.items() if type(value) in (int, float))

@@ -21,7 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from sequencer.api.encoding import to_hex
-from sequencer.node.home.home import GENESIS_FILE, Home, change_setting, compute_peer_ids, get_p2p_addresses
+from sequencer.node.home.home import GENESIS_FILE, Home, compute_peer_ids, get_p2p_addresses
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.faults.injector import STDIN, continue_when_orphaned
 from sequencer.testing.devnet.process import NODE_FILE, READ_BYTES, read_log_tail
@@ -59,8 +59,6 @@ def parse_command(text: str, option: str) -> list[str]:
 def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:
     """Write the file of each user's node, and remove those of an earlier run."""
     validators = {home.config.name: _list_addresses(home) for home in homes if commands and home.keys.is_validator}
-    if commands:
-        change_setting(homes[0].path, "validator.record_wire", "true")  # This shows whether a program took part.
     for home in homes:
         (path := home.path / NODE_FILE).unlink(missing_ok=True)
         if (name := home.config.name) not in commands:

@@ -83,10 +83,10 @@ def test_behaviour_that_never_acts_fails_the_run() -> None:
         devnet.wait_for_height(["val0"], 3)
 
 
-def test_program_that_never_signs_fails_the_run(tmp_path: Path) -> None:
+def test_program_that_never_votes_fails_the_run(tmp_path: Path) -> None:
     (tmp_path / "listener.py").write_text(LISTENER)
     devnet = Devnet(rollups="alpha", commands={"val3": f"{sys.executable} {tmp_path}/listener.py"})
-    with pytest.raises(DevnetError, match="val3 never sent a signed message"), devnet:
+    with pytest.raises(DevnetError, match="val3 never sent a vote"), devnet:
         pass
 
 

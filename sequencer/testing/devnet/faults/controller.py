@@ -52,6 +52,8 @@ class FaultController:
         self._provider = provider
         self._interruptions: Counter[str] = Counter()
         """How often each node has been killed or paused, or has lost its client."""
+        self._message_faults: list[tuple[Fault, Callable[[], None]]] = []
+        """Each active hold or drop, with the function that ends it."""
         self._lock = trio.Lock()
 
     @property
@@ -200,8 +202,22 @@ class FaultController:
             self._provider.faults = get_provider_faults(self.faults)
             self._report(to_json(fault) if is_active else {"kind": "l1_outage_ended", "nodes": []})
 
+    def add_message_fault(self, fault: Fault, end: Callable[[], None]) -> None:
+        """List a fault that a script in virtual time applies itself. `end` must call `remove_message_fault`."""
+        self._message_faults.append((fault, end))
+        self.faults.append(fault)
+        self._report(to_json(fault))
+
+    def remove_message_fault(self, fault: Fault) -> None:
+        # Faults with different predicates can be equal.
+        self._message_faults = [(other, end) for other, end in self._message_faults if other is not fault]
+        self.faults.remove(fault)
+        self._report({"kind": "release", "nodes": list(fault.nodes), "messages": fault.messages})
+
     async def heal(self) -> None:
         async with self._lock:
+            for _, end in self._message_faults:
+                end()
             failing = [child for child in self._children if child.faults.has_disk_errors]
             self.faults.clear()
             if self._provider is not None:

@@ -5,20 +5,27 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import trio
+
 from sequencer.api.encoding import to_json
 from sequencer.node.home.home import Home
 from sequencer.node.http.jsonrpc import Params
-from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE
+from sequencer.node.logs import EVENT_LOG_FILE
 from sequencer.node.stop_record import STOP_FILE, StopCause
+from sequencer.protocol.errors import SequencerError
+from sequencer.sdk.transport import Endpoint
 from sequencer.testing.devnet.process import NodeHandle, read_log_tail
 from sequencer.testing.devnet.supervision.blocks import BlockSummary
+from sequencer.testing.rpc import CALL_SECONDS
 
 CRASH_LOG_LINES = 25
+VOTES_POLL_SECONDS = 1.0
+"""A node reports the voters of its latest views, which span several seconds."""
 
 
 @dataclass(slots=True)
@@ -35,6 +42,8 @@ class Activity:
     """The executors on which a fault explains a failed call to the execution client."""
     _actions: set[tuple[str, str]] = field(default_factory=set)
     """The behaviours that have acted, each after the name of its node."""
+    _voters: set[str] = field(default_factory=set)
+    """Validators from which the first node has had a vote."""
     _legs: Counter[str] = field(default_factory=Counter)
     _blocks: int = 0
     _crashes: dict[str, str] = field(default_factory=dict)
@@ -46,7 +55,7 @@ class Activity:
         if kind == "power_cut":  # It counts as a fault once it has happened.
             if event.get("at_sync") is not None:
                 self._scheduled_power_cuts += [child for child in self.children if child.name in event["nodes"]]
-        elif kind not in ("heal", "resume", "l1_outage_ended"):
+        elif kind not in ("heal", "resume", "release", "l1_outage_ended"):
             self._faults[kind] += 1
         if kind in ("kill_client", "pause", "stall_writes"):
             self._disturbed_clients.update(event["nodes"])
@@ -71,11 +80,32 @@ class Activity:
         if has_crashed:
             self._crashes.setdefault(child.name, f"{child.name} crashed; {read_log_tail(child.home, CRASH_LOG_LINES)}")
 
+    async def watch_programs(self) -> None:
+        """Return once each of the user's programs has voted."""
+        while self._list_silent_programs():
+            await trio.sleep(VOTES_POLL_SECONDS)
+            await self._read_voters()
+
+    def _list_silent_programs(self) -> list[str]:
+        return [child.name for child in self.children if child.is_user_node and child.name not in self._voters]
+
+    async def _read_voters(self) -> None:
+        with suppress(SequencerError), trio.move_on_after(CALL_SECONDS):
+            async with aclosing(Endpoint(self.children[0].rpc)) as endpoint:
+                views = await endpoint.call("seq_votes", {})
+                committee = await endpoint.call("seq_validators", {})
+            for view in views:
+                if view["epoch"] == committee["epoch"]:
+                    indices = (*view["notarize"], *view["nullify"], *view["finalize"])
+                    self._voters.update(committee["validators"][index]["name"] for index in indices)
+
     async def serve(self, method: str, params: Params) -> object:
         """Return lists of phrases: what was `exercised` or `unused`, the `crashes` and the `missed_power_cuts`.
 
         `plugins` has the names of the VM plug-ins in the genesis.
         """
+        if self._list_silent_programs():
+            await self._read_voters()
         for child in self.children:
             if not child.is_running:
                 self.on_exit(child)
@@ -118,14 +148,11 @@ class Activity:
             for behaviour in home.config.devnet.behaviours:
                 if (child.name, behaviour) not in self._actions:
                     yield f"the behaviour {behaviour} of {child.name} never acted; run longer, or create its occasion"
-            if child.is_user_node and not self._has_signed(child.name):
-                yield f"your program on {child.name} never sent a signed message to {self.children[0].name}"
+        for name in self._list_silent_programs():
+            yield f"your program on {name} never sent a vote to {self.children[0].name}"
         for rollup in self.homes[0].genesis.rollups:
             if (rollup.plugin is not None or rollup.is_client) and not self._legs[rollup.name]:
                 yield f"the rollup {rollup.name} never got a transaction; send one"
-
-    def _has_signed(self, name: str) -> bool:
-        return any(_read_log(self.homes[0].path / WIRE_LOG_FILE, name))
 
 
 def _read_log(path: Path, value: str) -> Iterator[dict[str, Any]]:

@@ -5,11 +5,12 @@ TCP and the durability of files, so the node, libp2p and the SDK run unchanged. 
 waits. A *machine* is a group of the world's tasks and sockets that is paused or killed as a whole, like a process. A
 *script thread* is the thread that has opened the world, or one that such a thread has started.
 
-    scheduler   the event loop, the machines, and the turns of script threads
-    stall       worker jobs whose syncs hang
-    tcp         sockets
-    disk        what a power cut leaves of a directory
-    world       replaces functions of the standard library and of trio with the above, and restores them
-    node        runs a node on a machine
-    launcher    runs `sequencer devnet` in a world
+    scheduler      the event loop, the machines, and the turns of script threads
+    stall          worker jobs whose syncs hang
+    tcp            sockets
+    disk           what a power cut leaves of a directory
+    world          replaces functions of the standard library and of trio with the above, and restores them
+    interception   records the nodes' messages, and holds or drops chosen ones
+    node           runs a node on a machine
+    launcher       runs `sequencer devnet` in a world
 """

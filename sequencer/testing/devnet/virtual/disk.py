@@ -18,13 +18,13 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE
+from sequencer.node.logs import EVENT_LOG_FILE
 from sequencer.node.store.block_store import INDEX_FILE
 from sequencer.testing.devnet.process import LOG_FILE
 
 SECTOR_BYTES = 512
 TAIL_BYTES = 4_096
-LOGS = (EVENT_LOG_FILE, WIRE_LOG_FILE, LOG_FILE)
+LOGS = (EVENT_LOG_FILE, LOG_FILE)
 """The files that survive whole, because they explain a failure and no node reads them."""
 _SQLITE_HEADER = b"SQLite format 3\0"
 _SQLITE_SUFFIXES = ("-wal", "-shm", "-journal")
