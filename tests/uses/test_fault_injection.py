@@ -15,7 +15,7 @@ pytestmark = pytest.mark.usefixtures("no_engine")
 @pytest.mark.guide("README", "Inject faults")
 def test_fault_script_prints_what_the_readme_shows(terminal: Terminal) -> None:
     (script,) = read_blocks("README", "Inject faults", "python")
-    Path("power_cut.py").write_text(script)
+    Path("attack.py").write_text(script)
     terminal.follow()
 
 

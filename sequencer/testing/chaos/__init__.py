@@ -1,10 +1,13 @@
 """Check a devnet's guarantees while faults are injected. See docs/guides/fault-injection.md.
 
-`checker` sends the bundles of `workload` and verifies `sequencer.testing.invariants`. While faults last, `progress`
-requires the service that `assumptions` derives from them. For `sequencer chaos`, `runner`
-injects the faults of `schedule`, and `explanation` reports the result. `vote_audit` searches the nodes' files for
-equivocation, and `committees` follows the validator set. With an L1, `bridge_workload` uses the bridge, and
-`settlement` compares the contract with the network.
+`checker` sends the bundles of `workload` and verifies `sequencer.testing.invariants`. A *contest* is a series of
+bundles that compete for the same keys, which `contests` draws. `replay` runs all bundles in log order against `model`.
+A leg is *opaque* if it holds transactions that the model cannot read, so that the workload must say what they do.
+
+While faults last, `progress` requires the service that `assumptions` derives from them. `vote_audit` searches for
+equivocation, and `committees` follows the validator set. `summary` describes a passing run, and `explanation` a failed
+one. For `sequencer chaos`, `runner` injects the faults of `schedule`.
+With an L1, `bridge_workload` uses the bridge, and `settlement` compares the contract with the network.
 
 After each episode, `reconnection` bounds the time to restore connections, `service_audit` checks the nodes' health and
 streams, and `client_audits` runs the other audits. Among those, `read_audit` asks the questions that `native_reads` and

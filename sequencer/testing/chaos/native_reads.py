@@ -64,8 +64,8 @@ def draw_proof_requests(
         requests += [{"kind": kind, "id": item.result["id"]} for kind in ("outcome", "inclusion")]
     committed = {item.result["id"] for item in items if item.outcome["outcome"] == "COMMIT"}
     external = {rollup.name for rollup in workload.genesis.rollups if rollup.has_operations and rollup.is_external}
-    markers = [sent.marker for sent in workload.submissions if sent.marker.bundle_id in committed]
-    verdicts = [(marker.bundle_id, rollup) for marker in markers for rollup in marker.rollups if rollup in external]
+    bundles = [sent.bundle for sent in workload.submissions if sent.bundle.id in committed]
+    verdicts = [(bundle.id, rollup) for bundle in bundles for rollup in bundle.rollups if rollup in external]
     for bundle_id, rollup in generator.sample(verdicts, min(len(verdicts), 1)):
         requests.append({"kind": "verdict", "rollup": rollup, "id": bundle_id})
     receipts = [receipt for block in sealed for receipt in block.receipts]

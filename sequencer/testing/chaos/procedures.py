@@ -29,7 +29,6 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Validators
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.ports import find_free_addresses
 from sequencer.testing.rpc import call
@@ -41,12 +40,11 @@ BACKUP_AGE_SECONDS = MAX_RESUME_AGE_MS / 1_000 + 1
 class Operator:
     """Performs procedures on a healed devnet with at least four validators, and records violations in the checker."""
 
-    def __init__(self, devnet: Devnet, checker: Checker, votes: VoteAudit) -> None:
+    def __init__(self, devnet: Devnet, checker: Checker) -> None:
         self.moved: set[str] = set()
         """The validators that have changed their address. Their followers may still try the old one first."""
         self._devnet = devnet
         self._checker = checker
-        self._votes = votes
 
     def stop_and_start(self, node: str) -> None:
         """Restart a node under load as a service manager does. It must stop in time and without an error."""
@@ -129,7 +127,7 @@ class Operator:
             _copy_durably(home, backup)
         time.sleep(BACKUP_AGE_SECONDS)
         with self._stop(node):
-            self._votes.read_vote_log(node, home)
+            self._checker.votes.read_vote_log(node, home)
             home.rename(newest)
             backup.rename(home)
             # No client finds it on another port, so it acknowledges nothing that the newest copy would lack.
@@ -139,7 +137,7 @@ class Operator:
         self._check_observer(node, "in the next epoch")
         self._devnet.restart(node)
         self._check_observer(node, "after a restart")
-        self._checker.audit_votes(self._votes)
+        self._checker.check_votes()
         if not self._checker.violations:
             with self._stop(node):
                 shutil.rmtree(home)
@@ -197,8 +195,8 @@ class Operator:
 
     def _has_voted(self, node: str, epoch: int) -> bool:
         """Return whether a validator has voted for a block in this epoch or a later one."""
-        self._votes.read_vote_log(node, self._devnet.get_home(node))
-        votes = (record for record in self._votes.logged if record.kind is RecordKind.NOTARIZE)
+        self._checker.votes.read_vote_log(node, self._devnet.get_home(node))
+        votes = (record for record in self._checker.votes.logged if record.kind is RecordKind.NOTARIZE)
         return any(vote.validator == node and vote.epoch >= epoch for vote in votes)
 
     def _require(self, condition: Callable[[], bool], problem: str) -> None:

@@ -52,6 +52,13 @@ class ObservedMessage(NamedTuple):
     arrivals: Mapping[str, float]
 
 
+class BundleHistory(NamedTuple):
+    """A bundle's id, and sentences about it in the order of events."""
+
+    id: str
+    steps: Sequence[str]
+
+
 class Value(NamedTuple):
     """Something that a checker compared."""
 
@@ -79,9 +86,8 @@ class Report:
     """The reasons for which the run failed. The other fields explain the first."""
     cause: str = ""
     """Why the bundle is shown, if the first finding does not name it."""
-    bundle_id: str = ""
-    bundle_history: Sequence[str] = ()
-    """Sentences in the order of events."""
+    bundles: list[BundleHistory] = field(default_factory=list)
+    """The bundles that explain a finding, in log order."""
     values: Sequence[Value] = ()
     view: str = ""
     """A phrase such as "view 4 of epoch 0"."""
@@ -98,11 +104,9 @@ class Report:
             first.setdefault(finding.rule, finding)
         lines = list(map(str, first.values()))[:MAX_FINDINGS_PRINTED]
         lines += [self.cause] * bool(self.cause)
-        if self.bundle_id:
-            lines += [
-                f"This is the history of bundle {self.bundle_id}:",
-                *(f"  {event}" for event in self.bundle_history),
-            ]
+        for bundle in self.bundles:
+            lines.append(f"This is the history of bundle {bundle.id}:")
+            lines += [f"  {step}" for step in bundle.steps]
         wrong = [value for value in self.values if value.expected != value.actual][:MAX_VALUES_PRINTED]
         lines += [f"{subject} should be {expected}, but is {actual}." for subject, expected, actual in wrong]
         return "\n".join([*lines, *self.notes])

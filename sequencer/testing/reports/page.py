@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 
 from sequencer.testing.reports.figures import MAX_MESSAGES, draw_latency, draw_messages, draw_nodes
-from sequencer.testing.reports.model import Report
+from sequencer.testing.reports.model import BundleHistory, Report
 
 MAX_FINDINGS_OPEN = 3
 STYLE = """
@@ -40,9 +40,9 @@ def render_page(report: Report) -> str:
 
 
 def _list_sections(report: Report) -> Iterator[tuple[str, str, str]]:
-    if report.bundle_id:
-        steps = "".join(f"<li>{escape(step)}</li>" for step in report.bundle_history)
-        yield "bundle", f"Bundle {report.bundle_id}", f"<p>{escape(report.cause)}</p><ol>{steps}</ol>"
+    if report.bundles:
+        histories = "".join(map(_render_history, report.bundles))
+        yield "bundle", "Bundles", f"<p>{escape(report.cause)}</p>{histories}"
     if report.values:
         yield "values", "Expected and actual values", _render_table(("Value", "Expected", "Actual"), report.values)
     if report.nodes:
@@ -63,6 +63,11 @@ def _list_sections(report: Report) -> Iterator[tuple[str, str, str]]:
         groups = sorted({latency.group for latency in report.latencies})
         plots = (f"<h3>{escape(group)}</h3>{draw_latency(report, group)}" for group in groups)
         yield "latency", "Latency", legend + "".join(plots)
+
+
+def _render_history(bundle: BundleHistory) -> str:
+    steps = "".join(f"<li>{escape(step)}</li>" for step in bundle.steps)
+    return f"<h3>Bundle {escape(bundle.id)}</h3><ol>{steps}</ol>"
 
 
 def _render_table(headings: Sequence[str], rows: Iterable[Sequence[object]]) -> str:

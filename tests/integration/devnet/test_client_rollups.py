@@ -125,9 +125,7 @@ def test_checker_passes_with_a_killed_client_and_notices_a_client_that_differs(
         answer = query_client(executor, rollup, method)
         if method is None:
             return {"head": answer["head"] | {"hash": executor}}
-        aborting = [
-            submission.marker.key for submission in checker.workload.submissions if submission.marker.must_abort
-        ]
+        aborting = [sent.marker for sent in checker.workload.submissions if sent.decision and sent.decision.reason]
         return {"result": answer["result"] | dict.fromkeys(aborting, 1)}
 
     monkeypatch.setattr(Checker, "_query_client", answer_wrongly)

@@ -12,7 +12,6 @@ from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.node_audit import NodeAudit
 from sequencer.testing.chaos.procedures import Operator
 from sequencer.testing.chaos.reconnection import check_mesh
-from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.devnet.virtual.small_limits import SMALL_LIMITS
 
 pytestmark = pytest.mark.release
@@ -29,7 +28,7 @@ def test_procedures_have_their_outcomes_on_nodes_with_small_limits() -> None:
     devnet = Devnet(rollups="feed:data", options=options, time="virtual", seed=1)
     devnet.has_small_limits = True
     with devnet, Checker(devnet, rate=1) as checker:
-        operator = Operator(devnet, checker, VoteAudit(checker.workload.genesis))
+        operator = Operator(devnet, checker)
         operator.stop_and_start("val0")
         operator.discard_states("val1")
         operator.move("val3")

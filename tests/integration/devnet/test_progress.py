@@ -140,13 +140,13 @@ def test_timeout_is_a_violation_only_while_the_executors_run() -> None:
         with pytest.raises(ViolationError, match="aborted with TIMEOUT:gamma, although"), checker:  # noqa: PT012
             checker.wait_for_commits()
             decided = (sent for sent in checker.workload.submissions if sent.decision)
-            misreported = next(sent for sent in decided if "gamma" in sent.marker.rollups)
+            misreported = next(sent for sent in decided if "gamma" in sent.bundle.rollups)
             checker.wait_for_commits()
             devnet.kill("gamma-0")
             assert checker.wait(lambda: checker.count_outcomes()["TIMEOUT"] > 0)
             misreported.decision = ObservedDecision(height=1, is_committed=False, reason="TIMEOUT:gamma")
         (violation,) = checker.violations
-        assert misreported.marker.bundle_id in violation.detail
+        assert misreported.bundle.id in violation.detail
 
 
 @pytest.mark.parametrize(

@@ -110,7 +110,7 @@ def test_wrong_balance_on_an_executor_is_traced_to_an_item_without_a_marker(monk
     monkeypatch.setattr(JournalVM, "credit", credit_twice)
     _, report = explain_seed(1, SimulationOptions(external="always", faults=()))
     assert "(executor of epsilon)" in report.findings[0].place
-    assert f"bundle {report.bundle_id}, which uses the key balance/" in report.cause
+    assert f"bundle {report.bundles[0].id}, which uses the key balance/" in report.cause
     assert report.values
 
 

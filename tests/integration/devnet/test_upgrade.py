@@ -45,7 +45,7 @@ def test_devnet_that_was_upgraded_twice_resumes_with_a_new_archive_node(tmp_path
             assert read_genesis(genesis_file).parameters.fee_base == fee
         assert process.stop(signal.SIGINT) == 0
 
-    audit = VoteAudit(first_genesis)
+    audit = VoteAudit()
     audit.read_vote_log("val0", devnet.get_home("val0"))
     newest = read_genesis(genesis_file)
     assert min(record.epoch for record in audit.logged) < newest.first_epoch

@@ -18,7 +18,6 @@ from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.home import Home, NodeKeys, get_validator_hosts
 from sequencer.node.home.identity import make_network_config
 from sequencer.node.home.peer_directory import PeerDirectory
-from sequencer.node.logs import WireRecorder
 from sequencer.node.peers.event_queue import MAX_QUEUED_EVENT_BYTES, EventQueue
 from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import Recipients
@@ -27,7 +26,6 @@ from sequencer.node.peers.router import MessageRouter
 from sequencer.protocol.chain.batch import Batch, BatchHeader
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.codec import encode
 from sequencer.protocol.host.events import (
     ExecutorVotesReceived,
@@ -86,7 +84,6 @@ class RouterHarness:
         self.is_worth_gossiping = True
         self.other_events = EventLog()
         self.log = LogCapture()
-        self.wire_log = LogCapture()
         self.store = GatedStore()
         self.followers = FollowerServer(self.own, self.store)
         self.router = MessageRouter(
@@ -100,7 +97,6 @@ class RouterHarness:
             find_paid_work=lambda attestation: None if attestation == VOTES[0].attestation else 9,
             followers=self.followers,
             log=wrap_logger(None, [self.log]),
-            recorder=WireRecorder(wrap_logger(None, [self.wire_log])),
         )
 
     def get_logged_bans(self) -> list[str]:
@@ -165,20 +161,6 @@ async def test_message_type_selects_the_stream(nursery: trio.Nursery, genesis: G
         if len(arrived) == 2:
             break
     assert arrived == {"votes": MESSAGE, "data": SyncRequest(1, 2)}
-    nursery.cancel_scope.cancel()
-
-
-async def test_wire_log_records_votes_including_those_inside_hello(nursery: trio.Nursery, genesis: Genesis) -> None:
-    harness = RouterHarness(genesis)
-    await harness.start(nursery)
-    vote = Vote(VoteKind.FINALIZE, 0, 7, b"d" * 32, b"s" * 64)
-    hello = Hello(bytes(32), 0, 8, 0, 0, bytes(32), (), (vote,), Have((), ()))
-    for message in (MESSAGE, vote, hello):
-        harness.other.send("val0", "votes", encode_message(message))
-    await wait_until(lambda: harness.router.counters["votes_received"] == 3)
-    lines = harness.wire_log.entries
-    recorded = [(line["signer"], line["kind"], line["number"], line["digest"], line["signature"]) for line in lines]
-    assert recorded == [(1, "FINALIZE", 7, "64" * 32, "73" * 64)] * 2
     nursery.cancel_scope.cancel()
 
 

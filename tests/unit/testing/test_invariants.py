@@ -8,32 +8,13 @@ import pytest
 
 from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.testing.invariants import (
-    Marker,
     ObservedChain,
-    ObservedDecision,
     Sample,
-    check_atomicity,
     check_conservation,
     is_partial,
 )
 
-ALL = ("alpha", "beta", "gamma")
-COMMITTED = "kv/1"
-ABORTED = "kv/2"
-COMMITTED_LATER = "kv/3"
 PAID = "a/04"
-MARKERS = [
-    Marker("0x01", COMMITTED, ALL),
-    Marker("0x02", ABORTED, ALL, must_abort=True),
-    Marker("0x03", COMMITTED_LATER, ALL),
-    Marker("0x04", PAID, ("evm-a", "evm-b")),
-]
-DECISIONS = {
-    "0x01": ObservedDecision(5, True),
-    "0x02": ObservedDecision(6, False),
-    "0x03": ObservedDecision(9, True),
-    "0x04": ObservedDecision(7, True),
-}
 
 
 def encode_account(balance: int) -> str:
@@ -43,9 +24,9 @@ def encode_account(balance: int) -> str:
 def make_sample() -> Sample:
     """Return the correct state at height 8."""
     rollups = {
-        "alpha": {COMMITTED: "1", "balance/gold/aa": "7"},
-        "beta": {COMMITTED: "1", "pool/gold-silver/gold": "2"},
-        "gamma": {COMMITTED: "1", "balance/gold/aa": "3"},
+        "alpha": {"balance/gold/aa": "7"},
+        "beta": {"pool/gold-silver/gold": "2"},
+        "gamma": {"balance/gold/aa": "3"},
     }
     evm_rollups = {name: {PAID: encode_account(1), "a/aa": encode_account(50)} for name in ("evm-a", "evm-b")}
     system = {"deposit/aa": "90", "held": "6", "burned": "4", "sequence/aa/0": "1"}
@@ -55,14 +36,18 @@ def make_sample() -> Sample:
 def find_violations(sample: Sample) -> list[str]:
     totals: dict[str, int] = {}
     assert not list(check_conservation(make_sample(), totals))
-    return [
-        each.invariant for each in (*check_atomicity(sample, MARKERS, DECISIONS), *check_conservation(sample, totals))
-    ]
+    return [violation.invariant for violation in check_conservation(sample, totals)]
 
 
 def make_block(height: int, digest: str = "0xaa", commitment: str = "0xbb") -> dict[str, Any]:
     outcomes = [{"id": hex(height), "outcome": "COMMIT", "reason": ""}]
-    return {"height": height, "digest": digest, "commitment": {"digest": commitment}, "outcomes": outcomes}
+    return {
+        "height": height,
+        "digest": digest,
+        "commitment": {"digest": commitment},
+        "results": [],
+        "outcomes": outcomes,
+    }
 
 
 def test_correct_state_has_no_violation() -> None:
@@ -70,45 +55,26 @@ def test_correct_state_has_no_violation() -> None:
 
 
 @pytest.mark.parametrize(
-    ("rollups", "key", "value", "invariants"),
+    ("rollup", "key", "value"),
     [
-        (["gamma"], COMMITTED, None, ["atomicity"]),
-        (["alpha"], ABORTED, "1", ["atomicity"]),
-        (["gamma"], COMMITTED_LATER, "1", ["atomicity"]),
-        (ALL, COMMITTED, None, ["atomicity"]),
-        (ALL, ABORTED, "1", ["atomicity"]),
-        (ALL, COMMITTED_LATER, "1", ["atomicity"]),
-        (["evm-b"], PAID, None, ["atomicity", "conservation"]),
-        (["evm-a"], "a/aa", encode_account(51), ["conservation"]),
-        (["alpha"], "balance/gold/aa", "8", ["conservation"]),
-        (["system"], "deposit/aa", "89", ["conservation"]),
+        ("evm-b", PAID, encode_account(0)),
+        ("evm-a", "a/aa", encode_account(51)),
+        ("alpha", "balance/gold/aa", "8"),
+        ("system", "deposit/aa", "89"),
     ],
 )
-def test_changed_or_deleted_key_is_detected(
-    rollups: list[str], key: str, value: str | None, invariants: list[str]
-) -> None:
+def test_changed_balance_violates_conservation(rollup: str, key: str, value: str) -> None:
     sample = make_sample()
-    for rollup in rollups:
-        state = (sample.rollups | sample.evm_rollups).get(rollup, sample.system)
-        if value is None:
-            del state[key]
-        else:
-            state[key] = value
-    assert find_violations(sample) == invariants
+    state = (sample.rollups | sample.evm_rollups).get(rollup, sample.system)
+    state[key] = value
+    assert find_violations(sample) == ["conservation"]
 
 
-def test_commit_of_a_bundle_with_a_failing_leg_is_detected() -> None:
-    marker = MARKERS[0]._replace(must_abort=True)
-    assert [violation.invariant for violation in check_atomicity(make_sample(), [marker], DECISIONS)] == ["atomicity"]
-
-
-def test_remaining_rollups_are_checked_while_one_is_unavailable() -> None:
+def test_unavailable_rollup_does_not_violate_conservation() -> None:
     sample = make_sample()
     del sample.rollups["gamma"]
     sample.is_complete = False
     assert find_violations(sample) == []
-    del sample.rollups["beta"][COMMITTED]
-    assert find_violations(sample) == ["atomicity"]
 
 
 @pytest.mark.parametrize("block", [make_block(1, digest="0x00"), make_block(1, commitment="0x00")])
@@ -130,16 +96,6 @@ def test_invariants_load_no_node_code() -> None:
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     loaded = {name for name in modules if name.startswith(("sequencer", "p2p"))}
     assert loaded == {"sequencer", "sequencer.testing", "sequencer.testing.invariants"}
-
-
-def test_marker_on_an_anvil_rollup_is_checked_only_once_its_bundle_is_decided() -> None:
-    sample = Sample(8, {}, {}, external_chains={"a": {"key": "1"}, "b": {}})
-    markers = [Marker("0x01", "key", ("a", "b"))]
-    assert not list(check_atomicity(sample, markers, {}))
-    assert not list(check_atomicity(sample, markers, {"0x01": ObservedDecision(9, True)}))
-    for is_committed in (True, False):
-        (violation,) = check_atomicity(sample, markers, {"0x01": ObservedDecision(8, is_committed)})
-        assert "took effect on ['a'] of ['a', 'b']" in violation.detail
 
 
 @pytest.mark.parametrize(

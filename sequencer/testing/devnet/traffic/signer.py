@@ -16,7 +16,7 @@ from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, encode_evm_item
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.wrapper import make_plain_leg
-from sequencer.protocol.primitives import Height
+from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
 from sequencer.sdk.evm import EvmClient, add_payer_marker, bind_and_sign
 from sequencer.sdk.evm.wrappers import draft_wrapper
@@ -102,6 +102,7 @@ class TrafficSigner:
         sender: EthereumSender | None = None,
         cosigners: Sequence[Account] = (),
         is_encrypted: bool = False,
+        dependencies: Sequence[Digest] = (),
     ) -> TrafficItem:
         """Sign the legs as a bundle, an EVM bundle (A30) or a wrapper (A36).
 
@@ -111,15 +112,19 @@ class TrafficSigner:
             sender: Signs the Ethereum legs. The caller passes the outcome to its `record`.
             cosigners: The other accounts that the legs name.
             is_encrypted: Whether the item will be the plaintext of the payer's next encrypted bundle (H5).
+            dependencies: The bundles that must commit first. An item with Ethereum legs cannot have any.
         """
         genesis = self._genesis
         account, nonce_key, sequence = payer
         first, last = self._window
         if len(legs := [draft for draft in drafts if isinstance(draft, Leg)]) == len(drafts):
             builder = BundleBuilder(genesis).add_legs(legs)
+            for dependency in dependencies:
+                builder.add_dependency(dependency)
             bundle = builder.build(account, sequence, first, nonce_key=nonce_key, valid_until=last)
             return TrafficItem(sign_bundle(bundle, [account, *cosigners]))
         assert sender is not None
+        assert not dependencies
         parts = list[Transaction | BundleBuilder]()
         transactions = list[Transaction]()
         for draft in drafts:

@@ -8,8 +8,6 @@ from functools import cache
 from pathlib import Path
 
 from sequencer.api.errors import explain_abort
-from sequencer.protocol.chain.block import Proposal
-from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.item import ItemKind, SignedBundle, decode_certificate_item
 from sequencer.protocol.items.leaves import get_envelope_kind
@@ -20,12 +18,20 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.divergence import (
     format_values,
 )
-from sequencer.testing.reports.model import MAX_VALUES, Finding, NodeHistory, ObservedMessage, Report, Span, Value
+from sequencer.testing.reports.model import (
+    MAX_VALUES,
+    BundleHistory,
+    Finding,
+    NodeHistory,
+    Report,
+    Span,
+    Value,
+)
 from sequencer.testing.simulation.checkers.execution.log import list_deliveries
 from sequencer.testing.simulation.checkers.history import RuleViolation
 from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.failures.attribution import find_suspect, index_items
-from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view
+from sequencer.testing.simulation.failures.transcript import Transcript
 from sequencer.testing.simulation.faults.finalization_gap import CATCH_UP_US, GAP_US
 from sequencer.testing.simulation.faults.plan import CATALOGUE
 from sequencer.testing.simulation.options import SimulationOptions
@@ -63,10 +69,12 @@ class _Explanation:
         deliveries = (delivery for _, _, block in transcript.blocks.values() for delivery in list_deliveries(block))
         self._items = dict(index_items((*simulation.checked.values(), *simulation.plaintexts, *deliveries)))
         self._rollups = {rollup.id: rollup.name for rollup in simulation.reference.network.rollups}
-        self._nodes = [NodeHistory(f"val{node.index}", self._describe_role(node.index)) for node in simulation.nodes]
+        self._nodes = [
+            NodeHistory(transcript.get_name(node.index), self._describe_role(node.index)) for node in simulation.nodes
+        ]
         for node in simulation.executors.nodes:
             role = f"{'faulty ' * (type(node) is not Executor)}executor of {self._name(node.identity.rollup)}"
-            self._nodes.append(NodeHistory(f"node{node.index}", role))
+            self._nodes.append(NodeHistory(transcript.get_name(node.index), role))
 
     def _name(self, rollup: RollupId) -> str:
         if rollup:
@@ -148,21 +156,13 @@ class _Explanation:
             and (block := self._history.log.get(violation.number))
         ):
             return block.header.epoch, block.header.view
-        correct = (message for node, message in self._transcript.sent if node not in self._history.faulty)
-        return max(map(get_view, correct), default=(0, 0))
+        faulty = set(map(self._transcript.get_name, self._history.faulty))
+        correct = (message for message in self._transcript.messages if message.sender not in faulty)
+        return max(((message.epoch or 0, message.view or 0) for message in correct), default=(0, 0))
 
     def _add_messages(self, report: Report, epoch: Epoch, view: View) -> None:
         report.view = f"view {view} of epoch {epoch}"
-        report.messages = [
-            ObservedMessage(
-                sent_at,
-                self._nodes[sender].name,
-                _describe_message(message),
-                {self._nodes[node].name: seconds for node, seconds in arrivals.items()},
-            )
-            for (sender, message), (sent_at, arrivals) in self._transcript.sent.items()
-            if get_view(message) == (epoch, view)
-        ]
+        report.messages = self._transcript.messages.list_for_diagram(epoch, view)
 
     def _add_bundle(self, report: Report, violations: list[RuleViolation]) -> None:
         """Describe an item that a violation names. One with wrong writes comes first, since it can cause the others."""
@@ -191,8 +191,7 @@ class _Explanation:
                 f"The likely cause is bundle {item_id.hex()[:8]}, which uses the key {_shorten(key)}."
             )
         if found:
-            report.bundle_id = found[0].hex()[:8]
-            report.bundle_history = list(self._list_steps(found[0]))
+            report.bundles.append(BundleHistory(found[0].hex()[:8], list(self._list_steps(found[0]))))
 
     def _list_steps(self, item_id: Digest) -> Iterator[str]:
         transcript = self._transcript
@@ -243,17 +242,6 @@ class _Explanation:
         if not is_logged or get_envelope_kind(block.namespaces[0].leaves[index]) != ItemKind.VERDICTS:
             return None
         return decode_certificate_item(list_block_items(block, self._history.get_items(height))[index])
-
-
-def _describe_message(message: ConsensusMessage) -> str:
-    if isinstance(message, Proposal):
-        header = message.header
-        parent = f"parent {header.parent_digest.hex()[:8]} of view {header.parent_view}"
-        return f"proposal {header.digest.hex()[:8]}: height {header.height}, {parent}"
-    label = f"{message.kind.name.lower()} {'vote' if isinstance(message, Vote) else 'certificate'}"
-    if message.kind is VoteKind.NULLIFY:
-        return label
-    return f"{label} for {message.digest.hex()[:8]}"
 
 
 def _shorten(key: str) -> str:

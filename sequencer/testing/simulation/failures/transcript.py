@@ -10,13 +10,14 @@ from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.host.effects import RespondToSubmission
 from sequencer.protocol.host.peer_messages import PeerMessage
-from sequencer.protocol.primitives import Digest, Epoch, Height, View
+from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.divergence import (
     StateDifference,
     list_differences,
     read_states,
 )
+from sequencer.testing.messages import Message, MessageRecord
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.simulator import Simulation
 
@@ -31,8 +32,8 @@ class Transcript(Observer):
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self.heights: defaultdict[int, list[tuple[float, Height]]] = defaultdict(list)
-        self.sent: dict[tuple[int, ConsensusMessage], tuple[float, dict[int, float]]] = {}
-        """For each sender and message, when it was first sent and when each correct validator first received it."""
+        self.messages = MessageRecord()
+        """The messages of consensus, with their arrivals at correct validators."""
         self.blocks: dict[Height, tuple[float, int, ExecutedBlock]] = {}
         """The first execution of each height, with its time and node."""
         self.submissions: dict[Digest, tuple[float, int, str]] = {}
@@ -51,11 +52,19 @@ class Transcript(Observer):
         if node.replica is not None and (not points or points[-1][1] != node.replica.engine.height):
             points.append((self.seconds, node.replica.engine.height))
         if isinstance(message, ConsensusMessage):
-            self.sent.setdefault((node.index, message), (self.seconds, {}))
+            self._observe(node.index, message)
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
         if isinstance(message, ConsensusMessage):
-            self.sent.setdefault((peer, message), (self.seconds, {}))[1].setdefault(node.index, self.seconds)
+            self._observe(peer, message).arrivals.setdefault(self.get_name(node.index), self.seconds)
+
+    def _observe(self, node: int, body: ConsensusMessage) -> Message:
+        sender = self.get_name(node)
+        return self.messages.get(sender, body) or self.messages.add(Message(sender, body, self.seconds), body)
+
+    def get_name(self, node: int) -> str:
+        """Return the name of a node in the report."""
+        return f"val{node}" if node < len(self._simulation.nodes) else f"node{node}"
 
     def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
         for submission in response.submissions:
@@ -87,9 +96,3 @@ class _Listener(Observer):
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         self._record(node, None)
-
-
-def get_view(message: ConsensusMessage) -> tuple[Epoch, View]:
-    """Return the epoch and the view to which a message belongs."""
-    fields = message.header if isinstance(message, Proposal) else message
-    return fields.epoch, fields.view

@@ -87,7 +87,14 @@ def make_chain(*committed: int) -> ObservedChain:
     for height, index in enumerate(committed, start=1):
         outcomes = [{"id": to_hex(compute_entry_id(index, DEPOSITS[index])), "outcome": "COMMIT", "reason": ""}]
         chain.add(
-            "val0", {"height": height, "digest": "", "commitment": {"digest": to_hex(COMMITMENT)}, "outcomes": outcomes}
+            "val0",
+            {
+                "height": height,
+                "digest": "",
+                "commitment": {"digest": to_hex(COMMITMENT)},
+                "results": [],
+                "outcomes": outcomes,
+            },
         )
     return chain
 

@@ -1,15 +1,13 @@
 """Tests of the search for equivocation in vote logs and recorded messages."""
 
-import json
-from pathlib import Path
-
 import pytest
 
-from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.host.peer_messages import Have, Hello
 from sequencer.protocol.host.recovery import RecordKind
-from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.chaos.vote_audit import SignedRecord, VoteAudit, find_equivocations
-from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.network import DevnetConfig
+from sequencer.testing.messages import Message
 
 A = b"a" * 32
 B = b"b" * 32
@@ -43,21 +41,11 @@ def test_finalize_and_nullify_in_one_view_conflict() -> None:
     assert find_equivocations(records) == [("val0", RecordKind.FINALIZE, 5)]
 
 
-def test_received_vote_conflicts_with_a_logged_one_and_a_partial_line_is_ignored(tmp_path: Path) -> None:
-    entry = {"signer": 2, "kind": "FINALIZE", "epoch": 0, "number": 9, "digest": B.hex(), "signature": "00" * 64}
-    (tmp_path / "wire.jsonl").write_text(json.dumps(entry) + '\n{"signer": 2, "ki')
-    audit = VoteAudit(generate_network(CONFIG).genesis)
+@pytest.mark.parametrize("is_in_hello", [False, True])
+def test_sent_vote_conflicts_with_a_logged_one(is_in_hello: bool) -> None:
+    vote = Vote(VoteKind.FINALIZE, 0, 9, B, bytes(64))
+    hello = Hello(bytes(32), 0, 9, 0, 0, bytes(32), (), (vote,), Have((), ()))
+    audit = VoteAudit()
     audit.logged.add(SignedRecord("val2", RecordKind.FINALIZE, 9, A))
-    audit.read_wire_log(tmp_path)
+    audit.add_messages([Message("val2", hello if is_in_hello else vote, sent_at=0)])
     assert audit.find_equivocations() == [("val2", RecordKind.FINALIZE, 9)]
-    assert audit.find_invalid_signatures() == [SignedRecord("val2", RecordKind.FINALIZE, 9, B)]
-
-
-def test_signature_is_invalid_for_another_position() -> None:
-    network = generate_network(CONFIG)
-    key = network.keys[1].key_sets[0].consensus
-    message = compute_signing_bytes(network.genesis.network_id, 0, SignatureKind.BATCH_HEADER, 3, A)
-    genuine, forged = (SignedRecord("val1", RecordKind.OWN_BATCH, position, A) for position in (3, 4))
-    audit = VoteAudit(network.genesis)
-    audit.received = dict.fromkeys([genuine, forged], Ed25519Signer(key).sign(message))
-    assert audit.find_invalid_signatures() == [forged]
