@@ -6,12 +6,13 @@ One Byzantine, hung or dead executor must not keep bundles from committing. With
 
 from sequencer.testing import Checker, Devnet, wait_until
 
-ROLLUPS = "alpha,beta,gamma:transfer:executors=3"
+ROLLUPS = "alpha,gamma:transfer:executors=3,delta:transfer:executors=1"
 WAIT_SECONDS = 120
 
 
 def is_suspended(devnet: Devnet) -> bool:
-    return any(rollup["is_suspended"] for rollup in devnet.call("val0", "seq_status")["rollups"])
+    rollups = devnet.call("val0", "seq_status")["rollups"]
+    return any(rollup["is_suspended"] for rollup in rollups if rollup["name"] == "gamma")
 
 
 def main() -> None:
@@ -31,7 +32,7 @@ def main() -> None:
         devnet.kill("gamma-0")
         devnet.kill("gamma-2")
         wait_until(lambda: is_suspended(devnet), WAIT_SECONDS, "gamma to be suspended")
-        checker.wait_for_commits(["alpha", "beta"])
+        checker.wait_for_commits(["alpha", "delta"])
 
         print("Restarting them.")
         checker.heal()

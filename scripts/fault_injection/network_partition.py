@@ -4,11 +4,12 @@ import time
 
 from sequencer.testing import Checker, Devnet
 
+ROLLUPS = "alpha,gamma:transfer:executors=1,delta:transfer:executors=1"
 STALL_SECONDS = 5
 
 
 def main() -> None:
-    with Devnet() as devnet, Checker(devnet) as checker:
+    with Devnet(rollups=ROLLUPS) as devnet, Checker(devnet) as checker:
         print("Isolating val3.")
         devnet.partition(["val3"])
         checker.wait_for_commits()

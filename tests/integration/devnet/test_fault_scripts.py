@@ -23,8 +23,21 @@ def read_trace_hash(summary: str) -> str:
     return str(trace_hash)
 
 
-@pytest.mark.parametrize("time", ["real", "virtual"])
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda script: script.stem)
+def test_fault_script_imports_only_public_names(script: Path) -> None:
+    modules = re.findall(r"^\s*(?:from|import) ((?:sequencer|p2p)\S*)", script.read_text(), re.MULTILINE)
+    assert set(modules) == {"sequencer.testing"}
+
+
+@pytest.mark.parametrize(
+    ("script", "time"),
+    [
+        pytest.param(script, time, id=f"{script.stem}-{time}")
+        for script in SCRIPTS
+        for time in ("real", "virtual")
+        if time == "virtual" or 'time="virtual"' not in script.read_text()
+    ],
+)
 def test_fault_script_passes(
     script: Path, time: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -42,6 +55,12 @@ def test_virtual_script_of_the_guide_cuts_the_power_twice(capsys: pytest.Capture
     assert "faults: 2 power_cut, 1 stall_writes" in capsys.readouterr().err
 
 
+def test_directed_attack_of_the_guide_holds_and_drops_messages(capsys: pytest.CaptureFixture[str]) -> None:
+    (source,) = read_blocks("fault-injection", "Hold or drop chosen messages", "python")
+    exec(source, {})
+    assert "faults: 1 drop, 1 hold" in capsys.readouterr().err
+
+
 SCRIPT_WITH_ALL_FAULTS = """
 from sequencer.testing import Checker, Devnet
 
@@ -50,6 +69,8 @@ with Devnet(full_nodes=1, time="virtual") as devnet, Checker(devnet, rate=4) as 
     devnet.clock_skew("val1", 2)
     devnet.cpu_cost("val2", 2)
     devnet.partition(["full0"])
+    devnet.hold("commitment_vote", sender="val0")
+    devnet.drop("finalize", receiver="val1")
     devnet.pause("gamma-0")
     devnet.stall_writes("val3")
     devnet.wait_for_height(["val2"], devnet.get_height("val2") + 2)
