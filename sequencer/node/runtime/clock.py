@@ -45,10 +45,13 @@ class Clock:
         system = self._read_system()
         return Instant(system.mono_ms, max(system.wall_ms, self._get_slewed_ms(system.mono_ms)))
 
+    def on_newest_block(self, block_time_ms: int) -> None:
+        """Estimate the skew from the timestamp of the chain's newest final block, which need not be executed yet."""
+        self._estimator.on_newest_block(block_time_ms, self._read_system())
+
     def on_finalized(self, block_time_ms: int) -> None:
         """Keep the slewing clock near the timestamp of a block that has become final."""
         system = self._read_system()
-        self._estimator.on_finalized(block_time_ms, system)
         # A faulty leader can add the drift limit to a correct clock, so following it any closer would let it push time
         # ahead without bound. The upper limit keeps validators together that began to slew at different moments.
         lowest_ms = block_time_ms - self._max_drift_ms

@@ -1,7 +1,8 @@
 """Estimate how far the system clock is from block time, for diagnostics only (V7).
 
 A block's age on arrival is the skew plus the time that the block took to become final. The smallest recent age is
-therefore close to the skew, unless the node is downloading old blocks.
+therefore close to the skew, provided that each block is the chain's newest, and is measured before it
+waits for execution.
 """
 
 from __future__ import annotations
@@ -22,9 +23,13 @@ class ClockSkewEstimator:
     def __init__(self) -> None:
         self._samples: deque[tuple[int, int]] = deque(maxlen=SAMPLES)
         """Pairs of a monotonic time and a block's age, in milliseconds."""
+        self._block_time_ms: int | None = None
 
-    def on_finalized(self, block_time_ms: int, now: Instant) -> None:
-        """Record the timestamp of the newest finalized block."""
+    def on_newest_block(self, block_time_ms: int, now: Instant) -> None:
+        """Record the timestamp of the newest finalized block. Only the first call for each block counts."""
+        if block_time_ms == self._block_time_ms:
+            return
+        self._block_time_ms = block_time_ms
         if not self._samples or now.mono_ms - self._samples[-1][0] >= SAMPLE_INTERVAL_MS:
             self._samples.append((now.mono_ms, now.wall_ms - block_time_ms))
 

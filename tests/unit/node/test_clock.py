@@ -21,6 +21,7 @@ def propose(time: MockClock, leader: Clock, clocks: list[Clock], parent_ms: int,
     time.jump(0.25)
     time_ms = max(parent_ms + 1, leader.read().wall_ms + lead_ms)
     for clock in clocks:
+        clock.on_newest_block(time_ms)
         clock.on_finalized(time_ms)
     return time_ms
 

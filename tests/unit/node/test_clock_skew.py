@@ -15,7 +15,7 @@ HOUR_MS = 3_600_000
 def estimate(get_block_time: Callable[[int], int], blocks: int = 20) -> int | None:
     estimator = ClockSkewEstimator()
     for now_ms in range(0, blocks * 500, 500):
-        estimator.on_finalized(get_block_time(now_ms), Instant(mono_ms=now_ms, wall_ms=now_ms))
+        estimator.on_newest_block(get_block_time(now_ms), Instant(mono_ms=now_ms, wall_ms=now_ms))
     return estimator.skew_ms
 
 
@@ -25,7 +25,7 @@ def test_constant_skew_is_reported_despite_varying_latency(skew_ms: int) -> None
 
 
 def test_block_time_stuck_in_the_future_is_reported() -> None:
-    assert estimate(lambda now_ms: HOUR_MS) == pytest.approx(-HOUR_MS, abs=10_000)
+    assert estimate(lambda now_ms: HOUR_MS + now_ms // 500) == pytest.approx(-HOUR_MS, abs=10_000)
 
 
 def test_skew_is_unknown_while_catching_up_and_after_few_blocks() -> None:
