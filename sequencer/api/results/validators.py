@@ -116,6 +116,12 @@ class ViewInfo(Struct, frozen=True):
     nullify: tuple[int, ...]
     certificates: tuple[str, ...]
     """The kinds of vote for which the node has seen a quorum: `notarize`, `nullify` or `finalize`."""
+    abstention: str | None = None
+    """Why this node has not voted to notarize a block, as a phrase that follows its name."""
+    is_objection: bool = False
+    """Whether the abstention concerns a proposal that the node has checked. Otherwise it had none."""
+    waiting: str | None = None
+    """In the current view of a committee member, what it awaits, as a phrase that follows its name."""
 
 
 class EvidenceInfo(EncodedObject, frozen=True, omit_defaults=True):

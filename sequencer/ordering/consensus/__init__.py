@@ -10,6 +10,9 @@ can have, so it includes a correct one. A *certificate* consists of a quorum's v
 notarization, a nullification or a finalization. A proposal's *justification* is the certificate of its parent and the
 nullification of each view in between.
 
+A validator that does not vote to notarize a block in a view *abstains*. If it has checked the proposal, its reason is
+an *objection*. `explanations` puts these reasons into words.
+
 An epoch ends with its *closing block*. Until that block is final, leaders extend it with empty *suffix* blocks, which
 are never executed.
 

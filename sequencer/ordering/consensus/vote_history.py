@@ -1,7 +1,7 @@
-"""Who voted in the latest views, for operators. The protocol never reads this history.
+"""Who voted in the latest views and why this validator did not, for operators.
 
-A `ViewRecord` cannot serve this purpose, because it ignores votes that arrive after the quorum and is deleted once a
-later view is finalized.
+The protocol never reads this history. A `ViewRecord` cannot serve its purpose, because it ignores votes that arrive
+after the quorum and is deleted once a later view is finalized.
 """
 
 from __future__ import annotations
@@ -15,6 +15,16 @@ from sequencer.protocol.primitives import ValidatorIndex, View
 MAX_VIEWS = 128
 
 
+@dataclass(frozen=True, slots=True)
+class Abstention:
+    """Why this validator has not voted to notarize a block in a view."""
+
+    reason: str
+    """A phrase that follows the validator's name, such as "rejected the proposal of val1, because ..."."""
+    is_objection: bool
+    """Whether the validator has checked a proposal. Otherwise it had none."""
+
+
 @dataclass(slots=True)
 class ViewVotes:
     """The voters of one view, and the kinds of vote that reached a quorum."""
@@ -22,6 +32,9 @@ class ViewVotes:
     view: View
     voters: dict[VoteKind, set[ValidatorIndex]] = field(default_factory=dict)
     certified: set[VoteKind] = field(default_factory=set)
+    abstention: Abstention | None = None
+    waiting: str | None = None
+    """In the current view of a committee member, a phrase that follows its name and says what it awaits."""
 
 
 class VoteHistory:
@@ -43,6 +56,14 @@ class VoteHistory:
     def add_certificate(self, certificate: Certificate) -> None:
         self.add_votes(certificate.view, certificate.kind, certificate.signers)
         self._get_entry(certificate.view).certified.add(certificate.kind)
+
+    def set_abstention(self, view: View, abstention: Abstention | None) -> None:
+        """Record the latest reason not to vote for a block in a view, or None once this validator has voted for one."""
+        self._get_entry(view).abstention = abstention
+
+    def get_view(self, view: View) -> ViewVotes:
+        """Return what is known about a view, which may be nothing."""
+        return self._views.get(view) or ViewVotes(view)
 
     def list_views(self, last: View) -> list[ViewVotes]:
         """Return the known views up to and including `last`, in ascending order."""

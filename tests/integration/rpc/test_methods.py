@@ -404,8 +404,28 @@ async def test_verdict_proof_for_an_embedded_rollup_is_not_found(server: Running
 
 async def test_votes_are_listed_by_view_and_kind(server: RunningServer) -> None:
     assert await get(server, "seq_votes") == [
-        {"epoch": 0, "view": 1, "notarize": [3], "finalize": [], "nullify": [0, 1, 2], "certificates": ["nullify"]},
-        {"epoch": 0, "view": 2, "notarize": [], "finalize": [], "nullify": [], "certificates": []},
+        {
+            "epoch": 0,
+            "view": 1,
+            "notarize": [3],
+            "finalize": [],
+            "nullify": [0, 1, 2],
+            "certificates": ["nullify"],
+            "abstention": "rejected the proposal",
+            "is_objection": True,
+            "waiting": None,
+        },
+        {
+            "epoch": 0,
+            "view": 2,
+            "notarize": [],
+            "finalize": [],
+            "nullify": [],
+            "certificates": [],
+            "abstention": None,
+            "is_objection": False,
+            "waiting": "awaits a proposal",
+        },
     ]
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.ordering.consensus.voting_rules import Reject, check_cut
+from sequencer.ordering.consensus.voting_rules import Accept, check_cut
 from sequencer.protocol.chain.batch import BatchHeader, compute_payload_hash
 from sequencer.protocol.chain.block import BlockHeader, is_valid_cut
 from sequencer.protocol.chain.evidence import (
@@ -216,4 +216,4 @@ def test_evidence_relabelled_as_another_offence_is_rejected() -> None:
 def test_V5_X7_evidence_and_voting_rules_agree_on_cut_validity(position: int, digest: bytes) -> None:
     parent: BlockHeader = replace(VALIDATORS.root, cut=(Tip(4, A), *VALIDATORS.root.cut[1:]))
     cut = (Tip(position, digest), *parent.cut[1:])
-    assert is_valid_cut(cut, parent.cut, 4) is (check_cut(cut, parent.cut, 4) != Reject("V5"))
+    assert is_valid_cut(cut, parent.cut, 4) is isinstance(check_cut(cut, parent.cut, 4), Accept)

@@ -10,7 +10,7 @@ const BLOCK_WIDTH = 62;
 const GAP_WIDTH = 32;
 const BUNDLES_PER_BLOCK = 3;
 const VOTE_SIZE = 15;
-const SHOWN_VIEWS = 16;
+export const SHOWN_VIEWS = 16;
 /** A validator can cast two kinds of vote in a view. The later one in this list determines the colour. */
 const VOTE_KINDS = ["notarize", "finalize", "nullify"];
 
@@ -88,7 +88,8 @@ export function drawVotes({ status, views, blocks, committee }, { index, name })
     const leader = schedule[view % schedule.length];
     const kinds = VOTE_KINDS.filter((kind) => votes?.[kind].includes(index));
     const summary = `View ${view}, led by ${validators[leader].name}. Quorums: ${votes?.certificates.join(", ") || "none"}.`;
-    const title = svg("title", {}, `${summary} Votes of ${name}: ${kinds.join(", ") || "none"}.`);
+    const abstention = votes?.abstention ? ` ${status.name} ${votes.abstention}.` : "";
+    const title = svg("title", {}, `${summary} Votes of ${name}: ${kinds.join(", ") || "none"}.${abstention}`);
     const cell = svg("rect", { class: `vote ${kinds.at(-1) ?? "absent"}`, x, width: size, height: size, rx: 3 }, title);
     const dot = leader === index && svg("circle", { class: "leader", cx: x + size / 2, cy: size / 2, r: 2.5 });
     parts.push(svg("a", { href: height ? searchUrl(height) : false, tabindex: -1 }, cell, dot));

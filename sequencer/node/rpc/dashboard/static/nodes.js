@@ -2,7 +2,7 @@
 // node's own dashboard knows only which of the others it is connected to.
 
 import { hasControls, makeNodeButtons } from "./controls.js";
-import { drawVotes } from "./diagrams.js";
+import { drawVotes, SHOWN_VIEWS } from "./diagrams.js";
 import { code, formatNumber, html, render, statusLabel, table } from "./dom.js";
 import { describeStake } from "./staking.js";
 
@@ -56,7 +56,7 @@ export function renderNodes(chain, error) {
   const headings = ["Node", "State", "Height", "Votes by view", "Gossip in / out", ...(hasControls ? ["Faults", "Actions"] : [])];
   render("nodes", table(headings, nodes.map((node) => makeRow(chain, node))));
   const problems = nodes.flatMap(({ name, status }) => Object.entries(status?.problems ?? {}).map(([kind, text]) => [`${name}: `, code(kind), ` ${text}`]));
-  render("problems", [...listNetworkProblems(known), ...problems].map((problem) => html("li", {}, problem)));
+  render("problems", [...listNetworkProblems(known), ...listObjections(known), ...problems].map((problem) => html("li", {}, problem)));
 }
 
 function makeRow(chain, node) {
@@ -72,6 +72,17 @@ function makeRow(chain, node) {
   ];
   if (!hasControls) return cells;
   return [...cells, faults && html("span", { class: "fault", title: faults }, faults), state && makeNodeButtons(node, chain.cluster.nodes.length > 1)];
+}
+
+/** Lists the latest objection of the page's node to each leader, among the shown views that were nullified. */
+function listObjections({ status, views, committee }) {
+  const byLeader = new Map();
+  for (const { view, abstention, certificates, is_objection: isObjection } of views) {
+    if (!isObjection || !certificates.includes("nullify") || view <= status.view - SHOWN_VIEWS) continue;
+    const leader = committee.leader_schedule[view % committee.leader_schedule.length];
+    byLeader.set(leader, `In view ${view}, ${status.name} ${abstention}.`);
+  }
+  return [...byLeader.values()];
 }
 
 function listNetworkProblems({ status, cluster }) {
