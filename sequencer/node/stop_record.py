@@ -17,7 +17,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 from structlog.typing import FilteringBoundLogger
 
-from sequencer.protocol.errors import InvariantViolation, LocalError, MissingEngineError, StoreError
+from sequencer.protocol.errors import InvariantViolation, LocalError, MissingEngineError, SequencerError, StoreError
 
 STOP_FILE = "last_stop"
 
@@ -76,9 +76,9 @@ class StopRecord(Collector):
             else:
                 error = unwrap_exception_group(failures)
                 cause = next((cause for kind, cause in _CAUSES if isinstance(error, kind)), StopCause.CRASH)
-                self._log.error(
-                    "stopped", cause=cause.value, reason=repr(error) if cause is StopCause.CRASH else str(error)
-                )
+                reason = repr(error) if cause is StopCause.CRASH else str(error)
+                check = error.check if isinstance(error, SequencerError) else ""
+                self._log.error("stopped", cause=cause.value, reason=reason, check=check)
             self._write(cause)
             raise
 

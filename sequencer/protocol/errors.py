@@ -84,4 +84,8 @@ class DamagedStateError(StoreError):
 
 
 class InvariantViolation(SequencerError):
-    """The node's own state violates a protocol rule. The node must stop signing and shut down."""
+    """The node's own state violates a protocol rule. The node must stop signing and shut down.
+
+    `check` is "agreement" if the node has found a fork, or a conflict with what it has signed before. It is "atomicity"
+    if the node cannot apply a committed bundle.
+    """

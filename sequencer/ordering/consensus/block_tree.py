@@ -101,11 +101,14 @@ class BlockTree:
             raise InvariantViolation(f"finalized block {digest.hex()} has an unknown ancestor")
         if not chain:
             if digest not in self._finalized and header.height >= self._lowest_height:
-                raise InvariantViolation(f"finalized block {digest.hex()} conflicts with the finalized chain")
+                raise InvariantViolation(
+                    f"finalized block {digest.hex()} conflicts with the finalized chain", check="agreement"
+                )
             return ()
         if header.digest != self.head.digest:
             raise InvariantViolation(
-                f"finalized block {digest.hex()} does not descend from the head {self.head.digest.hex()}"
+                f"finalized block {digest.hex()} does not descend from the head {self.head.digest.hex()}",
+                check="agreement",
             )
         chain.reverse()
         for newer in chain:

@@ -75,6 +75,17 @@ class Latency(NamedTuple):
     seconds: float
 
 
+class Diagnosis(NamedTuple):
+    """What the nodes were doing when a failure was noticed."""
+
+    summary: str
+    """A sentence that says whether consensus was advancing."""
+    details: Sequence[str] = ()
+    """Sentences about single nodes."""
+    stalled_view: tuple[int, int] | None = None
+    """The epoch and the view that the summary names, or None if it names none."""
+
+
 @dataclass(slots=True)
 class Report:
     """A run, and why it failed if it did. The parts that a tool cannot know stay empty."""
@@ -84,6 +95,7 @@ class Report:
     nodes: Sequence[NodeHistory] = ()
     findings: Sequence[Finding] = ()
     """The reasons for which the run failed. The other fields explain the first."""
+    diagnosis: Diagnosis | None = None
     cause: str = ""
     """Why the bundle is shown, if the first finding does not name it."""
     bundles: list[BundleHistory] = field(default_factory=list)
@@ -103,6 +115,9 @@ class Report:
         for finding in self.findings:
             first.setdefault(finding.rule, finding)
         lines = list(map(str, first.values()))[:MAX_FINDINGS_PRINTED]
+        if self.diagnosis is not None:
+            lines.append(self.diagnosis.summary)
+            lines += [f"  {detail}" for detail in self.diagnosis.details]
         lines += [self.cause] * bool(self.cause)
         for bundle in self.bundles:
             lines.append(f"This is the history of bundle {bundle.id}:")

@@ -40,6 +40,9 @@ def render_page(report: Report) -> str:
 
 
 def _list_sections(report: Report) -> Iterator[tuple[str, str, str]]:
+    if (diagnosis := report.diagnosis) is not None:
+        details = "".join(f"<li>{escape(detail)}</li>" for detail in diagnosis.details)
+        yield "diagnosis", "When the failure was noticed", f"<p>{escape(diagnosis.summary)}</p><ul>{details}</ul>"
     if report.bundles:
         histories = "".join(map(_render_history, report.bundles))
         yield "bundle", "Bundles", f"<p>{escape(report.cause)}</p>{histories}"

@@ -363,6 +363,7 @@ def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, p
     expect(page.locator("#nodes")).to_contain_text("partition val0 | val1")
     expect(page.locator("#health")).to_contain_text("Stalled")
     expect(page.locator("#problems")).to_contain_text("only 1 of 2 validators are reachable")
+    expect(page.locator("#problems")).to_contain_text("awaits nullify votes from val")
     expect(page.locator("#nodes .vote.nullify").first).to_be_visible()  # No certificate contains this vote.
     page.get_by_role("button", name="Heal").click()
     expect(page.locator("#health")).to_contain_text("Live")

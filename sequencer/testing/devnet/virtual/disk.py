@@ -20,7 +20,7 @@ from typing import NamedTuple, TypeAlias
 
 from sequencer.node.logs import EVENT_LOG_FILE
 from sequencer.node.store.block_store import INDEX_FILE
-from sequencer.testing.devnet.process import LOG_FILE
+from sequencer.testing.devnet.node_output import LOG_FILE
 
 SECTOR_BYTES = 512
 TAIL_BYTES = 4_096

@@ -1,0 +1,63 @@
+"""Read the standard error of a node, which mixes plain lines with its warnings and errors as JSON.
+
+The file lasts across restarts, so it also tells of a node that is dead or that has been started again.
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
+
+LOG_FILE = "node.log"
+LIMITS_PREFIX = "The limits of this run are "
+LAST_LINES = 3
+
+
+class SafetyFailure(NamedTuple):
+    """A broken safety rule that a node has reported."""
+
+    invariant: Literal["agreement", "atomicity"]
+    detail: str
+
+
+def find_safety_failure(name: str, home: Path) -> SafetyFailure | None:
+    """Return a node's first alarm or stop for a broken safety rule, or None if it has had neither."""
+    for line in _read_lines(home):
+        match _parse_event(line):
+            case {"event": "alarm", "reason": reason}:
+                return SafetyFailure("agreement", f"{name} raised an alarm: {reason}")
+            case {"event": "stopped", "check": "agreement" | "atomicity" as invariant, "reason": reason}:
+                return SafetyFailure(invariant, f"{name} stopped for a broken safety rule: {reason}")
+            case _:
+                pass
+    return None
+
+
+def read_last_output(home: Path) -> str:
+    """Return a node's last plain lines as one. They include the error with which it has exited."""
+    lines = [line for line in _read_lines(home) if not _parse_event(line) and not line.startswith(LIMITS_PREFIX)]
+    return " | ".join(lines[-LAST_LINES:]) or "it printed no error"
+
+
+def read_small_limits(home: Path) -> str | None:
+    """Return the limits that a node in virtual time has drawn at its latest start, or None if it has drawn none."""
+    for line in reversed(_read_lines(home)):
+        if line.startswith(LIMITS_PREFIX):
+            return line.removeprefix(LIMITS_PREFIX).removesuffix(".")
+    return None
+
+
+def _read_lines(home: Path) -> list[str]:
+    try:
+        return (home / LOG_FILE).read_text(errors="replace").strip().splitlines()
+    except FileNotFoundError:
+        return []
+
+
+def _parse_event(line: str) -> dict[str, Any]:
+    try:
+        event = json.loads(line)
+    except ValueError:
+        return {}
+    return event if isinstance(event, dict) else {}
