@@ -58,13 +58,18 @@ class Replay:
         self._state: dict[Key, Value] = {}
         self._users: defaultdict[Key, list[ModelBundle]] = defaultdict(list)
         """The bundles that name each key, in log order."""
+        self._unknown_keys: set[Key] = set()
+        """The keys of the bundles from the first wrong outcome on."""
         ordered = [bundle for bundle in bundles if bundle.id in chain.positions]
         for bundle in sorted(ordered, key=lambda bundle: chain.positions[bundle.id]):
-            if self.violation is not None or chain.positions[bundle.id].height > height:
+            if chain.positions[bundle.id].height > height:
                 break
-            self._replay(bundle)
+            if self.violation is None:
+                self._replay(bundle)
             for key in bundle.keys:
                 self._users[key].append(bundle)
+            if self.violation is not None:
+                self._unknown_keys.update(bundle.keys)
 
     def _get_decision(self, bundle_id: str) -> ObservedDecision | None:
         decision = self._chain.decisions.get(bundle_id)
@@ -160,16 +165,18 @@ class Replay:
         return sorted(ids, key=self._chain.positions.__getitem__)[-MAX_EARLIER_BUNDLES:]
 
     def check(self, sample: Sample) -> Iterator[Violation]:
-        """Yield the first wrong outcome, or else each key in which a sample of the same height differs."""
-        if self.violation is not None:
-            yield self.violation
-            return
-        reported: set[Key] = set()
+        """Yield each key in which a sample of the same height differs, and then the first wrong outcome.
+
+        Such a key belongs to a bundle before that outcome, which it may have caused.
+        """
+        differences: dict[Key, Violation] = {}
         for bundle in self._bundles:
             for key, expected, actual in self._compare(bundle, sample):
-                if expected != actual and key not in reported:
-                    reported.add(key)
-                    yield self._describe_difference(bundle, key, sample, expected=expected, actual=actual)
+                if expected != actual and key not in self._unknown_keys:
+                    differences[key] = self._describe_difference(bundle, key, sample, expected=expected, actual=actual)
+        yield from sorted(differences.values(), key=lambda violation: len(violation.bundles))  # The simplest is first.
+        if self.violation is not None:
+            yield self.violation
 
     def _compare(self, bundle: ModelBundle, sample: Sample) -> Iterator[tuple[Key, str, str]]:
         """Yield each key of a bundle that the sample shows, with its expected and its actual value."""

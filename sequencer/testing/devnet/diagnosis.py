@@ -6,17 +6,21 @@ once, and takes the time of the latest block from the recorded heights instead o
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from sequencer.api.health import Problem
 from sequencer.testing.devnet.node_output import read_small_limits
-from sequencer.testing.reports.model import Diagnosis, Report
+from sequencer.testing.reports.model import Diagnosis, ObservedMessage, Report
 from sequencer.testing.rpc import CallError, call
+
+if TYPE_CHECKING:
+    from sequencer.testing.messages import MessageRecord
 
 STALL_SECONDS = 1.5
 """A chain or a node counts as stalled or lagging after this time, which is three idle blocks by default."""
@@ -39,14 +43,18 @@ class _Node:
         return self.views[-1]["epoch"], self.views[-1]["view"]
 
 
-def diagnose(listing: Sequence[Mapping[str, Any]], timeline: Report, homes: Path) -> Diagnosis:
+def diagnose(
+    listing: Sequence[Mapping[str, Any]], timeline: Report, *, homes: Path, record: MessageRecord | None
+) -> Diagnosis:
     """Describe the present state of a devnet.
 
     Args:
         listing: The entries of `fault_list` for the nodes whose answers can be trusted.
         timeline: A report with the heights of the nodes up to now.
         homes: The directory that contains their homes.
+        record: The messages between the nodes, which only a devnet in virtual time has.
     """
+    started_at = time.monotonic() - timeline.seconds
     with ThreadPoolExecutor(max(1, len(listing)), "diagnosis") as pool:
         nodes = list(pool.map(_query, listing))
     names = {node.name for node in nodes}
@@ -82,7 +90,29 @@ def diagnose(listing: Sequence[Mapping[str, Any]], timeline: Report, homes: Path
     summary += f". Consensus is in view {view} of epoch {epoch}"
     if final_views := [entry["view"] for entry in stalled.views if "finalize" in entry["certificates"]]:
         summary += f", and the latest final view is {final_views[-1]}"
-    return Diagnosis(f"{summary}.", details, stalled_view=(epoch, view))
+    diagnosis = Diagnosis(f"{summary}.", details, stalled_view=(epoch, view))
+    if record is None:
+        return diagnosis
+    if not record.list_for_diagram(epoch, view):  # The view has only just begun.
+        view -= 1
+    messages = record.list_for_diagram(epoch, view, started_at)
+    undelivered = _list_undelivered(messages, {node.name for node in validators}, view)
+    return diagnosis._replace(details=[*details, *undelivered], view=f"view {view} of epoch {epoch}", messages=messages)
+
+
+def _list_undelivered(messages: Sequence[ObservedMessage], validators: set[str], view: int) -> list[str]:
+    """Name the votes and proposals that some running validator has not received in any copy."""
+    receivers: dict[tuple[str, str], set[str]] = {}
+    for message in messages:
+        kind = message.label.split()[0]
+        if kind in ("proposal", "notarize", "nullify", "finalize"):
+            noun = kind if kind == "proposal" else f"{kind} vote"
+            receivers.setdefault((message.sender, noun), set()).update(message.arrivals)
+    return [
+        f"The {noun} from {sender} in view {view} has not reached {', '.join(sorted(missing))}."
+        for (sender, noun), reached in receivers.items()
+        if (missing := validators - reached - {sender})
+    ]
 
 
 def _query(entry: Mapping[str, Any]) -> _Node:

@@ -116,6 +116,7 @@ class MessageFault:
         where: Predicate | None,
         nodes: Sequence[str],
         controller: FaultController,
+        diagnose: Callable[[Exception], object],
     ) -> None:
         if where is not None and not callable(where):
             raise DevnetError(f"where: expected a function of a message and its receiver, got {where!r}", "usage")
@@ -127,6 +128,7 @@ class MessageFault:
         self._selection = selection
         self._where = where
         self._controller = controller
+        self._diagnose = diagnose
         self._first: Message | None = None
         self._held: list[Delivery] = []
         self._held_bytes = 0
@@ -145,6 +147,8 @@ class MessageFault:
         return self
 
     def __exit__(self, error_type: type[BaseException] | None, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, Exception):
+            self._diagnose(error)  # The report must show the nodes while the messages are still missing.
         self.release()
 
     def wait_for_message(self, max_seconds: float = 60.0) -> Message:

@@ -84,6 +84,9 @@ class Diagnosis(NamedTuple):
     """Sentences about single nodes."""
     stalled_view: tuple[int, int] | None = None
     """The epoch and the view that the summary names, or None if it names none."""
+    view: str = ""
+    messages: Sequence[ObservedMessage] = ()
+    """The last messages of a stalled chain, and a phrase for their view."""
 
 
 @dataclass(slots=True)
@@ -108,6 +111,13 @@ class Report:
     """Sentences about the run and how to repeat it."""
     counts: Mapping[str, int] = field(default_factory=dict)
     latencies: Sequence[Latency] = ()
+
+    def add_diagnosis(self, diagnosis: Diagnosis | None) -> None:
+        """Include a diagnosis, and show its messages in the diagram."""
+        self.diagnosis = diagnosis
+        if diagnosis is not None:
+            self.view = diagnosis.view
+            self.messages = diagnosis.messages
 
     def summarize(self) -> str:
         """Return a few sentences for a terminal, with one finding for each rule."""

@@ -55,7 +55,7 @@ def _list_sections(report: Report) -> Iterator[tuple[str, str, str]]:
         table = _render_table(("Fault", "Start", "End", "Kind"), rows) if rows else ""
         yield "nodes", "Nodes", legend + draw_nodes(report, faults) + table
     if report.messages:
-        legend = "A dot is the sender. An arrow is a correct validator that received the message, after this many ms."
+        legend = "A dot is the sender. An arrow is a validator that received the message, after this many ms."
         legend += f" Only the first {MAX_MESSAGES} messages are shown." * (len(report.messages) > MAX_MESSAGES)
         yield "messages", f"Messages of {report.view}", f"<p>{legend}</p>{draw_messages(report)}"
     if report.counts:

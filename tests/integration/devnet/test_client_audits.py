@@ -80,15 +80,16 @@ def test_audits_pass_on_a_correct_devnet_and_call_every_method_that_is_not_exemp
 
     exempt = {method for names in UNAUDITED_METHODS.values() for method in names.split()}
     monkeypatch.setattr(RpcDispatcher, "invoke", record)
-    with Checker(devnet, rate=2) as checker, ClientAudits(devnet, checker, seed=1, archive="val0") as audits:
-        for number in range(MAX_AUDITS):
-            trio.run(pass_virtual_time, AUDIT_PERIOD_SECONDS)
-            audits.run()
-            if number and not list_missing():
-                break
+    with Checker(devnet, rate=2) as checker:
+        with ClientAudits(devnet, checker, seed=1, archive="val0") as audits:
+            for number in range(MAX_AUDITS):
+                trio.run(pass_virtual_time, AUDIT_PERIOD_SECONDS)
+                audits.run()
+                if number and not list_missing():
+                    break
+        assert devnet.unchecked == []
     assert list_missing() == set()
     assert exempt <= served
-    assert devnet.unchecked == []
 
 
 def test_audits_report_bugs_in_the_archive_the_ethereum_methods_and_the_sdk(

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 import pytest
+import trio
 
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.replica.attestation.speculation import Speculation
 from sequencer.testing import Checker, Devnet, ViolationError
+from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.release
 ROLLUPS = "alpha,gamma:transfer:executors=1,delta:transfer:executors=1"
@@ -18,7 +19,7 @@ LOAD_SECONDS = 6
 
 def run_checker(rollups: str = ROLLUPS) -> None:
     with Devnet(1, rollups, time="virtual", seed=1) as devnet, Checker(devnet, recovery_seconds=15):
-        time.sleep(LOAD_SECONDS)
+        trio.run(pass_virtual_time, LOAD_SECONDS)
 
 
 def test_summary_counts_what_has_occurred_and_disclaims_the_rest(capsys: pytest.CaptureFixture[str]) -> None:

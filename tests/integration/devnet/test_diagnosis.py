@@ -53,7 +53,10 @@ def test_lost_broadcasts_are_reported_as_missing_votes_of_a_running_validator(mo
                 return
 
     monkeypatch.setattr(Libp2pNetwork, "broadcast", stop_at_first_missing_peer)
-    for text in stall_without_val1():
+    summary, page = stall_without_val1()
+    assert '<g class="message">' in page
+    for text in (summary, page):
+        assert re.search(r"The nullify vote from val0 in view \d+ has not reached val2, val3", text)
         assert re.search(r"Consensus is in view \d+ of epoch 0", text)
         assert "val1 is dead" in text
         assert re.search(r"val[23], in view [^.]* awaits nullify votes from val0, val1", text)

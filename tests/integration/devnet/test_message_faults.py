@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
 from sequencer.node.store.vote_log import read_records
 from sequencer.protocol.host.recovery import RecordKind
-from sequencer.testing import Checker, Devnet, DevnetError, Message, ViolationError
+from sequencer.testing import Checker, Devnet, DevnetError, Message, ViolationError, wait_until
 from sequencer.testing.chaos import vote_audit
+from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.release
 
@@ -69,7 +70,7 @@ def test_guarantees_hold_after_messages_were_missing_across_the_end_of_an_epoch(
 ) -> None:
     with make_devnet("--epoch-seconds", "3") as devnet, Checker(devnet, rate=2):
         getattr(devnet, verb)(*kinds)
-        time.sleep(4)
+        trio.run(pass_virtual_time, 4)
 
 
 def test_others_owe_progress_while_one_validator_gets_no_messages(capsys: pytest.CaptureFixture[str]) -> None:
@@ -88,6 +89,12 @@ def test_R1_vote_that_was_sent_but_is_not_in_the_vote_log_violates_agreement(mon
     monkeypatch.setattr(vote_audit, "read_records", read_without_finalize_votes)
     with make_devnet() as devnet, pytest.raises(ViolationError, match="vote log lacks: FINALIZE"), Checker(devnet):
         pass
+
+
+def test_report_of_a_stall_shows_the_messages_as_they_were_before_their_release() -> None:
+    with pytest.raises(TimeoutError) as raised, make_devnet() as devnet, devnet.hold("notarize", "nullify"):
+        wait_until(lambda: False, 5, "nothing")
+    assert "has not reached val1, val2, val3" in raised.value.__notes__[0]
 
 
 def test_fault_that_matches_nothing_fails_the_run() -> None:

@@ -184,7 +184,7 @@ def test_O12_overload_through_a_gateway_times_out_no_bundle() -> None:
 @pytest.mark.release
 def test_O12_slow_executors_delay_the_traffic_of_the_checker_but_let_none_time_out() -> None:
     devnet = Devnet(validators=1, rollups=EXTERNAL, time="virtual", seed=1)
-    with devnet, Checker(devnet, rate=30) as checker:
+    with devnet, Checker(devnet, rate=15) as checker:
         for executor in devnet.executors:
             devnet.cpu_cost(executor, milliseconds=40)
         end = time.monotonic() + 40

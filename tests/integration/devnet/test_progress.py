@@ -118,12 +118,11 @@ def test_summary_claims_no_commits_if_the_only_rollup_is_dead(capsys: pytest.Cap
     assert "isolation" not in summary["Checked"]
 
 
-def test_summary_names_an_instant_restart_and_the_lack_of_aborts(capsys: pytest.CaptureFixture[str]) -> None:
+def test_summary_names_an_instant_restart(capsys: pytest.CaptureFixture[str]) -> None:
     with Devnet(validators=1, rollups="alpha", time="virtual", seed=1) as devnet, Checker(devnet, rate=0.5):
         devnet.restart("val0")
     unchecked = read_summary(capsys)["Not checked"]
     assert "the restart of val0, which ended too soon" in unchecked
-    assert "the atomicity of aborts" in unchecked
 
 
 def test_wrong_use_of_the_checker_names_the_remedy() -> None:

@@ -47,7 +47,7 @@ def test_violation_keeps_the_logs_and_names_the_node_the_bundle_and_the_faults(f
         devnet.delay("val0", 7)
         while not checker.violations:
             checker.wait_for_commits()
-    for pattern in ("Atomicity failed on val0", r"Block \d+ aborted it", "on alpha should be absent, but is present"):
+    for pattern in ("Atomicity failed on val0", r"Block \d+ aborted it", "on alpha should be absent, but is 1"):
         assert re.search(pattern, str(raised.value))
     assert list(failures.iterdir()) == [devnet.directory]
     assert (devnet.directory / "home/val0/node.log").exists()
