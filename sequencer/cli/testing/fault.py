@@ -63,9 +63,15 @@ def partition(
 
 
 @app.command(context_settings=_NUMERIC)
-def delay(node: Node, milliseconds: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
-    """Delay everything that a node sends to its peers."""
-    _run("delay", ready_file, as_json, node=node, milliseconds=milliseconds)
+def delay(
+    node: Node,
+    milliseconds: float,
+    to: Annotated[str | None, Option(metavar="NODE", help="Delay only what it sends to this node.")] = None,
+    ready_file: ReadyFile = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Delay what a node sends to its peers."""
+    _run("delay", ready_file, as_json, node=node, milliseconds=milliseconds, to=to)
 
 
 @app.command(context_settings=_NUMERIC)
@@ -76,7 +82,7 @@ def loss(node: Node, fraction: float, ready_file: ReadyFile = None, as_json: Jso
 
 @app.command(context_settings=_NUMERIC)
 def bandwidth(node: Node, bytes_per_second: int, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
-    """Limit the rate at which a node sends. 0 removes the limit."""
+    """Limit the rate at which a node sends and receives. 0 removes the limit."""
     _run("bandwidth", ready_file, as_json, node=node, bytes_per_second=bytes_per_second)
 
 

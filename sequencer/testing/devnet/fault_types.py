@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Literal, TypeAlias
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 FaultKind: TypeAlias = Literal[
     "kill",
@@ -38,6 +38,8 @@ class Fault(Struct, frozen=True, omit_defaults=True):
     nodes: tuple[str, ...]
     groups: tuple[tuple[str, ...], ...] = ()
     one_way: bool | None = None
+    to: str | None = None
+    """The receiver, if a delay affects only one link."""
     milliseconds: float | None = None
     fraction: float | None = None
     bytes_per_second: int | None = None
@@ -64,14 +66,22 @@ class NodeFaults(Struct, frozen=True):
     delay_seconds: float = 0.0
     loss: float = 0.0
     bytes_per_second: int = 0
-    """0 means unlimited."""
+    """The limit for each direction. 0 means unlimited."""
     clock_skew_seconds: float = 0.0
     cpu_cost_seconds: float = 0.0
     """The processor time for each unit of work, which `Devnet.cpu_cost` defines."""
     has_disk_errors: bool = False
     has_stalled_writes: bool = False
-    inbound: tuple[tuple[frozenset[str], NodeFaults], ...] = ()
-    """The peer ids and the link faults of users' nodes, which this node applies to what it receives from them."""
+    link_delay_seconds: dict[str, float] = field(default_factory=dict)
+    """The delays of single links by the receiver's peer ids, which add to `delay_seconds`."""
+    user_nodes: tuple[tuple[frozenset[str], NodeFaults], ...] = ()
+    """The peer ids and the link faults of users' nodes, which this node applies to its connections with them."""
+
+    def get_delay_seconds(self, peer_id: str) -> float:
+        """Return the delay of what the node sends to a peer, which is infinite during a partition."""
+        if peer_id in self.unreachable_peer_ids:
+            return math.inf
+        return self.delay_seconds + self.link_delay_seconds.get(peer_id, 0.0)
 
 
 def get_node_faults(
@@ -80,30 +90,37 @@ def get_node_faults(
     """Combine the faults that affect a node. `peer_ids` has the ids of each node's hosts."""
     own = [fault for fault in faults if name in fault.nodes]
     unreachable = {other for fault in own for other in fault.list_unreachable(name)}
+    delays = {fault.to: (fault.milliseconds or 0) / 1000 for fault in own if fault.kind == "delay"}
     return NodeFaults(
         unreachable_peer_ids=frozenset(peer_id for other in unreachable for peer_id in peer_ids[other]),
-        delay_seconds=sum(fault.milliseconds or 0 for fault in own if fault.kind == "delay") / 1000,
+        delay_seconds=delays.get(None, 0.0),
+        link_delay_seconds={peer_id: delays[other] for other in delays if other for peer_id in peer_ids[other]},
         loss=sum(fault.fraction or 0 for fault in own),
         bytes_per_second=sum(fault.bytes_per_second or 0 for fault in own),
         clock_skew_seconds=sum(fault.seconds or 0 for fault in own),
         cpu_cost_seconds=sum(fault.milliseconds or 0 for fault in own if fault.kind == "cpu_cost") / 1000,
         has_disk_errors=any(fault.kind == "disk_errors" for fault in own),
         has_stalled_writes=any(fault.kind == "stall_writes" for fault in own),
-        inbound=tuple(_get_inbound_faults(sender, name, faults, peer_ids) for sender in user_nodes),
+        user_nodes=tuple(_get_user_node_faults(user_node, name, faults, peer_ids) for user_node in user_nodes),
     )
 
 
-def _get_inbound_faults(
-    sender: str, receiver: str, faults: Sequence[Fault], peer_ids: Mapping[str, Iterable[str]]
+def _get_user_node_faults(
+    user_node: str, peer: str, faults: Sequence[Fault], peer_ids: Mapping[str, Iterable[str]]
 ) -> tuple[frozenset[str], NodeFaults]:
-    """Return a sender's peer ids, and the faults that a receiver applies to traffic from it.
+    """Return the peer ids of a user's node, and the faults that one of its peers applies on its behalf.
 
-    The receivers cannot share the sender's bandwidth, so each gets an equal part.
+    The peers cannot share its bandwidth, so each gets an equal part.
     """
-    own = get_node_faults(sender, faults, peer_ids)
-    ids = frozenset(peer_ids[sender])
-    blocked = frozenset() if own.unreachable_peer_ids.isdisjoint(peer_ids[receiver]) else ids
-    return ids, NodeFaults(blocked, own.delay_seconds, own.loss, math.ceil(own.bytes_per_second / (len(peer_ids) - 1)))
+    own = get_node_faults(user_node, faults, peer_ids)
+    ids = frozenset(peer_ids[user_node])
+    peer_id = min(peer_ids[peer])
+    return ids, NodeFaults(
+        unreachable_peer_ids=ids if peer_id in own.unreachable_peer_ids else frozenset(),
+        delay_seconds=own.delay_seconds + own.link_delay_seconds.get(peer_id, 0.0),
+        loss=own.loss,
+        bytes_per_second=math.ceil(own.bytes_per_second / (len(peer_ids) - 1)),
+    )
 
 
 class ProviderFaults(Struct, frozen=True):
@@ -141,5 +158,7 @@ def describe_fault(fault: Mapping[str, Any]) -> str:
         return f"{fault['kind']} {fault['messages']}"
     separator = " -/-> " if fault.get("one_way") else " | "
     nodes = separator.join(",".join(group) for group in fault.get("groups") or [fault["nodes"]])
+    if fault.get("to"):
+        nodes += f" -> {fault['to']}"
     values = (f"{key}={value:.12g}" for key, value in fault.items() if type(value) in (int, float))
     return " ".join(filter(None, (fault["kind"], nodes, *values, fault.get("method"))))

@@ -80,6 +80,7 @@ def test_paused_node_does_not_respond_and_gets_the_faults_that_it_missed(pair: D
     [
         pytest.param(lambda devnet: devnet.partition("val0", "full0", one_way=True), id="one_way"),
         pytest.param(lambda devnet: devnet.delay("val0", 60_000), id="delay"),
+        pytest.param(lambda devnet: devnet.delay("val0", 60_000, to="full0"), id="link_delay"),
         pytest.param(lambda devnet: devnet.loss("val0", 1), id="loss"),
         pytest.param(lambda devnet: devnet.bandwidth("val0", 10), id="bandwidth"),
     ],
@@ -93,6 +94,17 @@ def test_network_fault_keeps_blocks_from_a_follower_until_healed(
     assert pair.get_height("full0") <= height + 1  # The validator may have sent a block before it executed it.
     pair.heal()
     pair.wait_for_height(["full0"], height + LAG_BLOCKS)
+
+
+def test_delay_of_a_link_is_listed_replaced_and_removed_apart_from_that_of_its_sender(pair: Devnet) -> None:
+    pair.delay("val0", 1)
+    pair.delay("val0", 2, to="full0")
+    assert main(["fault", "delay", "val0", "3", "--to", "full0", "--ready-file", f"{pair.directory}/ready.json"]) == 0
+    node_delay = {"kind": "delay", "nodes": ["val0"], "milliseconds": 1}
+    assert pair.faults == [node_delay, {"kind": "delay", "nodes": ["val0"], "to": "full0", "milliseconds": 3}]
+    assert "delay val0 -> full0 milliseconds=3" in [span.label for span in pair.make_report().nodes[0].faults]
+    pair.delay("val0", 0, to="full0")
+    assert pair.faults == [node_delay]
 
 
 def test_command_injects_a_fault_and_the_devnet_prints_it(pair: Devnet, capsys: pytest.CaptureFixture[str]) -> None:
@@ -112,6 +124,8 @@ def test_command_injects_a_fault_and_the_devnet_prints_it(pair: Devnet, capsys: 
         ("fault_loss", {"node": "val0", "fraction": 5}, "params.fraction"),
         ("fault_delay", {"node": "val0"}, "milliseconds"),
         ("fault_delay", {"node": "val0", "milliseconds": float("nan")}, "milliseconds"),
+        ("fault_delay", {"node": "val0", "milliseconds": 1, "to": "val0"}, "to: "),
+        ("fault_delay", {"node": "val0", "milliseconds": 1, "to": "val9"}, "to: "),
         ("fault_partition", {"groups": [["val0"], ["val0"]]}, "groups"),
         ("fault_partition", {"groups": [["val0", "full0"]]}, "groups"),
         ("fault_explode", {}, "method"),

@@ -69,7 +69,10 @@ class FaultController:
         for node in sorted(set(fault.nodes).intersection(self._user_nodes)):
             if fault.kind in ("clock_skew", "disk_errors", "stall_writes"):
                 raise DevnetError(f"node: {node} runs your command, so only process and link faults apply", "usage")
-            affected = fault.list_unreachable(node) if fault.groups else self._names
+            if fault.groups:
+                affected = fault.list_unreachable(node)
+            else:
+                affected = self._names if fault.to is None else [fault.to]
             if other := next((name for name in self._user_nodes if name != node and name in affected), None):
                 raise DevnetError(
                     f"node: no fault can reach the link between your {node} and {other}; use one --node", "usage"
@@ -176,9 +179,13 @@ class FaultController:
             await self._update_nodes()
 
     async def degrade(self, fault: Fault) -> None:
-        """Replace one node's fault of the same kind. An amount of 0 removes it."""
+        """Replace the fault of the same kind on one node or link. An amount of 0 removes it."""
         (node,) = fault.nodes
         child = self._children[self._find(node)]
+        if fault.to is not None:
+            self._find(fault.to, "to")
+        if fault.to == node:
+            raise DevnetError(f"to: {node} has no link to itself; name another node", "usage")
         if fault.kind == "cpu_cost" and child.pid:
             message = 'cpu_cost: a real process runs at the speed of this machine; use Devnet(time="virtual")'
             raise DevnetError(message, "needs_virtual_time")
@@ -188,7 +195,7 @@ class FaultController:
         async with self._lock:
             self._add(fault)
             if 0 in (fault.milliseconds, fault.fraction, fault.bytes_per_second, fault.seconds):
-                self._remove(fault.kind, node)
+                self._remove(fault.kind, node, to=fault.to)
             await self._update_nodes()
 
     async def degrade_l1(self, fault: Fault, is_active: bool = True) -> None:
@@ -276,12 +283,12 @@ class FaultController:
         return get_node_faults(node, self.faults, peer_ids, self._user_nodes)
 
     def _add(self, fault: Fault) -> None:
-        self._remove(fault.kind, *fault.nodes)
+        self._remove(fault.kind, *fault.nodes, to=fault.to)
         self.faults.append(fault)
         self._report(to_json(fault))
 
-    def _remove(self, kind: str, node: str) -> None:
-        self.faults[:] = [fault for fault in self.faults if (fault.kind, fault.nodes) != (kind, (node,))]
+    def _remove(self, kind: str, node: str, *, to: str | None = None) -> None:
+        self.faults[:] = [fault for fault in self.faults if (fault.kind, fault.nodes, fault.to) != (kind, (node,), to)]
 
     def _find(self, node: str, field: str = "node") -> int:
         if node not in self._names:

@@ -39,6 +39,7 @@ class _Partition(StrictStruct, frozen=True):
 
 class _Delay(_Node, frozen=True):
     milliseconds: Annotated[float, Meta(ge=0, le=60_000)]
+    to: str | None = None
 
 
 class _Loss(_Node, frozen=True):
