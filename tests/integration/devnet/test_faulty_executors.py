@@ -21,7 +21,7 @@ from tests.guarantees.network import EMBEDDED, EXTERNAL, MAX_SECONDS, User, make
 DEADLINE_TICKS = 10
 """Five seconds, after which a bundle without a verdict aborts."""
 SLOW_MILLISECONDS = 80
-"""The time that a slow executor needs for each event. It can barely follow an idle chain."""
+"""The time that a slow executor needs for each unit of work. It can barely follow an idle chain."""
 
 
 class Fault(Enum):

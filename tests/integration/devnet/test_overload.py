@@ -36,7 +36,7 @@ class Case:
 
     count: int
     run_ms: float
-    """What an executor needs for each run of a leg and for each event."""
+    """What an executor needs for each unit of work, such as a run of a leg."""
     rollups: str = EXTERNAL
     validators: int = 4
     is_gossiped: bool = False
