@@ -144,7 +144,11 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     validators = _describe_nodes(ready["validators"][:MAX_VALIDATORS_SHOWN])
     if count > MAX_VALIDATORS_SHOWN:
         validators["..."] = f"{count - MAX_VALIDATORS_SHOWN} more (see `sequencer query validators`)"
-    yield f"Validators (tolerates {(count - 1) // 3} faulty)", validators
+    if powers := ready.get("powers"):
+        tolerance = f"powers {','.join(map(str, powers))}; tolerates a faulty power of {(sum(powers) - 1) // 3}"
+    else:
+        tolerance = f"tolerates {(count - 1) // 3} faulty"
+    yield f"Validators ({tolerance})", validators
     yield "Executors (a bundle sent to one reaches the validators by gossip)", _describe_nodes(ready["executors"])
     yield "Full nodes", _describe_nodes(ready["full_nodes"])
     users = {account["name"]: account["address"] for account in ready["accounts"] if account["name"] in USER_ACCOUNTS}

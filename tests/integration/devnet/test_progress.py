@@ -9,7 +9,7 @@ import trio
 
 from p2p.libp2p_network import Libp2pNetwork
 from p2p.protocols import StreamName
-from sequencer.testing import Checker, Devnet, DevnetError, ViolationError
+from sequencer.testing import Checker, Devnet, DevnetError, ViolationError, wait_until
 from sequencer.testing.chaos.runner import run_chaos
 from sequencer.testing.chaos.schedule import ChaosNetwork
 from sequencer.testing.invariants import ObservedDecision
@@ -161,3 +161,19 @@ def test_other_rollups_and_the_reserves_are_checked_if_the_only_executor_lies(
     summary = read_summary(capsys)
     assert "conservation" in summary["Checked"]
     assert "the state of gamma" in summary["Not checked"]
+
+
+def test_unequal_powers_outlast_elections_and_decide_which_crashes_are_tolerated(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    with Devnet(rollups="alpha", powers=[5, 1, 1], options=["--epoch-seconds", "1"], time="virtual", seed=1) as devnet:
+        wait_until(lambda: devnet.call("val0", "seq_status")["epoch"] > 3, 60, "several elections")
+        with Checker(devnet, rate=2) as checker:
+            assert checker.committees.get_latest_powers() == {"val0": 5, "val1": 1, "val2": 1}
+            devnet.kill("val1")
+            devnet.kill("val2")
+        assert "1 of 3 validators running, quorum intact" in (devnet.directory / "devnet.log").read_text()
+        devnet.retire_validators("val0")
+        stakes = devnet.call("val0", "seq_getStakes")["stakes"]
+        assert [int(stake["bonded"]) for stake in stakes if stake["name"] == "val0"] == [0]
+    assert "during kill val1 and kill val2" in read_summary(capsys)["Checked"]

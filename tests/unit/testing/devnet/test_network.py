@@ -189,3 +189,9 @@ def test_W13_genesis_lets_each_executor_of_an_optimistic_rollup_pay_for_a_challe
     genesis = create_network(GenesisOptions("real", parse_rollups("r:executors=2:security=optimistic")), ["a"]).genesis
     balances = [dict(genesis.fee_balances)[each.public_key] for each in genesis.rollups[0].executors]
     assert min(balances) > 2 * genesis.parameters.upload_deposit
+
+
+@pytest.mark.parametrize("powers", [(1,), (1, 1, 1), (1, 0), (1, 1 << 32)])
+def test_powers_of_the_wrong_number_or_size_are_refused(powers: tuple[int, ...]) -> None:
+    with pytest.raises(LocalError, match="--powers: "):
+        generate_network(DevnetConfig(2, "alpha", 1, powers=powers))
