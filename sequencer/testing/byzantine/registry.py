@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import importlib
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from difflib import get_close_matches
 from functools import cache
 from pathlib import Path
@@ -79,6 +80,30 @@ BEHAVIOURS: dict[str, type[Behaviour]] = {
         LateVerdicts,
     )
 }
+SIMULATOR_BEHAVIOURS = ("slow_reader", "twins", "dead_executor", "forged_burns", "misleading_executor")
+"""The names of the further behaviours that need the simulator's disks, network or workload."""
+
+_registered: dict[str, type[Behaviour]] = {}
+
+
+@contextmanager
+def register_behaviour(behaviour: type[Behaviour]) -> Iterator[str]:
+    """Yield a name under which `find_behaviour` finds a class in this process, even if no module exports it.
+
+    Raises:
+        LocalError: The class is not a `Behaviour`, or a hook is misspelt.
+    """
+    name = f"{behaviour.__module__}:{behaviour.__name__}"
+    if name in _registered and _registered[name].__base__ is behaviour:
+        yield name
+        return
+    if name in _registered:  # A function may return a different class of the same name for each node.
+        name += f"-{len(_registered)}"
+    _registered[name] = _name_behaviour(name, behaviour)
+    try:
+        yield name
+    finally:
+        del _registered[name]
 
 
 def find_behaviour(
@@ -87,13 +112,15 @@ def find_behaviour(
     """Return a known behaviour, or import a user's `module:Class`. The module may be in the working directory.
 
     Raises:
-        LocalError: The name is unknown, the import fails, the class is not a `Behaviour`, a hook is misspelt, or
-            `role` is given and the behaviour is for the other kind of node.
+        LocalError: The name is unknown or needs the simulator, the import fails, the class is not a `Behaviour`, a
+            hook is misspelt, or `role` is given and the behaviour is for the other kind of node.
     """
     choices = ", ".join(choice for choice, behaviour in known.items() if role in (None, behaviour.role))
+    if name not in known and name in SIMULATOR_BEHAVIOURS:
+        raise LocalError(f"{name} needs the simulator; run `sequencer simulate --byzantine 1 --behaviours {name}`")
     if name not in known and ":" not in name:
         raise LocalError(f"unknown behaviour {name!r}; give a module:Class, or one of {choices}")
-    found = known[name] if name in known else _import_behaviour(name)
+    found = known.get(name) or _registered.get(name) or _import_behaviour(name)
     if role not in (None, found.role):
         base = "ExecutorBehaviour" if role == "executor" else "Behaviour"
         raise LocalError(
@@ -115,8 +142,13 @@ def _import_behaviour(name: str) -> type[Behaviour]:
         raise LocalError(f"{name}: the import raised {type(error).__name__}: {error}") from error
     if found is None:
         raise LocalError(f"{name}: the module has no {attribute!r}; name a subclass of Behaviour or ExecutorBehaviour")
+    return _name_behaviour(name, found)
+
+
+def _name_behaviour(name: str, found: object) -> type[Behaviour]:
+    """Check a user's class, and return a subclass that has this name."""
     if not (isinstance(found, type) and issubclass(found, Behaviour)):
-        raise LocalError(f"{name}: expected {attribute!r} to be a subclass of Behaviour or ExecutorBehaviour")
+        raise LocalError(f"{name}: expected a subclass of Behaviour or ExecutorBehaviour")
     _check_hooks(name, found)
     return type(found.__name__, (found,), {"name": name})  # Counters and reports use the name that the user gave.
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from sequencer import sdk
+from sequencer.protocol.errors import LocalError
 from sequencer.testing import Checker, Devnet, DevnetError, wait_until
 from sequencer.testing.behaviours import (
     Behaviour,
@@ -21,6 +22,8 @@ from sequencer.testing.behaviours import (
     VerdictList,
     get_own_attestations,
 )
+from sequencer.testing.byzantine.registry import BEHAVIOURS, find_behaviour, register_behaviour
+from sequencer.testing.simulation import behaviour_registry
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.scheduler import SECOND
@@ -72,7 +75,7 @@ class StingyServer(Behaviour):
         return ()
 
 
-def make_devnet(byzantine: dict[str, str], executors: int = 1) -> Devnet:
+def make_devnet(byzantine: Mapping[str, str | type[Behaviour]], executors: int = 1) -> Devnet:
     rollups = f"alpha,gamma:executors={executors}"
     return Devnet(1, rollups, byzantine=byzantine, options=["--param", "idle_ms=200"], time="virtual", seed=1)
 
@@ -110,7 +113,10 @@ def test_guarantees_hold_while_one_executor_of_three_withholds_its_attestations(
 
 
 def test_verdicts_that_the_only_executor_changes_decide_bundles_also_after_a_restart() -> None:
-    with make_devnet({"gamma-0": f"{__name__}:Refuser"}) as devnet:
+    class LocalRefuser(Refuser):
+        """No module exports this class."""
+
+    with make_devnet({"gamma-0": LocalRefuser}) as devnet:
         devnet.restart("gamma-0")
         assert send_bundle(devnet).startswith("NO:")
 
@@ -155,3 +161,30 @@ def test_behaviours_of_the_guide_act_on_a_devnet_and_in_the_simulator(guide_modu
     result = run_seed(0, options, end_us=15 * SECOND)
     assert result.violations == ()
     assert result.behaviour_actions.keys() == set(byzantine.values())
+
+
+@pytest.mark.release
+def test_real_process_runs_a_class_that_it_can_import() -> None:
+    with Devnet(1, "alpha,gamma:executors=1", byzantine={"gamma-0": Refuser}, time="real") as devnet:
+        assert send_bundle(devnet).startswith("NO:")
+
+
+def test_class_that_a_real_process_cannot_import_is_refused() -> None:
+    with pytest.raises(DevnetError, match="byzantine: ") as raised:
+        Devnet(byzantine={"val3": type("Local", (Behaviour,), {})}, time="real")
+    assert raised.value.reason == "needs_virtual_time"
+
+
+def test_classes_of_the_same_name_stay_distinct_while_they_are_registered() -> None:
+    first, second = (type("Local", (Behaviour,), {}) for _ in range(2))
+    with register_behaviour(first) as first_name, register_behaviour(second) as second_name:
+        assert issubclass(find_behaviour(first_name), first)
+        assert issubclass(find_behaviour(second_name), second)
+    with pytest.raises(LocalError):
+        find_behaviour(first_name)
+
+
+@pytest.mark.parametrize("name", sorted(behaviour_registry.BEHAVIOURS.keys() - BEHAVIOURS.keys()))
+def test_behaviour_that_needs_the_simulator_is_refused_with_its_command(name: str) -> None:
+    with pytest.raises(LocalError, match="sequencer simulate"):
+        find_behaviour(name)
