@@ -129,6 +129,8 @@ def test_wrong_use_of_the_checker_names_the_remedy() -> None:
     with Devnet(validators=1, rollups="alpha", time="virtual", seed=1) as devnet:
         with pytest.raises(DevnetError, match="rate: "):
             Checker(devnet, rate=0)
+        with pytest.raises(DevnetError, match="byzantine: "):
+            Checker(devnet, byzantine=["val0"])
         with pytest.raises(DevnetError, match="with Checker"):
             Checker(devnet).wait_for_commits()
 
@@ -177,3 +179,13 @@ def test_unequal_powers_outlast_elections_and_decide_which_crashes_are_tolerated
         stakes = devnet.call("val0", "seq_getStakes")["stakes"]
         assert [int(stake["bonded"]) for stake in stakes if stake["name"] == "val0"] == [0]
     assert "during kill val1 and kill val2" in read_summary(capsys)["Checked"]
+
+
+def test_summary_names_only_the_two_of_three_executors_that_lie(capsys: pytest.CaptureFixture[str]) -> None:
+    byzantine = {"gamma-0": "false_attestations", "gamma-1": "false_attestations"}
+    devnet = Devnet(validators=1, rollups="alpha,gamma:executors=3", byzantine=byzantine, time="virtual", seed=1)
+    with devnet, Checker(devnet, rate=4):
+        trio.run(pass_virtual_time, 2)
+    checked = read_summary(capsys)["Checked"]
+    assert "misbehaviour of gamma-0 and misbehaviour of gamma-1" in checked
+    assert "gamma-2" not in checked
