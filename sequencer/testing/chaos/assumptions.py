@@ -1,9 +1,10 @@
 """Decide what the guarantees of docs/guarantees.md still promise while some faults are active.
 
-A node is *faulty* if it is Byzantine, is not running, or has a fault other than a partition or a short delay. The
-others are *correct*. The chain must go on if one correct validator has links to a quorum of correct validators. A
-correct node is *connected* if it has a link to a validator that can reach that quorum. An external rollup is *stopped*
-unless most of its executors are connected.
+A node is *faulty* if it is Byzantine, is not running, or has a fault beyond the bounds of this module. The others are
+*correct*. A partition or a long delay of one link makes no node faulty, but that link is then missing. The chain must
+go on if one correct validator has links to a quorum of correct validators. A correct node is *connected* if it has a
+link to a validator that can reach that quorum. An external rollup is *stopped* unless most of its executors are
+connected.
 
 A slow executor is correct, because the network should delay or refuse the bundles that it cannot decide in time.
 """
@@ -13,10 +14,23 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
+from sequencer.protocol.parameters import Parameters
 from sequencer.testing.devnet.fault_types import Fault
 
 MAX_TIMELY_DELAY_MS = 300
 """The longest delay of a correct node. Up to this one, docs/guides/bundles.md promises that no bundle times out."""
+MAX_TIMELY_LOSS = 0.01
+"""The largest share of its segments that a correct node loses.
+
+One retransmission takes 200 ms, which is a timely delay. Only one segment in 10,000 needs a second one.
+"""
+MAX_TIMELY_SKEW_SECONDS = Parameters().max_clock_drift_ms / 2 / 1_000
+"""The largest error of a correct clock. Two such clocks differ by at most the default drift, so no vote waits (V7)."""
+MIN_TIMELY_BANDWIDTH_PER_VALIDATOR = 250_000
+"""The bytes per second that a correct node has for each validator of the committee.
+
+It can then exchange a Noise message of the largest size, 64 KiB, with all of them within a timely delay.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +76,7 @@ def find_promises(
     correct = set(nodes)
     for fault in faults:
         is_slow_executor = fault.kind == "cpu_cost" and any(fault.nodes[0] in names for names in executors.values())
-        if _makes_faulty(fault) and not is_slow_executor:
+        if _makes_faulty(fault, committee_size=len(powers)) and not is_slow_executor:
             correct.difference_update(fault.nodes)
     validators = correct & powers.keys()
 
@@ -83,14 +97,25 @@ def find_promises(
     return Promises(frozenset(correct), frozenset(connected), frozenset(stopped))
 
 
-def _makes_faulty(fault: Fault) -> bool:
+def _makes_faulty(fault: Fault, *, committee_size: int) -> bool:
     if fault.kind == "delay":
-        return (fault.milliseconds or 0) > MAX_TIMELY_DELAY_MS
+        return fault.to is None and (fault.milliseconds or 0) > MAX_TIMELY_DELAY_MS
+    if fault.kind == "loss":
+        return (fault.fraction or 0) > MAX_TIMELY_LOSS
+    if fault.kind == "clock_skew":
+        return abs(fault.seconds or 0) > MAX_TIMELY_SKEW_SECONDS
+    if fault.kind == "bandwidth":
+        return (fault.bytes_per_second or 0) < committee_size * MIN_TIMELY_BANDWIDTH_PER_VALIDATOR
     return fault.kind != "partition"
 
 
 def _are_linked(first: str, second: str, faults: Sequence[Fault]) -> bool:
     """Return whether no fault separates two nodes. A connection does not survive the loss of one direction."""
-    return not any(
-        second in fault.list_unreachable(first) or first in fault.list_unreachable(second) for fault in faults
-    )
+    return _reaches_in_time(first, second, faults) and _reaches_in_time(second, first, faults)
+
+
+def _reaches_in_time(sender: str, receiver: str, faults: Sequence[Fault]) -> bool:
+    if any(receiver in fault.list_unreachable(sender) for fault in faults):
+        return False
+    delays = (fault for fault in faults if fault.kind == "delay" and sender in fault.nodes)
+    return sum(delay.milliseconds or 0 for delay in delays if delay.to in (None, receiver)) <= MAX_TIMELY_DELAY_MS

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import time
 
 import pytest
@@ -10,6 +11,7 @@ import trio
 from p2p.libp2p_network import Libp2pNetwork
 from p2p.protocols import StreamName
 from sequencer.testing import Checker, Devnet, DevnetError, ViolationError, wait_until
+from sequencer.testing.chaos import assumptions
 from sequencer.testing.chaos.runner import run_chaos
 from sequencer.testing.chaos.schedule import ChaosNetwork
 from sequencer.testing.invariants import ObservedDecision
@@ -189,3 +191,18 @@ def test_summary_names_only_the_two_of_three_executors_that_lie(capsys: pytest.C
     checked = read_summary(capsys)["Checked"]
     assert "misbehaviour of gamma-0 and misbehaviour of gamma-1" in checked
     assert "gamma-2" not in checked
+
+
+def test_progress_is_checked_with_one_validator_dead_and_all_nodes_at_the_bounds_of_correctness(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    with Devnet(time="virtual", seed=1) as devnet, Checker(devnet, rate=4):
+        for node, sign in zip(devnet.nodes, itertools.cycle((1, -1))):
+            devnet.delay(node, assumptions.MAX_TIMELY_DELAY_MS)
+            devnet.loss(node, assumptions.MAX_TIMELY_LOSS)
+            devnet.clock_skew(node, sign * assumptions.MAX_TIMELY_SKEW_SECONDS)
+            devnet.bandwidth(node, len(devnet.validators) * assumptions.MIN_TIMELY_BANDWIDTH_PER_VALIDATOR)
+        devnet.kill("val3")
+    summary = read_summary(capsys)
+    assert "commits and RPC answers during" in summary["Checked"]
+    assert "progress" not in summary["Not checked"]

@@ -32,6 +32,9 @@ def partition(*groups: str, one_way: bool = False) -> Fault:
         Fault("pause", ("val0",)),
         Fault("stall_writes", ("val0",)),
         Fault("delay", ("val0",), milliseconds=301),
+        Fault("loss", ("val0",), fraction=0.011),
+        Fault("clock_skew", ("val0",), seconds=-0.251),
+        Fault("bandwidth", ("val0",), bytes_per_second=999_999),
         Fault("cpu_cost", ("val0",), milliseconds=1),
         partition("val0", "val1 val2 val3"),
         partition("val0", "val1 val2 val3", one_way=True),
@@ -45,9 +48,23 @@ def test_one_faulty_validator_is_tolerated_but_not_together_with_a_byzantine_one
     assert not find(fault, byzantine=["val1"]).has_quorum
 
 
-def test_short_delays_on_all_nodes_leave_them_correct() -> None:
-    delays = [Fault("delay", (node,), milliseconds=300) for node in NODES]
-    assert find(*delays, Fault("kill", ("val0",))).connected == NODES - {"val0"}
+def test_slight_impairments_on_all_nodes_leave_them_correct() -> None:
+    faults = [Fault("kill", ("val0",))]
+    for node in NODES:
+        faults.append(Fault("delay", (node,), milliseconds=300))
+        faults.append(Fault("loss", (node,), fraction=0.01))
+        faults.append(Fault("clock_skew", (node,), seconds=0.25))
+        faults.append(Fault("bandwidth", (node,), bytes_per_second=1_000_000))
+    assert find(*faults).connected == NODES - {"val0"}
+
+
+def test_link_with_a_long_total_delay_is_missing_but_its_nodes_are_correct() -> None:
+    links = [Fault("delay", ("val0",), milliseconds=300, to=other) for other in ("val1", "val2", "val3")]
+    node_delay = Fault("delay", ("val0",), milliseconds=1)
+    assert find(*links).connected == NODES
+    assert find(node_delay, *links[1:]).connected == NODES
+    assert find(node_delay, *links).connected == NODES - {"val0"}
+    assert find(node_delay, *links).correct == NODES
 
 
 def test_validator_with_a_third_of_the_power_is_not_tolerated() -> None:
