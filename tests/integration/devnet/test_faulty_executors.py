@@ -20,7 +20,7 @@ from tests.guarantees.network import EMBEDDED, EXTERNAL, MAX_SECONDS, User, make
 
 DEADLINE_TICKS = 10
 """Five seconds, after which a bundle without a verdict aborts."""
-SLOW_MILLISECONDS = 80
+SLOW_MILLISECONDS = 110
 """The time that a slow executor needs for each unit of work. It can barely follow an idle chain."""
 
 
