@@ -4,10 +4,13 @@ One Byzantine, hung or dead executor must not keep bundles from committing. With
 (A13) while the other rollups continue, and the suspension must end when they return.
 """
 
+import time
+
 from sequencer.testing import Checker, Devnet, wait_until
 
 ROLLUPS = "alpha,gamma:transfer:executors=3,delta:transfer:executors=1"
 WAIT_SECONDS = 120
+DELAYED_SECONDS = 10
 
 
 def is_suspended(devnet: Devnet) -> bool:
@@ -22,7 +25,13 @@ def main() -> None:
         checker.wait_for_commits()
         assert devnet.get_metrics("gamma-1")['sequencer_events_total{event="gossip_verdicts_published"}'] > 0
 
-        print("Pausing it, and then killing it.")
+        for executor in ("delta-0", "gamma-0"):
+            print(f"Delaying {executor}, so that the other rollup must speculate on its verdicts.")
+            devnet.delay(executor, milliseconds=300)
+            time.sleep(DELAYED_SECONDS)
+            checker.heal()
+
+        print("Pausing the Byzantine executor, and then killing it.")
         devnet.pause("gamma-1")
         checker.wait_for_service()
         devnet.kill("gamma-1")

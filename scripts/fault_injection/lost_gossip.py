@@ -23,9 +23,8 @@ def main() -> None:
             lost.wait_for_message()
             time.sleep(1)
         checker.heal()
-        assert not checker.count_outcomes()["TIMEOUT"], (
-            "a bundle timed out although its verdict could have been repeated"
-        )
+        if checker.count_outcomes()["TIMEOUT"]:
+            checker.fail("progress", "a bundle aborted with TIMEOUT, although verdicts were lost for only a second")
 
         print("Losing the gossiped bundles.")
         with devnet.drop("transactions", sender=followers):

@@ -12,6 +12,7 @@ import random
 import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
+from itertools import combinations
 from typing import Literal, TypeAlias, TypeVar, get_args
 
 from sequencer.api.contracts import compute_create2_address
@@ -106,6 +107,12 @@ class Contests:
             remaining += self._generator.sample(range(len(choices)), len(choices))
         return choices[remaining.pop()]
 
+    def choose_rollups(self, group: list[Rollup]) -> list[Rollup]:
+        """Return a group or two of its rollups, so that a bundle can depend on a rollup on which it has no leg."""
+        if len(group) <= 2 or self.choose("whole group", (True, False)):
+            return group
+        return list(self.choose("pair", list(combinations(group, 2))))
+
     def has_conditions(self, rollup: Rollup) -> bool:
         """Return whether `add_legs` makes a rollup's whole part of a bundle, which includes the marker."""
         return self._legs.offers(rollup, OPERATIONS) and not takes_one_payment(rollup)
@@ -188,7 +195,10 @@ class Contests:
                 signer = draft.payer
             case "balance":
                 conditions, operations = self._use_balance(key.name, run.get_amount(key), misses_value, draft.payer)
-        conditions += self._draw_closing_windows() if misses_window else self._draw_open_windows()
+        conditions += self._draw_further_conditions()
+        self._generator.shuffle(conditions)
+        if misses_window:
+            conditions += self._draw_closing_windows()
         marking = [operation("add", draft.marker, 1)]
         if output is not None:
             marking.append(operation("add", draft.marker, output))  # The state then shows which value has arrived.
@@ -254,13 +264,14 @@ class Contests:
             choices += [Equals(key, amount - 1 or None), InRange(key, 0, amount - 1)]
         return self.choose("false condition", choices)
 
-    def _draw_open_windows(self) -> list[Condition]:
-        """Return at most one window, which is meant to hold. A bundle that has to wait is decided after its end."""
+    def _draw_further_conditions(self) -> list[Condition]:
+        """Return a condition that is meant to hold, or none. A bundle that waits is decided after its window's end."""
         now_ms = round(1_000 * time.time())
+        unused = f"kv/unused/{self._generator.randbytes(4).hex()}"
         heights = HeightWindow(self.height + 1, self.height + HEIGHT_WINDOWS)
         times = TimeWindow(now_ms - RECENT_MS, now_ms + 1_000)
-        choices: list[list[Condition]] = [[heights], [times], [], [], [], []]
-        return self.choose("open window", choices)
+        choices: list[list[Condition]] = [[heights], [times], [Equals(unused, None)], [InRange(unused, 0, 0)], [], []]
+        return self.choose("further condition", choices)
 
     def _draw_closing_windows(self) -> list[Condition]:
         """Return a series of windows, each of which is narrower by one than the previous one.

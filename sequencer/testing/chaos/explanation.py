@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import structs
@@ -67,6 +68,7 @@ def add_bundles(
         else:
             steps.append(f"Block {position.height} ordered it as item {position.number}.")
             steps += _abridge(list(_describe_verdicts(bundle_id, messages or (), started_at)), MAX_MESSAGES_SHOWN)
+            steps += _describe_inadmissible(submission, chain)
         if position is not None or submission.decision is not None:
             steps.append(_describe_decision(submission))
         report.bundles.append(BundleHistory(bundle_id, [_shorten(step) for step in steps]))
@@ -149,6 +151,18 @@ def _describe_verdicts(bundle_id: str, messages: Sequence[Message], started_at: 
             if verdict.bundle_id.hex() == bundle_id.removeprefix("0x"):
                 action = f"gossiped the verdict {verdict.verdict.name} under assumption {verdict.assumption.hex()[:4]}"
                 yield _describe_message(message, action, started_at)
+
+
+def _describe_inadmissible(submission: ChaosBundle, chain: ObservedChain) -> Iterator[str]:
+    """Count the items that blocks refused while a bundle waited in vain, because its certificates may be among them."""
+    decision = submission.decision
+    if decision is not None and not submission.has_timed_out:
+        return
+    first = chain.positions[submission.bundle.id].height
+    last = chain.height if decision is None else decision.height
+    if reasons := Counter(reason for height, reason in chain.inadmissible if first <= height <= last):
+        counts = ", ".join(f"{reason} ({count})" for reason, count in reasons.most_common())
+        yield f"Meanwhile, blocks had inadmissible certificates or other items: {counts}."
 
 
 def _describe_message(message: Message, action: str, started_at: float) -> str:

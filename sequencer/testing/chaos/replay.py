@@ -132,10 +132,10 @@ class Replay:
         if failure := run.failures.get(decision.refusing_rollup):
             if failure.reason is None or decision.reason == f"NO:{decision.refusing_rollup}:{failure.reason}":
                 return None
-            objections = [failure.explanation]
-        if objections:
-            return f"aborted with {decision.reason}, although the reason should be that {objections[0]}"
-        return f"aborted with {decision.reason}, although all of its legs succeed at its position in the log"
+            return f"aborted with {decision.reason}, although the reason should be that {failure.explanation}"
+        if decision.refusing_rollup:
+            return f"aborted with {decision.reason}, although no leg fails there at its position in the log"
+        return f"aborted with {decision.reason}, for which the log gives no cause"
 
     def _count(self, bundle: ModelBundle, run: BundleRun, decision: ObservedDecision) -> None:
         coverage = self.coverage
