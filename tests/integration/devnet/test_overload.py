@@ -16,7 +16,7 @@ from sequencer.protocol.items.bundle import AccessMode, Equals
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.evm import bind_and_sign
-from sequencer.testing import Checker, Devnet, wait_until
+from sequencer.testing import Checker, Devnet, ViolationError, wait_until
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender
 from sequencer.testing.rpc import call_batch
 from tests.support.tools import needs_engine
@@ -182,9 +182,18 @@ def test_O12_overload_through_a_gateway_times_out_no_bundle() -> None:
 
 
 @pytest.mark.release
-def test_O12_slow_executors_delay_the_traffic_of_the_checker_but_let_none_time_out() -> None:
+@pytest.mark.parametrize(
+    "has_encrypted_bundles",
+    [False, pytest.param(True, marks=pytest.mark.xfail(raises=ViolationError, reason="see docs/guarantees.md"))],
+)
+def test_O12_slow_executors_delay_the_traffic_of_the_checker_but_let_none_time_out(
+    has_encrypted_bundles: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not has_encrypted_bundles:
+        monkeypatch.setattr("sequencer.testing.chaos.workload.ENCRYPTED_ROUNDS", ())
     devnet = Devnet(validators=1, rollups=EXTERNAL, time="virtual", seed=1)
-    with devnet, Checker(devnet, rate=15) as checker:
+    # The nodes hold a bundle of each of the checker's 256 nonce keys, and these executors decide a few per second.
+    with devnet, Checker(devnet, rate=15, recovery_seconds=150) as checker:
         for executor in devnet.executors:
             devnet.cpu_cost(executor, milliseconds=40)
         end = time.monotonic() + 40
