@@ -307,6 +307,7 @@ Message: TypeAlias = (
     | StateNodes
     | LinkReport
     | ForwardedProposal
+    | BlockShares
 )
 
 MESSAGES: dict[str, dict[int, type]] = {
@@ -327,6 +328,7 @@ MESSAGES: dict[str, dict[int, type]] = {
         27: DecryptionShares,
         30: LinkReport,
         31: ForwardedProposal,
+        32: BlockShares,
     },
     "data": {
         10: Batch,
@@ -368,6 +370,7 @@ def get_epoch(message: Message) -> Epoch | None:
             | GetBlockHeaders()
             | SyncRequest()
             | SyncResponse()
+            | BlockShares()
             | GetSnapshot()
             | SnapshotOffer()
             | GetSnapshotChunk()

@@ -1,6 +1,6 @@
-"""Pass proposals, certificates and link reports on to the peers that cannot get them directly (F8).
+"""Pass proposals, certificates, decryption shares and link reports on to peers that cannot get them directly (F8).
 
-Only signed objects are forwarded, and only after this node has verified them, so a receiver need not trust it. Votes
+Everything that is forwarded has a signature or a proof, which both this node and the receiver verify. Votes
 are not forwarded, because a certificate replaces them. A voter fetches batches from whoever forwarded the proposal.
 
 For example, A reports to this node that it cannot reach B, which this node can. That report *subscribes* A, which is
@@ -15,13 +15,13 @@ from dataclasses import dataclass
 
 from sequencer.ordering.consensus.core import Consensus
 from sequencer.protocol.bounds import TableBounds
-from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.block import FinalizedBlock, Proposal
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.link_report import LinkReport
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.host.effects import BanPeer, Effect, OutputQueue, Send
-from sequencer.protocol.host.peer_messages import ForwardedProposal, PeerMessage
+from sequencer.protocol.host.peer_messages import BlockShares, ForwardedProposal, PeerMessage
 from sequencer.protocol.primitives import Instant, ValidatorIndex
 from sequencer.replica.certification.certifier import CommitmentCertifier
 from sequencer.replica.config import ReplicaConfig
@@ -99,6 +99,15 @@ class Forwarder:
         """Stop forwarding to a peer. It reports its missing links again on its next connection."""
         self._subscriptions.pop(peer, None)
 
+    def on_executed(self, block: FinalizedBlock) -> None:
+        """Forward the decryption shares with which this node has executed a block (H10)."""
+        if not block.shares:
+            return
+        holders = [shares.validator for shares in block.shares]
+        for peer, subscription in self._subscriptions.items():
+            if self._may_lack_quorum(holders, subscription.unreachable):
+                self._send(peer, BlockShares(block.header.height, block.shares))
+
     def poll(self) -> None:
         """Forward the proposals and certificates that this node has obtained since the previous call."""
         has_commitment = self._certifier.certificate is not self._commitment_certificate
@@ -126,19 +135,22 @@ class Forwarder:
     def _is_needed(
         self, certificate: Certificate | CommitmentCertificate, unreachable: frozenset[ValidatorIndex]
     ) -> bool:
-        """Return whether to forward a certificate to a peer that has no link to the `unreachable` validators.
-
-        The certificate must be current, and one of those validators must have signed it or be connected to this node.
-
-        The signers alone do not tell. A faulty one can withhold its vote from the peer, which then lacks the vote of
-        the unreachable validator to replace it.
-        """
+        """Return whether a certificate is current, and a peer without links to `unreachable` may lack its votes."""
         if certificate.epoch != self._committee.epoch:
             return False
         if isinstance(certificate, Certificate) and certificate.view < self._consensus.finalized_view:
             return False
+        return self._may_lack_quorum(certificate.signers, unreachable)
+
+    def _may_lack_quorum(self, senders: Iterable[ValidatorIndex], unreachable: frozenset[ValidatorIndex]) -> bool:
+        """Return whether a peer may be unable to collect the votes or shares that this node got from `senders`.
+
+        One of the peer's `unreachable` validators must be among the senders, or be connected to this node. The senders
+        alone do not tell. A faulty one can withhold its message from the peer, which then lacks that of the unreachable
+        validator to replace it.
+        """
         is_any_connected = not unreachable.isdisjoint(self._links.reachable)
-        return is_any_connected or not unreachable.isdisjoint(certificate.signers)
+        return is_any_connected or not unreachable.isdisjoint(senders)
 
     def _forward_report(self, author: ValidatorIndex, peer: ValidatorIndex) -> None:
         """Send a peer the latest signed report of `author`. Reports are verified only now, as few are ever needed."""

@@ -817,6 +817,7 @@ def _list_message_bodies() -> list[object]:
         messages.DecryptionShares(epoch=0, height=5, shares=bytes(97)),
         replace(UNSIGNED_REPORT, positions=(1, 0, 3, 0), signature=SIGNATURE),
         messages.ForwardedProposal(HEADER, SIGNATURE),
+        messages.BlockShares(height=1, shares=(ValidatorShares(0, bytes(97)),)),
     ]
 
 

@@ -239,6 +239,8 @@ def _dispatch(node: Node, peer: int, message: messages.Message) -> None:
             node.batches |= {batch.digest: batch for batch in message.batches}
         case messages.SyncResponse():
             on_sync_response(node, peer, message)
+        case messages.BlockShares():
+            shares.add_shares(node, peer, message.height, message.shares)
         case messages.SnapshotOffer():
             state_sync.on_offer(node, peer, message)
         case messages.SnapshotChunk():
@@ -297,6 +299,7 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.M
         case RangeVote():
             inbox.on_vote(node, index, message)
         case messages.LinkReport() if message.author == index:
+            node.epoch.link_reports[peer] = message
             lane.on_link_report(node, message)
         case (
             messages.Hello()
@@ -314,6 +317,7 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.M
             | messages.Batches()
             | messages.SyncRequest()
             | messages.SyncResponse()
+            | messages.BlockShares()
             | messages.GetSnapshot()
             | messages.SnapshotOffer()
             | messages.GetSnapshotChunk()
@@ -366,6 +370,7 @@ def execute_next_block(node: Node) -> bool:
     node.commitment = node.ledger.finish(node.decryption, collected)
     node.head = block.header
     node.stored.append(replace(block, shares=tuple(collected)))
+    shares.forward_shares(node, collected)
 
     node.waiting = node.waiting[1:]
     node.decryption = None

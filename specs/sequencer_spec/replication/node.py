@@ -12,7 +12,7 @@ from sequencer_spec.attestation.client import Chain, Client
 from sequencer_spec.attestation.pool import Pool
 from sequencer_spec.evidence import Equivocation, InvalidBatch, SignedDigest
 from sequencer_spec.execution.decryption import Decryption
-from sequencer_spec.peer_messages import DecryptionShares, GetSnapshotChunk, GetStateNodes, SnapshotManifest
+from sequencer_spec.peer_messages import DecryptionShares, GetSnapshotChunk, GetStateNodes, LinkReport, SnapshotManifest
 from sequencer_spec.replication.ledger import Ledger
 from sequencer_spec.signatures import get_public_key
 from sequencer_spec.snapshots import MAX_INLINE_STATE_BYTES
@@ -156,6 +156,8 @@ class EpochState:
     """The sizes of each member's buffered messages."""
     invalid_senders: dict[Height, set[int]] = field(default_factory=dict)
     released: list[DecryptionShares] = field(default_factory=list)
+    link_reports: dict[int, LinkReport] = field(default_factory=dict)
+    """The latest report of each connected peer (F8)."""
     range_votes: dict[int, dict[int, RangeVote]] = field(default_factory=dict)
     """By validator and end index."""
     signed: dict[tuple[int, int, int], SignedDigest] = field(default_factory=dict)
@@ -366,6 +368,7 @@ class Node:
     def disconnect(self, peer: int) -> None:
         """Forget a disconnected peer, and abandon the requests for blocks, snapshots and epoch changes (R2, E6)."""
         self.peers.pop(peer, None)
+        self.epoch.link_reports.pop(peer, None)
         self.newest_epochs.pop(peer, None)
         self.block_sync.unsupplied.pop(peer, None)
         self.heights.pop(peer, None)

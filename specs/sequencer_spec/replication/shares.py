@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from sequencer_spec import pvss
 from sequencer_spec.encoding import require
 from sequencer_spec.execution.decryption import Decryption
-from sequencer_spec.peer_messages import DecryptionShares
+from sequencer_spec.peer_messages import BlockShares, DecryptionShares
 from sequencer_spec.replication.node import Node
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.primitives import Height
@@ -79,3 +79,15 @@ def collect_shares(node: Node, decryption: Decryption) -> list[ValidatorShares] 
     if share_count < decryption.allocation.recipients.threshold:
         return None
     return list(valid.values())
+
+
+def forward_shares(node: Node, shares: Sequence[ValidatorShares]) -> None:
+    """Send the shares of the block just executed to the peers whose missing links may keep some from them (H10)."""
+    if not shares:
+        return
+
+    holders = {released.validator for released in shares}
+    reachable = {node.find_member(peer) for peer, hello_epoch in node.peers.items() if hello_epoch is not None}
+    for peer, report in node.epoch.link_reports.items():
+        if report.unreachable & (holders | reachable):
+            node.send(peer, BlockShares(node.head.height, tuple(shares)))

@@ -100,6 +100,7 @@ def on_message(state: ValidatorState, peer: int, message: messages.Message) -> N
                 L1Vote()
                 | RangeVote()
                 | messages.DecryptionShares()
+                | messages.BlockShares()
                 | messages.SyncRequest()
                 | messages.SyncResponse()
                 | messages.GetSnapshot()

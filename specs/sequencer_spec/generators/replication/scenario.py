@@ -15,8 +15,9 @@ from sequencer_spec.generators.replication.network import ME, Network, get_l1_ke
 from sequencer_spec.generators.replication.steps import Run, describe_item
 from sequencer_spec.generators.samples import fill, get_decryption_key, get_seed, to_wire
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.peer_messages import DecryptionShares, EpochChanges, Have, SnapshotOffer, SyncResponse
+from sequencer_spec.peer_messages import DecryptionShares, EpochChanges, Have, LinkReport, SnapshotOffer, SyncResponse
 from sequencer_spec.replication.node import Node
+from sequencer_spec.signatures import encode_signers
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.inbox import extend_hash
@@ -111,6 +112,19 @@ class Scenario(ObligationRecorder):
         for peer in peers:
             shares = self.network.shares[height][peer].shares
             self.receive(peer, DecryptionShares(epoch=0, height=height, shares=shares))
+
+    def report_missing_link(self, *, author: int, unreachable: int) -> None:
+        """Deliver a peer's report that it cannot reach another member, and wait until it may report again."""
+        report = LinkReport(
+            epoch=0,
+            author=author,
+            unreachable_bitmap=encode_signers([unreachable]),
+            needs_reports=False,
+            time_ms=self.network.genesis.time_ms,
+            view=1,
+            positions=(0, 0, 0, 0),
+        )
+        self.receive(author, report, wait=500)
 
     def finalize(self, *blocks: FinalizedBlock, **options: Any) -> None:
         """Finalize blocks through the finalization of the last one."""

@@ -89,8 +89,9 @@ DESCRIPTION = """
     HEIGHT..., which names the blocks and then those whose shares it carries in any field; get_snapshot;
     get_snapshot_chunk HEIGHT INDEX; get_epoch_changes FIRST; epoch_changes EPOCH...; commitment_vote HEIGHT SIGNATURE;
     commitment_certificate HEIGHT; l1_vote EPOCH SIGNATURE; decryption_shares HEIGHT BYTES, which is their length;
-    range_vote EPOCH END_INDEX SIGNATURE; get_state_nodes NAMESPACE COUNT; batches POSITION...; evidence ID;
-    signed_digest SIGNER NUMBER. If `observe` has `details`, hello continues with FINALIZED_HEIGHT FINALIZED_VIEW and
+    block_shares HEIGHT; range_vote EPOCH END_INDEX SIGNATURE; get_state_nodes NAMESPACE COUNT; batches POSITION...;
+    evidence ID; signed_digest SIGNER NUMBER.
+    If `observe` has `details`, hello continues with FINALIZED_HEIGHT FINALIZED_VIEW and
     the number of its finalizations, and sync_response with the numbers of its batches and of its epoch changes,
     and the height of its head proof if it has one.
     The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
@@ -426,6 +427,8 @@ def _describe(message: Any) -> tuple[Any, ...]:
             return "l1_vote", message.epoch, to_hex(message.signature)
         case messages.DecryptionShares():
             return "decryption_shares", message.height, len(message.shares)
+        case messages.BlockShares():
+            return "block_shares", message.height
         case _:
             pass
     assert isinstance(message, RangeVote)
