@@ -12,7 +12,7 @@ from tests.support.core.committee import TOKEN_SCHEME
 PARAMETERS = Parameters()
 
 
-@pytest.mark.parametrize("block_ms", [100, 400, 600])
+@pytest.mark.parametrize("block_ms", [100, 400, 600, 2_000, 6_000])
 def test_L1_batches_do_not_queue_for_blocks_at_any_distance(block_ms: int) -> None:
     lane = OwnLane(bytes(32), 0, 0, TOKEN_SCHEME.make_signer("owner"), PARAMETERS, Tip(0, bytes(32)))
     lane.interval_ms = PARAMETERS.batch_interval_ms // 6

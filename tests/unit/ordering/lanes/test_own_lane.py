@@ -126,12 +126,14 @@ def test_L1_batch_links_to_its_predecessor() -> None:
 
 
 def test_L1_full_window_stops_batching_and_sets_no_timer() -> None:
-    node = LanesHarness().build(WINDOW).add(b"late").advance_to(20_000)
+    node = LanesHarness().build(WINDOW).add(b"late")
+    node.advance_to(2 * node.now_ms)
     assert (node.announced_position(0), node.lanes.get_timer()) == (WINDOW, None)
 
 
 def test_L1_finalization_reopens_the_window() -> None:
-    node = LanesHarness().build(WINDOW).add(b"late").advance_to(20_000)
+    node = LanesHarness().build(WINDOW).add(b"late")
+    node.advance_to(2 * node.now_ms)
     node.finalize(0, Tip(1, get_own_digest(node, 1)))
     assert [batch.header.position for batch in get_batches(node)] == [WINDOW + 1]
 
