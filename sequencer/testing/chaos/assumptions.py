@@ -1,16 +1,20 @@
 """Decide what the guarantees of docs/guarantees.md still promise while some faults are active.
 
 A node is *faulty* if it is Byzantine, is not running, or has a fault beyond the bounds of this module. The others are
-*correct*. A partition or a long delay of one link makes no node faulty, but that link is then missing. The chain must
-go on if one correct validator has links to a quorum of correct validators. A correct node is *connected* if it has a
-link to a validator that can reach that quorum. An external rollup is *stopped* unless most of its executors are
-connected.
+*correct*. A fault of one link makes no node faulty. A link is *missing* if it is blocked, *slow* if it has a long
+delay, and otherwise *timely*. The chain must go on if one correct validator has timely links to a quorum of correct
+validators. A correct node is *connected* if it has a timely link to a validator that can reach that quorum. An external
+rollup is *stopped* unless most of its executors are connected.
+
+Validators forward messages around a missing link, but not around a slow one (F8). A connected validator without timely
+links to a quorum therefore waits for its slow links, and the network owes progress only at their pace.
 
 A slow executor is correct, because the network should delay or refuse the bundles that it cannot decide in time.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -43,6 +47,8 @@ class Promises:
     """The nodes that must also follow the chain and get bundles decided. There are none without a quorum."""
     stopped_rollups: frozenset[str]
     """The external rollups that lack a majority of executors, although there is a quorum."""
+    slow_link_ms: float = 0
+    """The delay of the slowest link for which a connected validator waits, or 0 if none waits for a slow link."""
 
     @property
     def has_quorum(self) -> bool:
@@ -52,10 +58,13 @@ class Promises:
         """Return a phrase for each promise that does not apply, with the assumption that it needs."""
         if not self.has_quorum:
             return ["progress while no quorum of correct validators was connected, which the guarantees assume"]
-        return [
+        exceeded = [
             f"progress on {rollup} while it lacked a majority of correct executors, which the guarantees assume"
             for rollup in sorted(self.stopped_rollups)
         ]
+        if self.slow_link_ms:
+            exceeded.append("the usual pace and the deadlines of bundles while a validator's quorum needed a slow link")
+        return exceeded
 
 
 def find_promises(
@@ -81,20 +90,23 @@ def find_promises(
     validators = correct & powers.keys()
 
     def find_neighbours(node: str) -> set[str]:
-        return {validator for validator in validators if _are_linked(node, validator, faults)}
+        return {other for other in validators if _compute_link_delay(node, other, faults) <= MAX_TIMELY_DELAY_MS}
 
     def has_quorum_of_neighbours(validator: str) -> bool:
         power = sum(powers[neighbour] for neighbour in find_neighbours(validator))
         return 3 * power > 2 * sum(powers.values())
 
-    reached = set(filter(has_quorum_of_neighbours, validators))
-    if not reached:
+    hubs = set(filter(has_quorum_of_neighbours, validators))
+    if not hubs:
         return Promises(frozenset(correct), frozenset(), frozenset())
+    reached = set(hubs)
     while further := {validator for validator in validators - reached if find_neighbours(validator) & reached}:
         reached |= further
     connected = {node for node in correct if find_neighbours(node) & reached}
     stopped = {rollup for rollup, names in executors.items() if 2 * len(connected.intersection(names)) <= len(names)}
-    return Promises(frozenset(correct), frozenset(connected), frozenset(stopped))
+    delays_ms = [_compute_link_delay(validator, other, faults) for validator in reached - hubs for other in reached]
+    slow_link_ms = max((delay_ms for delay_ms in delays_ms if MAX_TIMELY_DELAY_MS < delay_ms < math.inf), default=0)
+    return Promises(frozenset(correct), frozenset(connected), frozenset(stopped), slow_link_ms)
 
 
 def _makes_faulty(fault: Fault, *, committee_size: int) -> bool:
@@ -109,13 +121,13 @@ def _makes_faulty(fault: Fault, *, committee_size: int) -> bool:
     return fault.kind != "partition"
 
 
-def _are_linked(first: str, second: str, faults: Sequence[Fault]) -> bool:
-    """Return whether no fault separates two nodes. A connection does not survive the loss of one direction."""
-    return _reaches_in_time(first, second, faults) and _reaches_in_time(second, first, faults)
+def _compute_link_delay(first: str, second: str, faults: Sequence[Fault]) -> float:
+    """Return the delay in ms of a link's slower direction. It is infinite if either direction is blocked."""
+    return max(_compute_one_way_delay(first, second, faults), _compute_one_way_delay(second, first, faults))
 
 
-def _reaches_in_time(sender: str, receiver: str, faults: Sequence[Fault]) -> bool:
+def _compute_one_way_delay(sender: str, receiver: str, faults: Sequence[Fault]) -> float:
     if any(receiver in fault.list_unreachable(sender) for fault in faults):
-        return False
+        return math.inf
     delays = (fault for fault in faults if fault.kind == "delay" and sender in fault.nodes)
-    return sum(delay.milliseconds or 0 for delay in delays if delay.to in (None, receiver)) <= MAX_TIMELY_DELAY_MS
+    return sum(delay.milliseconds or 0 for delay in delays if delay.to in (None, receiver))

@@ -9,7 +9,7 @@ import pytest
 
 from p2p.py_libp2p.gossipsub import HardenedRouter
 from sequencer.cli.main import main
-from sequencer.testing import Devnet
+from sequencer.testing import Checker, Devnet
 from sequencer.testing.devnet.api import wait_until
 
 pytestmark = [
@@ -81,3 +81,14 @@ def test_F8_validators_that_reach_only_one_other_return_receipts(devnet: Devnet)
 def test_F9_validator_whose_only_peer_is_its_follower_returns_receipts(devnet: Devnet) -> None:
     break_links(devnet, "val3", ["val0", "val1", "val2"])
     assert_receipts_from(devnet, "val3", "val3")
+
+
+@pytest.mark.release
+def test_quorum_that_needs_a_slow_link_serves_every_node_at_the_pace_of_that_link() -> None:
+    with Devnet(time="virtual", seed=1) as devnet, Checker(devnet, rate=2) as checker:
+        devnet.delay("val0", 1_200, to="val1")
+        devnet.delay("val1", 1_200, to="val0")
+        checker.wait_for_service()
+        devnet.kill("val3")
+    assert any("kill val3" in claim for claim in devnet.checked)
+    assert any("slow link" in claim for claim in devnet.unchecked)

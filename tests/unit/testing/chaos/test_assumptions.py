@@ -58,13 +58,24 @@ def test_slight_impairments_on_all_nodes_leave_them_correct() -> None:
     assert find(*faults).connected == NODES - {"val0"}
 
 
-def test_link_with_a_long_total_delay_is_missing_but_its_nodes_are_correct() -> None:
+def test_link_with_a_long_total_delay_connects_no_node_but_leaves_both_correct() -> None:
     links = [Fault("delay", ("val0",), milliseconds=300, to=other) for other in ("val1", "val2", "val3")]
     node_delay = Fault("delay", ("val0",), milliseconds=1)
     assert find(*links).connected == NODES
     assert find(node_delay, *links[1:]).connected == NODES
     assert find(node_delay, *links).connected == NODES - {"val0"}
     assert find(node_delay, *links).correct == NODES
+
+
+def test_slow_link_sets_the_pace_only_if_a_validator_needs_it_for_a_quorum() -> None:
+    slow = Fault("delay", ("val0",), milliseconds=1_200, to="val1")
+    kill = Fault("kill", ("val3",))
+    assert find(slow) == find()
+    assert find(slow, kill).slow_link_ms == 1_200
+    assert find(slow, kill).connected == NODES - {"val3"}
+    assert "slow link" in find(slow, kill).list_exceeded_assumptions()[0]
+    assert find(slow, kill, partition("val0", "val1")) == find(kill)
+    assert find(slow, Fault("kill", ("val1",))).slow_link_ms == 0
 
 
 def test_validator_with_a_third_of_the_power_is_not_tolerated() -> None:
