@@ -85,8 +85,12 @@ def _choose_bundles(violations: Sequence[Violation], chain: ObservedChain) -> li
 
 
 def _describe_contents(submission: ChaosBundle) -> Iterator[str]:
+    has_undeclared_key = submission.decision is not None and ":ACCESS@" in submission.decision.reason
     for leg in submission.bundle.legs:
         yield _describe_opaque_leg(leg) if isinstance(leg, OpaqueLeg) else _describe_builtin_leg(leg)
+        if has_undeclared_key and isinstance(leg, BuiltinLeg) and leg.leg.access is not None:
+            keys = ", ".join(f"{key} ({mode.name})" for key, mode in leg.leg.access)
+            yield f"The SDK has traced its keys with the rollup's VM, and declared {keys}."
     for dependency in submission.bundle.dependencies:
         yield f"It depends on bundle {dependency}."
 
@@ -149,7 +153,10 @@ def _describe_verdicts(bundle_id: str, messages: Sequence[Message], started_at: 
         lists = [vote.attestation for vote in message.body.votes if isinstance(vote.attestation, VerdictList)]
         for verdict in (verdict for listed in lists for verdict in listed.verdicts):
             if verdict.bundle_id.hex() == bundle_id.removeprefix("0x"):
-                action = f"gossiped the verdict {verdict.verdict.name} under assumption {verdict.assumption.hex()[:4]}"
+                action = f"gossiped the verdict {verdict.verdict.name}"
+                for leg, _, amount in verdict.outputs:
+                    action += f" with the output {amount} of leg {leg}"
+                action += f" under assumption {verdict.assumption.hex()[:4]}"
                 yield _describe_message(message, action, started_at)
 
 

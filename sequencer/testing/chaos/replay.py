@@ -203,7 +203,7 @@ class Replay:
         elif decision is None or not decision.is_committed:
             detail = f"bundle {users[0]} did not commit, but took effect on {key.rollup}"
         else:
-            detail = f"bundle {users[0]} committed, but did not have its effect on {key.rollup}"
+            detail = f"bundle {users[0]} committed, but its effect on {key.rollup} is missing or wrong"
         return Violation(
             invariant="atomicity",
             height=sample.height,

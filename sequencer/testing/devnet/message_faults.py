@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Literal, Protocol, Self, TypeAlias, TypedDict
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import Fault
 from sequencer.testing.interrupts import describe_error
-from sequencer.testing.messages import KINDS, MAX_BYTES, MAX_MESSAGES, Message
+from sequencer.testing.messages import CONSENSUS_KINDS, KINDS, MAX_BYTES, MAX_MESSAGES, Message
 
 if TYPE_CHECKING:
     from sequencer.testing.devnet.faults.controller import FaultController
@@ -51,6 +51,8 @@ class Selection:
                 raise DevnetError(f"{name}: expected one integer, got {value!r}", "usage")
             if name in ("sender", "receiver") and not value:
                 raise DevnetError(f"{name}: name at least one node, or omit the argument to select all", "usage")
+            if name in ("epoch", "view") and (others := [kind for kind in kinds if kind not in CONSENSUS_KINDS]):
+                raise DevnetError(f"{name}: only {', '.join(CONSENSUS_KINDS)} have one, unlike {others[0]}", "usage")
         return cls(
             kinds=_parse_names("kinds", kinds, KINDS),
             senders=_parse_names("sender", criteria.get("sender", ()), nodes),
@@ -137,11 +139,12 @@ class MessageFault:
         # To the other nodes, the missing messages look like a fault of all senders, and also like one of all receivers.
         affected = min(selection.senders or nodes, selection.receivers or nodes, key=len)
         description = selection.describe() if where is None else f"some {selection.describe()}"
-        self._fault = Fault(kind, tuple(affected), messages=description)
-        controller.add_message_fault(self._fault, end=self.release)
+        self.entry = Fault(kind, tuple(affected), messages=description)
+        """Its entry in the devnet's list of faults."""
+        controller.add_message_fault(self)
 
     def __str__(self) -> str:
-        return f"{self._fault.kind} {self._fault.messages}"
+        return f"{self.entry.kind} {self.entry.messages}"
 
     def __enter__(self) -> Self:
         return self
@@ -172,7 +175,7 @@ class MessageFault:
         if not self.is_active:
             return
         self.is_active = False
-        self._controller.remove_message_fault(self._fault)
+        self._controller.remove_message_fault(self)
         for delivery in self._held:
             delivery.complete()
         for delivery in self._lost.values():
@@ -194,7 +197,7 @@ class MessageFault:
         self.count += 1
         self._first = self._first or delivery.message
         has_room = len(self._held) < MAX_MESSAGES and self._held_bytes < MAX_BYTES
-        if self._fault.kind == "hold" and has_room:
+        if self.entry.kind == "hold" and has_room:
             self._held.append(delivery)
             self._held_bytes += delivery.size
         else:

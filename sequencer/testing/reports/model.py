@@ -88,6 +88,9 @@ class Diagnosis(NamedTuple):
     messages: Sequence[ObservedMessage] = ()
     """The last messages of a stalled chain, and a phrase for their view."""
 
+    def __str__(self) -> str:
+        return "\n  ".join([self.summary, *self.details])
+
 
 @dataclass(slots=True)
 class Report:
@@ -126,8 +129,7 @@ class Report:
             first.setdefault(finding.rule, finding)
         lines = list(map(str, first.values()))[:MAX_FINDINGS_PRINTED]
         if self.diagnosis is not None:
-            lines.append(self.diagnosis.summary)
-            lines += [f"  {detail}" for detail in self.diagnosis.details]
+            lines.append(str(self.diagnosis))
         lines += [self.cause] * bool(self.cause)
         for bundle in self.bundles:
             lines.append(f"This is the history of bundle {bundle.id}:")

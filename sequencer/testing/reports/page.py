@@ -59,7 +59,7 @@ def _list_sections(report: Report) -> Iterator[tuple[str, str, str]]:
         legend += f" Only the first {MAX_MESSAGES} messages are shown." * (len(report.messages) > MAX_MESSAGES)
         yield "messages", f"Messages of {report.view}", f"<p>{legend}</p>{draw_messages(report)}"
     if report.counts:
-        counts = [(name.replace("_", " ").capitalize(), f"{count:,}") for name, count in report.counts.items()]
+        counts = [(name[0].upper() + name[1:].replace("_", " "), f"{count:,}") for name, count in report.counts.items()]
         yield "counts", "Counts", _render_table(("Event", "Count"), counts)
     if report.latencies:
         legend = "<p>The median (blue) and the maximum (red) time until a decision, against the time of sending.</p>"

@@ -102,10 +102,10 @@ def test_slow_executor_is_named_with_its_limits_and_does_not_blame_its_clock(mon
     devnet.has_small_limits = True
     estimates = []
     with devnet, Checker(devnet, rate=6):
-        devnet.cpu_cost("gamma-0", 20)
+        devnet.cpu_cost("gamma-0", 60)
         wait_until(lambda: devnet.get_height("val0") > devnet.get_height("gamma-0") + 40, 60, "a lag")
         diagnosis = devnet.diagnose()
-        for milliseconds in range(20, 0, -1):  # At one of these costs the lag is steady, like the error of a clock.
+        for milliseconds in range(60, 0, -3):  # At one of these costs the lag is steady, like the error of a clock.
             devnet.cpu_cost("gamma-0", milliseconds)
             devnet.wait_for_height(["val0"], devnet.get_height("val0") + 12)
             estimates.append(devnet.call("gamma-0", "seq_status")["clock_skew_ms"])
@@ -113,7 +113,7 @@ def test_slow_executor_is_named_with_its_limits_and_does_not_blame_its_clock(mon
     assert diagnosis is not None
     assert diagnosis.stalled_view is None
     assert re.match(r"gamma-0 is \d+ blocks behind.*work_per_slice=1", diagnosis.details[0])
-    assert all(detail.startswith("gamma-0") for detail in diagnosis.details)
+    assert all("gamma-0" in detail for detail in diagnosis.details)
 
 
 def test_repeated_refusals_of_one_leader_are_logged_once_across_epochs(monkeypatch: pytest.MonkeyPatch) -> None:

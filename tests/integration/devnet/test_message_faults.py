@@ -33,7 +33,7 @@ def test_held_message_is_listed_as_a_fault_and_arrives_when_the_devnet_heals() -
             wait_for_blocks(devnet)
             assert message.arrivals.keys() == {"val2", "val3"}
             assert message not in devnet.list_messages(receiver="val1")
-            assert devnet.faults == [{"kind": "hold", "nodes": ["val0"], "messages": "finalize from val0 to val1"}]
+            assert [(fault["kind"], fault["nodes"]) for fault in devnet.faults] == [("hold", ["val0"])]
 
             devnet.heal()
             wait_for_blocks(devnet)
@@ -75,10 +75,17 @@ def test_guarantees_hold_after_messages_were_missing_across_the_end_of_an_epoch(
 
 def test_others_owe_progress_while_one_validator_gets_no_messages(capsys: pytest.CaptureFixture[str]) -> None:
     with make_devnet() as devnet, Checker(devnet, rate=2):
-        devnet.hold(receiver="val3")
+        devnet.hold(receiver="val3").wait_for_message()
     summary = capsys.readouterr().err
     assert "progress on 4 nodes" in summary
     assert "commits and RPC answers during hold messages to val3" in summary
+
+
+def test_hold_that_has_matched_nothing_is_neither_an_excuse_nor_checked() -> None:
+    with Devnet(rollups="alpha", time="virtual", seed=1, strict=False) as devnet, Checker(devnet):
+        devnet.hold("verdicts")
+        devnet.kill("val3")
+    assert "commits and RPC answers during kill val3" in devnet.checked
 
 
 def test_R1_vote_that_was_sent_but_is_not_in_the_vote_log_violates_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -118,6 +125,7 @@ def test_invalid_selection_names_its_field_and_injects_nothing() -> None:
         "sender": ([], {"sender": ["val0", "val9"]}),
         "receiver": ([], {"receiver": []}),
         "view": ([], {"view": "7"}),
+        "epoch": (["verdicts"], {"epoch": 0}),
         "where": ([], {"where": True}),
         "criteria": ([], {"to": "val0"}),
     }

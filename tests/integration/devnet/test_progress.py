@@ -120,6 +120,18 @@ def test_summary_claims_no_commits_if_the_only_rollup_is_dead(capsys: pytest.Cap
     assert "isolation" not in summary["Checked"]
 
 
+def test_rate_that_reaches_a_node_only_every_20_seconds_raises_no_false_alarm() -> None:
+    with Devnet(rollups="alpha", time="virtual", seed=1) as devnet, Checker(devnet, rate=0.2):
+        devnet.kill("val3")
+
+
+def test_executor_without_gossip_gets_no_bundles(capsys: pytest.CaptureFixture[str]) -> None:
+    devnet = Devnet(1, "alpha,gamma:executors=1", options=["--no-gossip"], time="virtual", seed=1)
+    with devnet, Checker(devnet):
+        pass
+    assert "gossiped bundles" in read_summary(capsys)["Not checked"]
+
+
 def test_summary_names_an_instant_restart(capsys: pytest.CaptureFixture[str]) -> None:
     with Devnet(validators=1, rollups="alpha", time="virtual", seed=1) as devnet, Checker(devnet, rate=0.5):
         devnet.restart("val0")
@@ -164,7 +176,7 @@ def test_other_rollups_and_the_reserves_are_checked_if_the_only_executor_lies(
         trio.run(pass_virtual_time, 2)
     summary = read_summary(capsys)
     assert "conservation" in summary["Checked"]
-    assert "the state of gamma" in summary["Not checked"]
+    assert "the state and the outputs of gamma" in summary["Not checked"]
 
 
 def test_unequal_powers_outlast_elections_and_decide_which_crashes_are_tolerated(
@@ -180,7 +192,7 @@ def test_unequal_powers_outlast_elections_and_decide_which_crashes_are_tolerated
         devnet.retire_validators("val0")
         stakes = devnet.call("val0", "seq_getStakes")["stakes"]
         assert [int(stake["bonded"]) for stake in stakes if stake["name"] == "val0"] == [0]
-    assert "during kill val1 and kill val2" in read_summary(capsys)["Checked"]
+    assert "during kill val1 and during kill val2" in read_summary(capsys)["Checked"]
 
 
 def test_summary_names_only_the_two_of_three_executors_that_lie(capsys: pytest.CaptureFixture[str]) -> None:
@@ -189,7 +201,7 @@ def test_summary_names_only_the_two_of_three_executors_that_lie(capsys: pytest.C
     with devnet, Checker(devnet, rate=4):
         trio.run(pass_virtual_time, 2)
     checked = read_summary(capsys)["Checked"]
-    assert "misbehaviour of gamma-0 and misbehaviour of gamma-1" in checked
+    assert "misbehaviour of gamma-0 and during misbehaviour of gamma-1" in checked
     assert "gamma-2" not in checked
 
 

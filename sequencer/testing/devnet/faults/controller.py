@@ -6,7 +6,7 @@ import os
 import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import trio
 
@@ -19,6 +19,9 @@ from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults, get_provider_faults
 from sequencer.testing.devnet.l1.provider import L1Provider
 from sequencer.testing.devnet.process import NodeHandle
+
+if TYPE_CHECKING:
+    from sequencer.testing.devnet.message_faults import MessageFault
 
 MAX_PARTITIONS = 64
 
@@ -52,8 +55,7 @@ class FaultController:
         self._provider = provider
         self._interruptions: Counter[str] = Counter()
         """How often each node has been killed or paused, or has lost its client."""
-        self._message_faults: list[tuple[Fault, Callable[[], None]]] = []
-        """Each active hold or drop, with the function that ends it."""
+        self._message_faults: list[MessageFault] = []
         self._lock = trio.Lock()
 
     @property
@@ -91,7 +93,13 @@ class FaultController:
             }
             for home, child in zip(self._homes, self._children, strict=True)
         ]
-        return {"faults": to_json(self.faults), "nodes": nodes}
+        return {"faults": list(map(self._describe_fault, self.faults)), "nodes": nodes}
+
+    def _describe_fault(self, fault: Fault) -> dict[str, Any]:
+        description: dict[str, Any] = to_json(fault)
+        if fault.messages is not None:
+            description["has_matched"] = any(other.count for other in self._message_faults if other.entry == fault)
+        return description
 
     async def add_node(self, node: str) -> None:
         """Start the node whose home has this name in the devnet's directory. All other verbs then apply to it."""
@@ -209,22 +217,21 @@ class FaultController:
             self._provider.faults = get_provider_faults(self.faults)
             self._report(to_json(fault) if is_active else {"kind": "l1_outage_ended", "nodes": []})
 
-    def add_message_fault(self, fault: Fault, end: Callable[[], None]) -> None:
-        """List a fault that a script in virtual time applies itself. `end` must call `remove_message_fault`."""
-        self._message_faults.append((fault, end))
-        self.faults.append(fault)
-        self._report(to_json(fault))
+    def add_message_fault(self, fault: MessageFault) -> None:
+        """List a fault that a script in virtual time applies itself, and release it when the devnet heals."""
+        self._message_faults.append(fault)
+        self.faults.append(fault.entry)
+        self._report(to_json(fault.entry))
 
-    def remove_message_fault(self, fault: Fault) -> None:
-        # Faults with different predicates can be equal.
-        self._message_faults = [(other, end) for other, end in self._message_faults if other is not fault]
-        self.faults.remove(fault)
-        self._report({"kind": "release", "nodes": list(fault.nodes), "messages": fault.messages})
+    def remove_message_fault(self, fault: MessageFault) -> None:
+        self._message_faults.remove(fault)
+        self.faults.remove(fault.entry)
+        self._report({**to_json(fault.entry), "kind": "release"})
 
     async def heal(self) -> None:
         async with self._lock:
-            for _, end in self._message_faults:
-                end()
+            for fault in list(self._message_faults):
+                fault.release()
             failing = [child for child in self._children if child.faults.has_disk_errors]
             self.faults.clear()
             if self._provider is not None:

@@ -52,10 +52,11 @@ class Activity:
 
     def on_fault(self, event: Mapping[str, Any]) -> None:
         kind = event["kind"]
+        is_removal = any(type(amount) in (int, float) and amount == 0 for amount in event.values())
         if kind == "power_cut":  # It counts as a fault once it has happened.
             if event.get("at_sync") is not None:
                 self._scheduled_power_cuts += [child for child in self.children if child.name in event["nodes"]]
-        elif kind not in ("heal", "resume", "release", "l1_outage_ended"):
+        elif kind not in ("heal", "resume", "release", "l1_outage_ended") and not is_removal:
             self._faults[kind] += 1
         if kind in ("kill_client", "pause", "stall_writes"):
             self._disturbed_clients.update(event["nodes"])
