@@ -5,15 +5,12 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, Protocol, Self, TypeAlias, TypedDict
+from typing import Literal, Protocol, Self, TypeAlias, TypedDict
 
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import Fault
 from sequencer.testing.interrupts import describe_error
 from sequencer.testing.messages import CONSENSUS_KINDS, KINDS, MAX_BYTES, MAX_MESSAGES, Message
-
-if TYPE_CHECKING:
-    from sequencer.testing.devnet.faults.controller import FaultController
 
 POLL_SECONDS = 0.001
 """One tick of virtual time, so that a script can act before the nodes take their next step."""
@@ -117,7 +114,7 @@ class MessageFault:
         selection: Selection,
         where: Predicate | None,
         nodes: Sequence[str],
-        controller: FaultController,
+        on_release: Callable[[MessageFault], None],
         diagnose: Callable[[Exception], object],
     ) -> None:
         if where is not None and not callable(where):
@@ -129,7 +126,7 @@ class MessageFault:
         """Set if `where` has raised an exception."""
         self._selection = selection
         self._where = where
-        self._controller = controller
+        self._on_release = on_release
         self._diagnose = diagnose
         self._first: Message | None = None
         self._held: list[Delivery] = []
@@ -141,7 +138,6 @@ class MessageFault:
         description = selection.describe() if where is None else f"some {selection.describe()}"
         self.entry = Fault(kind, tuple(affected), messages=description)
         """Its entry in the devnet's list of faults."""
-        controller.add_message_fault(self)
 
     def __str__(self) -> str:
         return f"{self.entry.kind} {self.entry.messages}"
@@ -175,7 +171,7 @@ class MessageFault:
         if not self.is_active:
             return
         self.is_active = False
-        self._controller.remove_message_fault(self)
+        self._on_release(self)
         for delivery in self._held:
             delivery.complete()
         for delivery in self._lost.values():
