@@ -109,7 +109,7 @@ def test_slow_executor_is_named_with_its_limits_and_does_not_blame_its_clock(mon
             devnet.cpu_cost("gamma-0", milliseconds)
             devnet.wait_for_height(["val0"], devnet.get_height("val0") + 12)
             estimates.append(devnet.call("gamma-0", "seq_status")["clock_skew_ms"])
-    assert max(int(skew_ms) for skew_ms in estimates if skew_ms is not None) < 1_000
+    assert [skew_ms for skew_ms in estimates if skew_ms is not None and int(skew_ms) >= 1_000] == []
     assert diagnosis is not None
     assert diagnosis.stalled_view is None
     assert re.match(r"gamma-0 is \d+ blocks behind.*work_per_slice=1", diagnosis.details[0])

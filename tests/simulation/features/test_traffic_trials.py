@@ -139,7 +139,7 @@ def test_A14_equivocating_or_withholding_minority_and_replays_do_no_harm(
 
 @pytest.mark.release
 def test_A14_executors_get_certificates_although_another_rollup_tells_each_of_them_something_else() -> None:
-    conditions = Conditions(executors=3, bundles=8, failures=Failures(0))
+    conditions = Conditions(executors=3, bundles=16, rate=30, failures=Failures(0))
     misled = TrafficTrial(conditions, left_kinds=(MisleadingExecutor,) * 3)
     misled.run()
     assert [decision.status for decision in misled.decisions.values()] == [Status.COMMIT] * conditions.bundles

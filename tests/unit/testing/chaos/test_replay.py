@@ -144,6 +144,12 @@ def test_A11_readable_rollups_must_hold_exactly_the_committed_writes(
     assert len(violations) == (0 if is_right else 1)
 
 
+def test_A8_write_of_an_aborted_bundle_is_reported_with_its_rollup() -> None:
+    bundle = ModelBundle("0x01", PAYER, (make_leg("gamma", 0, operation("add", "kv/n", 3)),))
+    (violation,) = replay([bundle], "TIMEOUT:gamma").check(Sample(DECIDED_HEIGHT, {"gamma": {"kv/n": "3"}}, {}))
+    assert "did not commit, but took effect on gamma" in violation.detail
+
+
 def test_A15_wrong_output_shows_in_the_state_of_the_next_leg() -> None:
     source = make_leg("gamma", 0, operation("add", "kv/n", 3))
     target = make_leg("delta", 1, operation("add", "kv/n", OutputReference(0, "value")))
