@@ -16,7 +16,7 @@ from sequencer.protocol.items.bundle import AccessMode, Equals
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.evm import bind_and_sign
-from sequencer.testing import Checker, Devnet, ViolationError, wait_until
+from sequencer.testing import Checker, Devnet, wait_until
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender
 from sequencer.testing.rpc import call_batch
 from tests.support.tools import needs_engine
@@ -182,13 +182,11 @@ def test_O12_overload_through_a_gateway_times_out_no_bundle() -> None:
 
 
 @pytest.mark.release
-@pytest.mark.parametrize(
-    "has_encrypted_bundles",
-    [False, pytest.param(True, marks=pytest.mark.xfail(raises=ViolationError, reason="see docs/guarantees.md"))],
-)
+@pytest.mark.parametrize("has_encrypted_bundles", [False, True])
 def test_O12_slow_executors_delay_the_traffic_of_the_checker_but_let_none_time_out(
     has_encrypted_bundles: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The case with encrypted bundles still fails, because of an open defect that docs/guarantees.md lists."""
     if not has_encrypted_bundles:
         monkeypatch.setattr("sequencer.testing.chaos.workload.ENCRYPTED_ROUNDS", ())
     devnet = Devnet(validators=1, rollups=EXTERNAL, time="virtual", seed=1)
