@@ -156,3 +156,15 @@ def test_I12_simulator_repairs_only_the_links_without_which_no_progress_is_owed(
 def test_I12_simulator_restarts_only_the_validators_that_a_quorum_needs() -> None:
     result = run_seed(1, make_options([], SimulatedFault("lasting_power_cut", 0, SECOND, SECOND, (0, 1, 2))))
     assert (result.violations, result.fired["nodes_left_down"]) == ((), 1)
+
+
+def test_B4_validator_that_signs_unfinalized_l1_blocks_cannot_complete_the_core() -> None:
+    simulation = Simulation(1, SimulationOptions(faults=(), l1="always", unreliable="always"))
+    simulation.start()
+    (faulty_reader,) = simulation.roles.unreliable
+    isolated = (faulty_reader + 1) % 4
+    links = [(min(isolated, peer), max(isolated, peer)) for peer in range(4) if peer not in (isolated, faulty_reader)]
+    for link in links:
+        simulation.injector.lasting.broken[link] = simulation.network.partition([link])
+    simulation.core.maintain()
+    assert simulation.core.count_faults()["links_left_broken"] == 1

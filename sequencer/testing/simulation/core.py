@@ -35,10 +35,12 @@ class Core:
         injector: FaultScheduler,
         validators: Sequence[SimulatedNode],
         executors: Sequence[SimulatedNode],
+        faulty_l1_readers: Collection[int],
     ) -> None:
         """Record the nodes from which the core is chosen.
 
         `validators` includes the nodes that can become validators, and `executors` has only the honest ones.
+        The `faulty_l1_readers` sign inbox entries that are not final, so the core must have a quorum without them (B4).
         """
         self._scheduler = scheduler
         self._rng = rng
@@ -47,6 +49,7 @@ class Core:
         self._lasting = injector.lasting
         self._validators = validators
         self._executors = executors
+        self._faulty_l1_readers = faulty_l1_readers
 
     def list_running(self) -> list[SimulatedNode]:
         """Return the correct validators and candidates that are not down for good."""
@@ -91,6 +94,7 @@ class Core:
         nodes = [*validators, *self._executors]
         links = {node.index: {other.index for other in nodes if _is_linked(node, other, broken)} for node in nodes}
         signers = {node.index for node in validators if node.replica is None or node.replica.observer_reason is None}
+        signers.difference_update(self._faulty_l1_readers)
         first_epoch = min((node.epoch for node in validators), default=0)
         epochs = [epoch for epoch in self._history.epochs.values() if epoch.number >= first_epoch]
         return all(self._has_core(epoch, signers, links) for epoch in epochs) and _is_one_component(links)
