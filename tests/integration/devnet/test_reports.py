@@ -41,7 +41,7 @@ def run_python(directory: Path, *arguments: str) -> subprocess.CompletedProcess[
 
 def test_violation_keeps_the_logs_and_names_the_node_the_bundle_and_the_faults(failures: Path) -> None:
     devnet = Devnet(
-        validators=1, rollups="alpha,beta", options=["--mutant", "abort_skips_a_rollup"], time="virtual", seed=1
+        validators=1, rollups="alpha,beta", options=["--mutant", "abort_skips_a_rollup"], time="virtual", seed=2
     )
     with pytest.raises(ViolationError) as raised, devnet, Checker(devnet) as checker:  # noqa: PT012
         devnet.delay("val0", 7)
