@@ -43,13 +43,15 @@ class Selection:
         _parse_names("criteria", list(criteria), Criteria.__annotations__)
         if any(map(callable, kinds)):
             raise DevnetError("kinds: expected names such as 'finalize'; pass a function as `where`", "usage")
+        kinds_without_view = [kind for kind in kinds if kind not in CONSENSUS_KINDS]
         for name, value in criteria.items():
             if name in ("epoch", "view") and type(value) is not int:
                 raise DevnetError(f"{name}: expected one integer, got {value!r}", "usage")
             if name in ("sender", "receiver") and not value:
                 raise DevnetError(f"{name}: name at least one node, or omit the argument to select all", "usage")
-            if name in ("epoch", "view") and (others := [kind for kind in kinds if kind not in CONSENSUS_KINDS]):
-                raise DevnetError(f"{name}: only {', '.join(CONSENSUS_KINDS)} have one, unlike {others[0]}", "usage")
+            if name in ("epoch", "view") and kinds_without_view:
+                problem = f"only {', '.join(CONSENSUS_KINDS)} have one, unlike {kinds_without_view[0]}"
+                raise DevnetError(f"{name}: {problem}", "usage")
         return cls(
             kinds=_parse_names("kinds", kinds, KINDS),
             senders=_parse_names("sender", criteria.get("sender", ()), nodes),

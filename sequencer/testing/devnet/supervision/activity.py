@@ -52,6 +52,7 @@ class Activity:
 
     def on_fault(self, event: Mapping[str, Any]) -> None:
         kind = event["kind"]
+        # An amount of 0, such as a delay of 0 ms, ends a fault instead of injecting one.
         is_removal = any(type(amount) in (int, float) and amount == 0 for amount in event.values())
         if kind == "power_cut":  # It counts as a fault once it has happened.
             if event.get("at_sync") is not None:
