@@ -213,6 +213,7 @@ class ConnectionManager:
                 await wait_for_cpu()
                 await self._app(scope, connection.receive, connection.send)
                 connection.meter.client = direct_client
+                connection.meter.method = ""
                 if not connection.finish_request():
                     break
         except HttpError as error:

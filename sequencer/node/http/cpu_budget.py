@@ -1,9 +1,9 @@
 """One CPU budget for all RPC clients, which share the interpreter with consensus.
 
-The CPU time that a client causes is measured and becomes its debt. The budget repays all debts at a fixed total rate,
-in equal parts (max-min fairness). A client with too much debt waits, while one that uses less than its part never does.
-Busy connections and busy methods may have less debt, so they give way to other calls from the same address.
-Calls and subscriptions have separate debts and equal claims to the rate, so that many subscribers cannot delay a call.
+The CPU time that a client causes is measured and becomes its debt. The budget repays all debts in equal parts (max-min
+fairness): at a guaranteed rate while the node is busy, and quickly whenever it is idle. A client with too much debt
+waits, while one that uses less than its part never does. Each kind of `Work` has its own debts, so a flood of one kind
+cannot stop another, even at an address that relays for many users.
 
 A context variable holds the current `Meter`, so any code that runs for a client can call this module's functions.
 Outside a connection they neither charge nor wait.
@@ -11,39 +11,43 @@ Outside a connection they neither charge nor wait.
 
 from __future__ import annotations
 
-import math
+import enum
 import time
 import types
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
-from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar
+from contextvars import ContextVar, copy_context
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple, TypeVar
 from weakref import WeakValueDictionary
 
 import trio
 
 from p2p.rate_limit import TokenBucket
+from sequencer.api.genesis_condition import SUBMITTING_METHODS
+from sequencer.api.waiting import OUTCOME_METHODS
 from sequencer.node.http.metrics import RpcMetrics
 
-BURST_SECONDS = 0.1
-"""The debt that all clients of a ledger together may have without waiting."""
+BURST_SECONDS = 0.05
+"""The debt that all clients together may have for one kind of work without waiting."""
 BUSY_SHARE = 0.1
-"""The fraction of a core above which a connection or a method is busy."""
+"""The fraction of a core above which a method is busy."""
 BUSY_MEMORY_SECONDS = 2.0
-"""Roughly how long a connection or method still counts as busy after its load has ended."""
-TICK_SECONDS = 0.005
+"""Roughly how long a method still counts as busy after its load has ended."""
+TICK_SECONDS = 0.001
+"""How often debts are repaid while clients wait. The node is idle if it uses less CPU time than this in one tick."""
+SLICE_SECONDS = 0.01
+"""The debt that each idle tick repays. The node's next work waits for about this much of the clients' work."""
+MAX_WAKEUPS = 16
+"""The tasks that one tick wakes in each queue. The budget is usually spent again before further ones would run."""
 MAX_DEBTORS = 64
-"""The number of clients whose debts are tracked separately.
+"""The number of clients whose debts for one kind of work are tracked separately.
 
 Further clients share one account. Otherwise each new address would get a free call.
 """
 MAX_SUBSCRIBER_DEBTORS = 128
-"""The number of subscribers whose debts are tracked separately.
-
-Subscribers are in debt after every block, so this equals the default of `RpcLimits.max_streams`.
-"""
+"""Subscribers are in debt after every block, so their number equals the default of `RpcLimits.max_streams`."""
 MAX_SLOWDOWN = 5
 FREE_SECONDS = 0.003
 """The duration of a call to another program that is not charged, because a call without any work can take that long."""
@@ -68,8 +72,22 @@ class Stopwatch:
         return min(MAX_SLOWDOWN * (time.thread_time() - self._cpu), time.perf_counter() - self._wall)
 
 
-def _make_usage() -> TokenBucket:
-    return TokenBucket(BUSY_SHARE, BURST_SECONDS / 4)
+class Work(enum.IntEnum):
+    """The kinds of work, which have equal claims to the budget."""
+
+    OUTCOMES = enum.auto()
+    """These calls also have the first claim to half of the budget, so that receipts go before new work."""
+    SUBMISSIONS = enum.auto()
+    BUSY_CALLS = enum.auto()
+    OTHER_CALLS = enum.auto()
+    SUBSCRIPTIONS = enum.auto()
+    EXTERNAL = enum.auto()
+    """The time of an execution client. It gets no idle time, because a node is also idle while it awaits a verdict."""
+
+
+class _Account(NamedTuple):
+    work: Work
+    client: str
 
 
 def _divide(credit: float, debts: Mapping[_T, float]) -> Iterator[tuple[_T, float]]:
@@ -80,89 +98,103 @@ def _divide(credit: float, debts: Mapping[_T, float]) -> Iterator[tuple[_T, floa
         yield debtor, payment
 
 
-class _Ledger:
-    """The debts and the waiting tasks for one kind of work."""
-
-    def __init__(self, max_debtors: int) -> None:
-        self.debts: dict[str, float] = {}
-        self.queues: WeakValueDictionary[tuple[str, float], trio.Lock] = WeakValueDictionary()
-        self.threads: WeakValueDictionary[tuple[str, float], trio.Lock] = WeakValueDictionary()
-        self._max_debtors = max_debtors
-
-    def get_account(self, client: str) -> str:
-        if client in self.debts or len(self.debts) < self._max_debtors:
-            return client
-        return _SHARED_ACCOUNT
-
-    def repay(self, credit: float) -> None:
-        debts = self.debts
-        self.debts = {
-            account: debts[account] - paid for account, paid in _divide(credit, debts) if paid < debts[account]
-        }
-
-
 class CpuBudget:
-    """Divides `share` of one core among clients."""
+    """Divides `share` of one core, and the node's idle time, among clients."""
 
     def __init__(self, share: float, metrics: RpcMetrics) -> None:
-        self.method_usage: defaultdict[str, TokenBucket] = defaultdict(_make_usage)
         self._share = share
         self._metrics = metrics
-        self._calls = _Ledger(MAX_DEBTORS)
-        self._subscriptions = _Ledger(MAX_SUBSCRIBER_DEBTORS)
+        self._debts: dict[Work, dict[str, float]] = {work: {} for work in Work}
         self._repaid_at = trio.current_time()
+        self._method_usage: defaultdict[str, TokenBucket] = defaultdict(
+            lambda: TokenBucket(BUSY_SHARE, BURST_SECONDS / 2)
+        )
+        self._queues: dict[_Account, list[trio.lowlevel.ParkingLot]] = {}
+        """Each waiting task has a lot of its own, so that it keeps its place if it is woken in vain."""
+        self._threads: WeakValueDictionary[_Account, trio.Lock] = WeakValueDictionary()
 
     def charge(self, meter: Meter, seconds: float) -> None:
-        self._repay()
-        ledger = self._get_ledger(meter)
-        account = ledger.get_account(meter.client)
-        ledger.debts[account] = ledger.debts.get(account, 0) + seconds
+        """Add CPU time to the client's debt, and to the use of its current method."""
+        self._repay_share()
+        work, client = self._get_account(meter)
+        self._debts[work][client] = self._debts[work].get(client, 0) + seconds
         self._metrics.cpu_seconds.inc(seconds)
+        now = trio.current_time()
+        if meter.method and self._method_usage[meter.method].get_delay(now) < BUSY_MEMORY_SECONDS:
+            self._method_usage[meter.method].charge(seconds, now)
+
+    def is_busy(self, method: str) -> bool:
+        """Return whether all clients together have recently used much CPU time for this method."""
+        return method in self._method_usage and self._method_usage[method].get_delay(trio.current_time()) > 0
 
     async def wait(self, meter: Meter) -> None:
         """Return once the client is within its budget. If it already is, this does not yield to other tasks."""
-        ledger = self._get_ledger(meter)
-        while self._estimate_delay(meter, max_debt := meter.max_debt) > 0:
+        self._repay_share()
+        while not self._may_run(account := self._get_account(meter)):
             self._metrics.cpu_waits.inc()
-            async with ledger.queues.setdefault((ledger.get_account(meter.client), max_debt), trio.Lock()):
-                while meter.max_debt >= max_debt:  # Otherwise the method has become busy and belongs in another queue.
-                    # Many queues poll less often, but a small debt must not wait for their long interval.
-                    interval = min(TICK_SECONDS * len(ledger.queues), self._estimate_delay(meter, max_debt))
-                    # Sleeping first lets the previous waiter's work, which is probably similar, be charged.
-                    await trio.sleep(max(TICK_SECONDS, interval, 2 * meter.peak_seconds))
-                    if self._estimate_delay(meter, max_debt) <= 0:
-                        return
+            if not self._queues:
+                trio.lowlevel.spawn_system_task(self._serve_queues, context=copy_context())
+            lot = trio.lowlevel.ParkingLot()
+            self._queues.setdefault(account, []).append(lot)
+            try:
+                while not self._may_run(account):
+                    await lot.park()
+            finally:
+                self._queues[account].remove(lot)
 
     def get_thread_lock(self, meter: Meter) -> trio.Lock:
-        """Return the lock that limits a client's calls of one priority to one worker thread."""
-        return self._get_ledger(meter).threads.setdefault((meter.client, meter.max_debt), trio.Lock())
+        """Return the lock that limits a client's work of one kind to one worker thread."""
+        return self._threads.setdefault(_Account(self._classify(meter), meter.client), trio.Lock())
 
-    def _get_ledger(self, meter: Meter) -> _Ledger:
-        return self._subscriptions if meter.is_subscription else self._calls
+    async def _serve_queues(self) -> None:
+        """Repay debts and wake tasks for as long as any are waiting."""
+        while self._queues:
+            started = time.process_time()  # Unlike the state of the event loop, this also shows the node's threads.
+            await trio.sleep(TICK_SECONDS)
+            if time.process_time() - started < TICK_SECONDS:
+                self._repay(SLICE_SECONDS, [work for work in Work if work is not Work.EXTERNAL])
+            self._repay_share()
+            self._queues = {account: lots for account, lots in self._queues.items() if lots}
+            for account in filter(self._may_run, self._queues):
+                for lot in self._queues[account][:MAX_WAKEUPS]:
+                    lot.unpark()
 
-    def _estimate_delay(self, meter: Meter, max_debt: float) -> float:
-        """Return about how many seconds the client must wait until it is within its budget, or at most 0 if it is."""
-        self._repay()
-        ledger = self._get_ledger(meter)
-        return (ledger.debts.get(ledger.get_account(meter.client), 0) * len(ledger.debts) - max_debt) / self._share
+    def _classify(self, meter: Meter) -> Work:
+        if meter.work is not None:
+            return meter.work
+        if meter.method in OUTCOME_METHODS:
+            return Work.OUTCOMES
+        if meter.method.startswith(SUBMITTING_METHODS):
+            return Work.SUBMISSIONS
+        return Work.BUSY_CALLS if self.is_busy(meter.method) else Work.OTHER_CALLS
 
-    def _repay(self) -> None:
+    def _get_account(self, meter: Meter) -> _Account:
+        work = self._classify(meter)
+        max_debtors = MAX_SUBSCRIBER_DEBTORS if work is Work.SUBSCRIPTIONS else MAX_DEBTORS
+        is_tracked = meter.client in self._debts[work] or len(self._debts[work]) < max_debtors
+        return _Account(work, meter.client if is_tracked else _SHARED_ACCOUNT)
+
+    def _may_run(self, account: _Account) -> bool:
+        debts = self._debts[account.work]
+        return debts.get(account.client, 0) * len(debts) <= BURST_SECONDS
+
+    def _repay_share(self) -> None:
         elapsed = trio.current_time() - self._repaid_at
-        if elapsed < TICK_SECONDS:
-            return
-        self._repaid_at += elapsed
-        totals = {ledger: sum(ledger.debts.values()) for ledger in (self._calls, self._subscriptions)}
-        for ledger, credit in _divide(elapsed * self._share, totals):
-            ledger.repay(credit if credit < totals[ledger] else math.inf)  # Rounding must not leave tiny debts.
+        if elapsed >= SLICE_SECONDS:  # Dividing the credit at every charge would cost too much.
+            self._repaid_at += elapsed
+            self._repay(elapsed * self._share, Work)
 
-
-@dataclass
-class Allowance:
-    """CPU time that a call may use before its client is charged."""
-
-    left_seconds: float
-    is_earned: bool = False
-    """Whether the call has had a transaction accepted, so that the client does not owe the time that it has used."""
+    def _repay(self, credit: float, kinds: Iterable[Work]) -> None:
+        totals = {work: sum(self._debts[work].values()) for work in kinds}
+        first_claim = min(credit / 2, totals[Work.OUTCOMES])
+        totals[Work.OUTCOMES] -= first_claim
+        for work, part in _divide(credit - first_claim, totals):
+            debts = self._debts[work]
+            if part < totals[work]:
+                payments = _divide(part + first_claim if work is Work.OUTCOMES else part, debts)
+                self._debts[work] = {client: debts[client] - paid for client, paid in payments if paid < debts[client]}
+            else:
+                debts.clear()
 
 
 @dataclass
@@ -171,31 +203,11 @@ class Meter:
 
     budget: CpuBudget
     client: str
+    work: Work | None = None
+    """The kind of work, unless it follows from the method."""
+    method: str = ""
+    """The method of the current call, or empty until the request has been parsed."""
     may_wait: bool = True
-    is_subscription: bool = False
-    peak_seconds: float = 0.0
-    """The largest recent charge, which decays with each further one."""
-    connection_usage: TokenBucket = field(default_factory=_make_usage)
-    method_usage: TokenBucket = field(default_factory=_make_usage)
-    """The CPU use of the connection's latest method, by all clients."""
-    allowance: Allowance | None = None
-
-    @property
-    def max_debt(self) -> float:
-        now = trio.current_time()
-        busy = sum(usage.get_delay(now) > 0 for usage in (self.connection_usage, self.method_usage))
-        return BURST_SECONDS * 0.25**busy
-
-    def charge(self, seconds: float) -> None:
-        if self.allowance is not None and seconds <= self.allowance.left_seconds:
-            self.allowance.left_seconds -= seconds
-            return
-        self.budget.charge(self, seconds)
-        self.peak_seconds = max(min(seconds, BURST_SECONDS), 0.99 * self.peak_seconds)
-        now = trio.current_time()
-        for usage in (self.connection_usage, self.method_usage):
-            if usage.get_delay(now) < BUSY_MEMORY_SECONDS:
-                usage.charge(seconds, now)
 
 
 CURRENT_METER: ContextVar[Meter | None] = ContextVar("meter", default=None)
@@ -210,13 +222,19 @@ def get_client() -> str:
 def attribute_cpu(method: str) -> None:
     """Count the current connection's further work towards `method`, which must come from a fixed set."""
     if meter := CURRENT_METER.get():
-        meter.method_usage = meter.budget.method_usage[method]
+        meter.method = method
+
+
+def is_method_busy(method: str) -> bool:
+    """Return `CpuBudget.is_busy` for the current connection's budget, or False outside a connection."""
+    meter = CURRENT_METER.get()
+    return meter is not None and meter.budget.is_busy(method)
 
 
 def charge_cpu(seconds: float) -> None:
     """Charge the current client for CPU time."""
     if meter := CURRENT_METER.get():
-        meter.charge(seconds)
+        meter.budget.charge(meter, seconds)
 
 
 async def charge_gradually(seconds: float) -> None:
@@ -225,9 +243,9 @@ async def charge_gradually(seconds: float) -> None:
     One large debt would also stop the cheap calls from that address, which may be a node that relays for many users.
     """
     try:
-        while seconds > 2 * TICK_SECONDS:
-            charge_cpu(TICK_SECONDS)
-            seconds -= TICK_SECONDS
+        while seconds > SLICE_SECONDS:
+            charge_cpu(SLICE_SECONDS)
+            seconds -= SLICE_SECONDS
             await wait_for_cpu()
     finally:
         charge_cpu(max(0, seconds))
@@ -256,23 +274,10 @@ def without_cpu_charges() -> AbstractContextManager[None]:
     return _use_meter(None)
 
 
-@contextmanager
-def allow_cpu(seconds: float) -> Iterator[Allowance]:
-    """Postpone the charge for up to `seconds` of the enclosed work, and drop it if the work earns its allowance."""
-    meter = CURRENT_METER.get()
-    allowance = Allowance(seconds)
-    try:
-        with _use_meter(meter and replace(meter, allowance=allowance)):
-            yield allowance
-    finally:
-        if not allowance.is_earned:
-            charge_cpu(seconds - allowance.left_seconds)
-
-
 def as_subscription() -> AbstractContextManager[None]:
     """Charge the enclosed work, which pushes events to the client, separately from all calls."""
     meter = CURRENT_METER.get()
-    return _use_meter(meter and Meter(meter.budget, meter.client, is_subscription=True))
+    return _use_meter(meter and Meter(meter.budget, meter.client, Work.SUBSCRIPTIONS))
 
 
 @contextmanager
@@ -317,7 +322,11 @@ async def hold_worker_thread() -> AsyncIterator[None]:
 @asynccontextmanager
 async def hold_external_slot(slots: trio.Semaphore, call_count: int) -> AsyncIterator[None]:
     """Hold one of `slots` for the enclosed calls to another program, and charge the current client for their time."""
+    meter = CURRENT_METER.get()
+    external_meter = meter and replace(meter, work=Work.EXTERNAL)
     async with hold_worker_thread():
+        with _use_meter(external_meter):
+            await wait_for_cpu()
         await slots.acquire()
         started = time.perf_counter()
         own_started = time.thread_time()
@@ -327,7 +336,8 @@ async def hold_external_slot(slots: trio.Semaphore, call_count: int) -> AsyncIte
         finally:
             slots.release()
             own_delay = min(time.thread_time() - own_started, MAX_OWN_DELAY_SECONDS)
-            await charge_gradually(time.perf_counter() - started - own_delay - call_count * FREE_SECONDS)
+            with _use_meter(external_meter):
+                await charge_gradually(time.perf_counter() - started - own_delay - call_count * FREE_SECONDS)
 
 
 async def run_metered_thread(work: Callable[[], _T], limiter: trio.CapacityLimiter | None = None) -> _T:

@@ -24,7 +24,6 @@ DEVELOPMENT_PARAMETERS: dict[str, Any] = {
 No price ever rises. The cap on an item still ends an infinite loop within seconds.
 """
 DEVELOPMENT_LIMITS = RpcLimits(
-    cpu_share=1.0,
     max_connections=4_096,
     max_idle_seconds=600.0,  # A client that reuses a connection just as the node closes it sees a reset.
     max_request_seconds=300.0,

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -10,9 +12,19 @@ import trio
 from trio.testing import MockClock
 
 from sequencer.node.http import cpu_budget
-from sequencer.node.http.cpu_budget import CURRENT_METER, MAX_DEBTORS, CpuBudget, Meter
+from sequencer.node.http.cpu_budget import CURRENT_METER, MAX_DEBTORS, CpuBudget, Meter, Work
 
 COST = 0.02
+
+
+@pytest.fixture(autouse=True)
+def cpu_clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """The budget's clocks. By default they show a node whose own work would fill two cores."""
+    clock = SimpleNamespace(
+        process_time=lambda: 2 * trio.current_time(), thread_time=time.thread_time, perf_counter=time.perf_counter
+    )
+    monkeypatch.setattr(cpu_budget, "time", clock)
+    return clock
 
 
 async def flood(budget: CpuBudget, client: str) -> None:
@@ -24,7 +36,7 @@ async def flood(budget: CpuBudget, client: str) -> None:
 
 
 @pytest.mark.parametrize("addresses", [1, 20, 300])
-async def test_total_is_the_share_for_any_number_of_addresses(
+async def test_busy_node_gives_the_share_to_any_number_of_addresses(
     nursery: trio.Nursery, autojump_clock: MockClock, addresses: int
 ) -> None:
     budget = CpuBudget(0.25, metrics := Mock())
@@ -48,6 +60,46 @@ async def test_light_connection_never_waits_during_a_flood(
         with trio.testing.assert_no_checkpoints():
             await cpu_budget.wait_for_cpu()
         cpu_budget.charge_cpu(0.002)
+
+
+async def call_repeatedly(clock: MockClock, meter: Meter, used: Counter[str]) -> None:
+    """Make calls that each block the thread for 5 ms, and add up the milliseconds by client and by method."""
+    CURRENT_METER.set(meter)
+    while True:
+        await cpu_budget.cpu_checkpoint()
+        clock.jump(0.005)
+        cpu_budget.charge_cpu(0.005)
+        used.update({meter.client: 5, meter.method: 5})
+
+
+@pytest.mark.parametrize(("work", "least_ms", "most_ms"), [(Work.OTHER_CALLS, 2_400, 3_100), (Work.EXTERNAL, 700, 900)])
+async def test_idle_node_gives_its_own_time_but_not_that_of_an_execution_client_in_equal_parts(
+    nursery: trio.Nursery,
+    autojump_clock: MockClock,
+    cpu_clock: SimpleNamespace,
+    work: Work,
+    least_ms: int,
+    most_ms: int,
+) -> None:
+    budget = CpuBudget(0.25, Mock())
+    used = Counter[str]()
+    cpu_clock.process_time = lambda: used["eth_call"] / 1_000
+    for client in ["modest", *["greedy"] * 20]:
+        nursery.start_soon(call_repeatedly, autojump_clock, Meter(budget, client, work, "eth_call"), used)
+    await trio.sleep(3)
+    assert least_ms < used["eth_call"] < most_ms
+    assert used["modest"] == pytest.approx(used["greedy"], rel=0.2)
+
+
+async def test_receipts_get_most_of_the_budget_but_a_flood_of_them_stops_no_submission(
+    nursery: trio.Nursery, autojump_clock: MockClock
+) -> None:
+    budget = CpuBudget(0.25, Mock())
+    used = Counter[str]()
+    for method in ["seq_getTransactionReceipt", "seq_sendTransaction"] * 20:
+        nursery.start_soon(call_repeatedly, autojump_clock, Meter(budget, "relay", method=method), used)
+    await trio.sleep(4)
+    assert used["seq_getTransactionReceipt"] == pytest.approx(3 * used["seq_sendTransaction"], rel=0.2)
 
 
 async def follow_blocks(
@@ -117,14 +169,3 @@ async def test_work_on_the_event_loop_and_in_threads_is_charged() -> None:
     CURRENT_METER.set(Meter(CpuBudget(1, metrics := Mock()), "client"))
     await cpu_budget.run_metered(work)
     assert sum(call.args[0] for call in metrics.cpu_seconds.inc.call_args_list) > 1.9 * COST
-
-
-@pytest.mark.parametrize(("is_earned", "owed"), [(True, 1), (False, 3)])
-async def test_allowance_covers_limited_work_and_only_if_it_is_earned(is_earned: bool, owed: int) -> None:
-    budget = Mock()
-    CURRENT_METER.set(Meter(budget, "client"))
-    with cpu_budget.allow_cpu(2) as allowance:
-        for _ in range(3):
-            cpu_budget.charge_cpu(1)
-        allowance.is_earned = is_earned
-    assert sum(call.args[1] for call in budget.charge.call_args_list) == owed
