@@ -51,6 +51,7 @@ from sequencer.api.results.validators import (
 )
 from sequencer.api.security import SecurityInfo
 from sequencer.api.transactions import NonceKey, RawTransaction, TransactionObject
+from sequencer.api.waiting import WaitMs
 from sequencer.protocol.chain.snapshot import MAX_STATE_NODES
 from sequencer.protocol.errors import DecodeError
 
@@ -59,8 +60,6 @@ MAX_EVIDENCE_PER_QUERY = 100
 MAX_EPOCH_CHANGES_PER_QUERY = 100
 MAX_SLASHINGS_PER_QUERY = 100
 MAX_FOUND_IDS = 4
-MAX_WAIT_MS = 9_000
-"""The longest wait for finality. It is below the server's request deadline of 10 s."""
 
 Transaction: TypeAlias = Annotated[Any, documented_as(RawTransaction, TransactionObject)]
 """A `RawTransaction` or a `TransactionObject`.
@@ -112,7 +111,7 @@ class SendParams(StrictStruct, frozen=True):
     """Submits one signed transaction."""
 
     transaction: Transaction
-    wait_ms: Annotated[int, Meta(ge=0, le=MAX_WAIT_MS)] | None = None
+    wait_ms: WaitMs | None = None
     """If set, the node waits for finality and the result is a full `ReceiptResponse`."""
     preflight: bool | None = None
     """Whether to simulate the transaction first and reject it if it would abort."""
@@ -134,6 +133,14 @@ class IdParams(StrictStruct, frozen=True):
     """Selects a bundle or another item."""
 
     id: Hex32
+
+
+class ReceiptParams(StrictStruct, frozen=True):
+    """Selects a transaction, and optionally waits for its outcome."""
+
+    id: Hex32
+    wait_ms: WaitMs | None = None
+    """If set, the node answers once the transaction is final or dropped, or after at most this time."""
 
 
 class PrefixParams(StrictStruct, frozen=True):
@@ -365,7 +372,7 @@ SEND_TRANSACTIONS = Method("seq_sendTransactions", SendManyParams, SubmissionsRe
 """Submits signed transactions in bulk. An invalid transaction does not cause the call to fail."""
 SIMULATE_BUNDLE = Method("seq_simulateBundle", SimulateParams, SimulationResponse)
 """Dry-runs a transaction, which may be unsigned, as the only item of the next block."""
-GET_TRANSACTION_RECEIPT = Method("seq_getTransactionReceipt", IdParams, ReceiptResponse)
+GET_TRANSACTION_RECEIPT = Method("seq_getTransactionReceipt", ReceiptParams, ReceiptResponse)
 """Returns the status of a transaction and, once it is final, a proof of its outcome."""
 GET_BUNDLE_RECEIPT = Method("seq_getBundleReceipt", IdParams, BundleReceiptResponse)
 """Returns the full trace of a bundle, with the verdict of each rollup."""

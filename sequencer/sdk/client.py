@@ -471,7 +471,7 @@ class Client(RpcCaller):
 
     async def get_receipt(self, bundle_id: Digest) -> ReceiptResponse:
         """Return a transaction's receipt, unverified. Pass its `proof` to `verify_receipt`."""
-        return await self.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
+        return await self.request(methods.GET_TRANSACTION_RECEIPT, methods.ReceiptParams(bundle_id))
 
     async def verify_receipt(self, proof: bytes, bundle_id: Digest) -> VerifiedReceipt:
         """Verify that `proof` is a valid receipt for this bundle, or raise `VerificationError`."""
@@ -959,7 +959,7 @@ class Client(RpcCaller):
             # Surveys do not wait for executors, so they do not notice a silent one.
             seconds = SILENCE_SECONDS if self.router.executes_other_rollup(endpoint, []) else None
             with anyio.move_on_after(seconds), suppress(UnreachableError, ResponseError):
-                receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
+                receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.ReceiptParams(bundle_id))
                 if receipt.status not in (*DROPPED_STATUSES, "unknown"):
                     self.router.use(endpoint)
                     return True

@@ -282,7 +282,7 @@ class Submission:
         bundle_id = self._signed.id
         while True:
             try:
-                receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
+                receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.ReceiptParams(bundle_id))
                 if receipt.proof is not None:
                     return await self._client.verify_receipt(receipt.proof, bundle_id)
                 if receipt.status in DROPPED_STATUSES:

@@ -28,6 +28,7 @@ from sequencer.api.errors import ErrorCode
 from sequencer.api.methods import STATUS, Method, ParamsT, ResultT
 from sequencer.api.min_height import is_read
 from sequencer.api.stream import BlockMessage, ErrorMessage, SubmitRequest, SubmitResponse
+from sequencer.api.waiting import OUTCOME_METHODS
 from sequencer.api.websocket import STREAM_ERRORS, DisconnectedError, WebSocket
 from sequencer.protocol.codec import decode, encode
 from sequencer.sdk.errors import RejectedError, ResponseError, UnreachableError
@@ -37,6 +38,10 @@ RESPONSE_TIMEOUT_SECONDS = 12.0
 """Slightly longer than a node's own request deadline of 10 s."""
 MAX_CONNECTIONS = 16
 """The number of an endpoint's connections for the calls that need the same external rollups, or none."""
+MAX_WAITING_CONNECTIONS = 128
+"""The number of further connections, for each such group, on which calls wait for outcomes."""
+KEEP_ALIVE_SECONDS = 5.0
+"""How long an idle connection is reused. A node closes it after 10 s by default."""
 MAX_RESPONSE_BYTES = 64 << 20
 """The default limit on a response body. It is far above a node's page size, because a block is never split."""
 
@@ -73,7 +78,8 @@ class Backoff:
     MAX_SECONDS = 0.4
     MAX_HINT_MS = 1_000
 
-    def __init__(self) -> None:
+    def __init__(self, max_seconds: float = MAX_SECONDS) -> None:
+        self._max_seconds = max_seconds
         self.reset()
 
     def reset(self) -> None:
@@ -84,7 +90,7 @@ class Backoff:
         if hint_ms > 0:
             return min(hint_ms, self.MAX_HINT_MS) / 1000
         seconds = self._seconds
-        self._seconds = min(2 * self._seconds, self.MAX_SECONDS)
+        self._seconds = min(2 * self._seconds, self._max_seconds)
         return random.uniform(seconds / 2, seconds)
 
 
@@ -271,8 +277,8 @@ class Endpoint(RpcCaller):
         self.has_responded = False
         self._is_closed = False
         # The client of httpx would add half to the CPU time of a call, and would log secret URLs.
-        self._pool = httpcore.AsyncConnectionPool(self._tls, max_connections=None, keepalive_expiry=5.0)
-        self._slots: WeakValueDictionary[frozenset[str], anyio.Semaphore] = WeakValueDictionary()
+        self._pool = httpcore.AsyncConnectionPool(self._tls, max_connections=None, keepalive_expiry=KEEP_ALIVE_SECONDS)
+        self._slots: WeakValueDictionary[tuple[frozenset[str], bool], anyio.Semaphore] = WeakValueDictionary()
 
     @property
     def is_local(self) -> bool:
@@ -290,11 +296,12 @@ class Endpoint(RpcCaller):
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
         # A router asks for the status to learn whether a node with unanswered calls is alive.
         rollups = frozenset[str]() if method == STATUS.name else _needed_rollups.get()
+        may_wait = self._is_node and method in OUTCOME_METHODS
         # Each failure removes one connection from the pool, so the last attempt opens a new one.
         retries = len(self._pool.connections) if self._is_node and is_read(method) else 0
         while True:
             try:
-                status, body = await self._exchange_in_turn(request, path, rollups)
+                status, body = await self._exchange_in_turn(request, path, rollups, may_wait=may_wait)
                 break
             except UnreachableError as error:
                 if error.check != _BROKEN_CONNECTION or retries == 0:
@@ -322,9 +329,13 @@ class Endpoint(RpcCaller):
                 raise _make_error(self.url, response, status)
         return [response["result"] for response in ordered]
 
-    async def _exchange_in_turn(self, request: object, path: str, rollups: frozenset[str]) -> tuple[int, bytearray]:
-        slots = self._slots.setdefault(rollups, anyio.Semaphore(MAX_CONNECTIONS, fast_acquire=True))
-        with anyio.move_on_after(self._timeouts["pool"]) as scope:
+    async def _exchange_in_turn(
+        self, request: object, path: str, rollups: frozenset[str], *, may_wait: bool = False
+    ) -> tuple[int, bytearray]:
+        limit = MAX_WAITING_CONNECTIONS if may_wait else MAX_CONNECTIONS
+        slots = self._slots.setdefault((rollups, may_wait), anyio.Semaphore(limit, fast_acquire=True))
+        # A long queue behind calls that the node holds is no sign that it has failed.
+        with anyio.move_on_after(None if may_wait else self._timeouts["pool"]) as scope:
             await slots.acquire()
         if scope.cancelled_caught:
             raise UnreachableError(f"{self.url}: timed out", check="timeout")

@@ -129,5 +129,10 @@ class ReceiptResponse(TransactionInfo, frozen=True, kw_only=True):
     steps: dict[str, StepStatus | None] = field(default_factory=dict)
     """After a commit, the status on each secured rollup. It is None once the node no longer knows it (W7)."""
 
+    @property
+    def is_conclusive(self) -> bool:
+        """Whether the node has a proof or has dropped the transaction, so that waiting there is pointless."""
+        return self.proof is not None or self.status in DROPPED_STATUSES
+
 
 SendResponse: TypeAlias = Annotated[TransactionStatus, documented_as(TransactionStatus, ReceiptResponse)]

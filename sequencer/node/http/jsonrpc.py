@@ -72,12 +72,19 @@ class JsonRpc:
     limits: RpcLimits
     metrics: RpcMetrics
 
-    async def respond(self, message: bytes, invoke: Invoke) -> str | None:
-        """Return the response, or None if there were only notifications. A batch runs in order under one deadline."""
+    async def respond(
+        self, message: bytes, invoke: Invoke, admit: Callable[[frozenset[str]], None] | None = None
+    ) -> str | None:
+        """Return the response, or None if there were only notifications. A batch runs in order under one deadline.
+
+        `admit` receives the names of the methods before any call runs, and may raise to refuse the whole message.
+        """
         try:
             value = parse_json(message)
         except DecodeError as error:
             return self._reject(RpcError(ErrorCode.PARSE_ERROR, str(error)))
+        if admit is not None:
+            admit(_read_methods(value))
         deadline = trio.current_time() + self.limits.max_request_seconds
         if isinstance(value, list):
             return await self._respond_to_batch(value, invoke, deadline)
@@ -159,6 +166,13 @@ def encode_error(error: RpcError, request_id: object = None) -> str:
     elif error.data is not None:
         fields["data"] = dict(error.data)
     return encode_json({"jsonrpc": "2.0", "id": request_id, "error": fields})
+
+
+def _read_methods(message: object) -> frozenset[str]:
+    """Return the methods that a parsed message calls. A call without a valid one counts with an empty name."""
+    calls = message if isinstance(message, list) else [message]
+    names = (call.get("method") if isinstance(call, dict) else None for call in calls)
+    return frozenset(name if isinstance(name, str) else "" for name in names)
 
 
 def _read_id(call: object) -> object:

@@ -36,9 +36,13 @@ class RpcLimits:
     """
 
     cpu_share: float = 0.25
-    """The fraction of a core for all clients together. Validating a transaction that is accepted does not count."""
-    max_connections: int = 640
-    """At the limit, the address with the most connections loses one. A low limit on open files lowers this."""
+    """The fraction of a core that clients get even if the node is busy. They also get the time in which it is idle.
+    Validating a transaction that is accepted does not count.
+    """
+    max_connections: int = 1_280
+    """At the limit, the address with the most connections loses one. Half of them may wait for outcomes.
+    A low limit on open files lowers this.
+    """
     max_idle_seconds: float = 10.0
     """The time allowed for complete request headers to arrive. It also stops slowloris attacks."""
     max_request_seconds: float = 10.0

@@ -102,6 +102,7 @@ class RpcApplication:
         """Return the counts that are zero while the node owes nothing, by name."""
         return {
             "rpc_requests": self._slots.requests.used,
+            "rpc_waiting_requests": self._slots.waiting.used,
             "rpc_body_bytes": self._slots.bodies.used,
             "rpc_stream_miscount": self._streams.miscount,
             **self._submission.get_queue_sizes(),
@@ -174,8 +175,7 @@ class RpcApplication:
         with self._slots.open(connection, needed_rollups) as reservation:
             body = await self._read_body(request, reservation)
             charge(len(body) // 1024)
-            reservation.hold_slot()
-            response = await self._jsonrpc.respond(body, partial(dispatcher.invoke, charge))
+            response = await self._jsonrpc.respond(body, partial(dispatcher.invoke, charge), reservation.admit)
         if response is None:
             return Response(status_code=204)
         return Response(response, media_type="application/json")

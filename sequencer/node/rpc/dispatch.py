@@ -20,6 +20,7 @@ from sequencer.node.http.limits import RpcLimits
 from sequencer.node.http.metrics import RpcMetrics
 from sequencer.node.rpc.backend import NotExecutedError, RpcBackend, UnavailableError, check_alarm
 from sequencer.node.rpc.min_height import wait_for_min_height
+from sequencer.node.rpc.request_slots import hold_slot_for
 from sequencer.protocol.errors import DamagedStateError, DecodeError, InvariantViolation, LocalError
 
 _LOG = logging.getLogger(__name__)
@@ -102,6 +103,7 @@ class RpcDispatcher:
         handler = self._handlers.get(method)
         if handler is None:
             raise RpcError(ErrorCode.METHOD_NOT_FOUND, self._describe_unknown(method))
+        hold_slot_for(method)
         attribute_cpu(method)
         await wait_for_cpu()
         call = CallContext(self._backend, self._limits, charge)

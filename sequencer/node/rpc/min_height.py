@@ -54,13 +54,10 @@ async def limit_catch_up(subject: str) -> AsyncIterator[None]:
 async def wait_for_min_height(backend: RpcBackend) -> None:
     """Wait until the node has stored the block at the minimum height, or raise `RpcError`."""
     min_height = get_min_height()
-    if min_height == 0:
-        return
-    update_count = 0
-    async with limit_catch_up("this node"):
-        while backend.stored_height < min_height:
-            update_count = await backend.wait_for_update(update_count)
-            await wait_for_cpu()
+    if backend.stored_height < min_height:
+        async with limit_catch_up("this node"):
+            await backend.wait_until(lambda: backend.stored_height >= min_height)
+        await wait_for_cpu()
 
 
 async def wait_for_covering_block(backend: RpcBackend, rollup: RollupId) -> int:

@@ -20,6 +20,7 @@ from sequencer.node.peers.gossip import GossipBatcher
 from sequencer.node.peers.router import MessageRouter
 from sequencer.node.peers.verdict_gossip import VerdictGossip
 from sequencer.node.runtime.recent_blocks import RecentBlocks
+from sequencer.node.runtime.recent_outcomes import RecentOutcomes
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import Membership
@@ -59,6 +60,8 @@ class Publisher:
         self.update_count = 0
         """The number of blocks, certificates and peer snapshots stored since startup."""
         self.recent = RecentBlocks()
+        self.outcomes = RecentOutcomes(retain_heights)
+        self._retain_heights = retain_heights
         self.recent_chain = RecentChain(retain_heights)
         self._router = router
         self._gossip = gossip
@@ -81,7 +84,7 @@ class Publisher:
         )
         self._closed_at: float | None = None
         """The time at which the newest block was stored, if it closes its epoch."""
-        self._changed = trio.lowlevel.ParkingLot()
+        self._waiters: dict[trio.Event, Callable[[], bool]] = {}
 
     def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
         self._router.send(peer, message)
@@ -111,6 +114,7 @@ class Publisher:
         self.height = block.header.height
         self.commitment = block.commitment.digest
         self.recent.add_block(block)
+        self.outcomes.add_block(block)
         self._notify()
         self._block_latency.observe(max(0.0, time.time() - block.header.time_ms / 1000))
         self._block_items.observe(len(block.results))
@@ -129,6 +133,7 @@ class Publisher:
 
     def on_certified(self, certificate: CommitmentCertificate) -> None:
         self.recent.add_certificate(certificate)
+        self.outcomes.add_certificate(certificate)
         self.recent_chain.certificate = certificate
         self._notify()
 
@@ -146,6 +151,7 @@ class Publisher:
         self.height = commitment.height
         self.commitment = commitment.digest
         self.recent = RecentBlocks()
+        self.outcomes = RecentOutcomes(self._retain_heights)
         self._closed_at = None
         self.recent_chain.clear()
         self._notify()
@@ -157,18 +163,29 @@ class Publisher:
 
     def _notify(self) -> None:
         self.update_count += 1
-        self._changed.unpark_all()
+        for has_held, condition in self._waiters.items():
+            if not has_held.is_set() and condition():
+                has_held.set()
+
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
+        """Return once a condition has held, now or right after an update. The task does not run until then."""
+        if condition():
+            return
+        has_held = trio.Event()
+        self._waiters[has_held] = condition
+        try:
+            await has_held.wait()
+        finally:
+            del self._waiters[has_held]
 
     async def wait_for_update(self, seen: int) -> int:
         """Wait until `update_count` exceeds `seen`, and return it."""
-        while self.update_count <= seen:
-            await self._changed.park()
+        await self.wait_until(lambda: self.update_count > seen)
         return self.update_count
 
     async def wait_for_height(self, height: Height) -> None:
         """Wait until the block of this height is on disk."""
-        while self.height < height:
-            await self._changed.park()
+        await self.wait_until(lambda: self.height >= height)
 
     def _log_vm_errors(self, block: ExecutedBlock) -> None:
         errors = (

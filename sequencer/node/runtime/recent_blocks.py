@@ -10,7 +10,6 @@ from itertools import islice
 from sequencer.node.limits import get_limit
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.ethereum.block import EvmBlock
-from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 
@@ -18,7 +17,7 @@ MAX_BLOCKS = 32
 MAX_LEAVES = 32_768
 """The limit on the Merkle leaves of the cached blocks, which take a few hundred bytes of memory per leaf."""
 MAX_SEARCHED = 64
-"""A search gives up after this many items or EVM blocks, because the store's index is then faster."""
+"""A search gives up after this many EVM blocks, because the store's index is then faster."""
 MAX_SEARCHED_TRANSACTIONS = 2_048
 """A search enters no further block after this many transactions, because the first search hashes all of them."""
 
@@ -44,9 +43,9 @@ class RecentBlocks:
 
     def add_block(self, block: ExecutedBlock) -> None:
         self._blocks[block.header.height] = block
-        self._leaves += _count_leaves(block)
+        self._leaves += count_leaves(block)
         while len(self._blocks) > MAX_BLOCKS or self._leaves > get_limit("recent_leaves", MAX_LEAVES):
-            self._leaves -= _count_leaves(self._blocks.popitem(last=False)[1])
+            self._leaves -= count_leaves(self._blocks.popitem(last=False)[1])
 
     def add_certificate(self, certificate: CommitmentCertificate) -> None:
         self._certificates[certificate.height] = certificate
@@ -69,18 +68,6 @@ class RecentBlocks:
                 if transactions >= MAX_SEARCHED_TRANSACTIONS:
                     return
 
-    def find_commit(self, item_id: Digest) -> tuple[Height, ItemResult] | None:
-        """Return the height and result of an item that committed in the newest block, or None if it is not found.
-
-        Only the first `MAX_SEARCHED` results are searched. A test control may have undone those of older blocks.
-        """
-        newest = next(reversed(self._blocks.values()), None)
-        if newest is not None:
-            for result in newest.results[:MAX_SEARCHED]:
-                if result.item_id == item_id and result.status is Status.COMMIT:
-                    return newest.header.height, result
-        return None
-
     def get_newest_certificate(self, max_height: Height) -> CommitmentCertificate | None:
         """Return the highest certificate in the cache up to a height, or None if there is none."""
         return next((found for found in reversed(self._certificates.values()) if found.height <= max_height), None)
@@ -97,5 +84,6 @@ class RecentBlocks:
         return found
 
 
-def _count_leaves(block: ExecutedBlock) -> int:
+def count_leaves(block: ExecutedBlock) -> int:
+    """Return the number of a block's Merkle leaves, which determines the cost of keeping it and of its proofs."""
     return len(block.outcomes) + sum(len(namespace.leaves) for namespace in block.namespaces)

@@ -17,10 +17,11 @@ from msgspec.structs import asdict, replace
 from sequencer.api import methods
 from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError, explain_unknown_id
-from sequencer.api.methods import IdParams, SendManyParams, SendParams, SimulateParams
+from sequencer.api.methods import ReceiptParams, SendManyParams, SendParams, SimulateParams
 from sequencer.api.results.common import FailureInfo
 from sequencer.api.results.submissions import (
     DROPPED_STATUSES,
+    BundleStatus,
     LegPosition,
     PredictedStatus,
     ReceiptResponse,
@@ -36,6 +37,7 @@ from sequencer.node.rpc.backend import TransactionRecord, UnavailableError
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.bridge import get_finality
 from sequencer.node.rpc.methods.security import describe_steps
+from sequencer.node.rpc.request_slots import limit_wait
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.effects import SubmissionResult
@@ -116,24 +118,20 @@ async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejec
 async def _wait_for_final(call: CallContext, bundle_id: Digest, started_at: float, wait_ms: int) -> ReceiptResponse:
     """Return a transaction's receipt once it is final, or raise `RpcError` if it is dropped or time runs out.
 
-    `wait_ms` counts from `started_at`, the start of the call, so that the wait stays within the request's deadline.
+    `wait_ms` counts from `started_at`, the start of the call.
     """
     subject = f"transaction 0x{bundle_id.hex()}"
-    with trio.move_on_at(started_at + wait_ms / 1_000):
-        update_count = 0
-        while True:
-            with suppress(UnavailableError):
-                receipt = await get_receipt(call, IdParams(bundle_id))
-                assert isinstance(receipt, ReceiptResponse)
-                if receipt.is_final:
-                    return receipt
-                if explanation := DROPPED_STATUSES.get(receipt.status):
-                    data = {"id": bundle_id, "status": receipt.status, "reason": receipt.reason}
-                    raise RpcError(ErrorCode.DROPPED, f"{subject} {explanation}", data)
-            update_count = await call.backend.wait_for_update(update_count)
-    raise RpcError(
-        ErrorCode.NOT_FINAL, f"{subject} was submitted but is not final after {wait_ms} ms", {"id": bundle_id}
-    )
+    with suppress(UnavailableError):
+        with limit_wait(started_at + wait_ms / 1_000 - trio.current_time()):
+            await call.backend.wait_for_outcome(bundle_id)
+        receipt = await _read_receipt(call, bundle_id)
+        if receipt.is_final:
+            return receipt
+        if explanation := DROPPED_STATUSES.get(receipt.status):
+            data = {"id": bundle_id, "status": receipt.status, "reason": receipt.reason}
+            raise RpcError(ErrorCode.DROPPED, f"{subject} {explanation}", data)
+    message = f"{subject} was submitted but is not final yet; wait for it with seq_getTransactionReceipt"
+    raise RpcError(ErrorCode.NOT_FINAL, message, {"id": bundle_id})
 
 
 @handles(methods.SEND_TRANSACTIONS)
@@ -194,11 +192,18 @@ async def simulate_bundle(call: CallContext, params: SimulateParams) -> Simulati
 
 
 @handles(methods.GET_TRANSACTION_RECEIPT)
-async def get_receipt(call: CallContext, params: IdParams) -> ReceiptResponse:
-    """Return a transaction's status and, once it is final, the proof of its outcome."""
-    bundle_id = params.id
-    proof = await call.backend.get_receipt(bundle_id)
+async def get_receipt(call: CallContext, params: ReceiptParams) -> ReceiptResponse:
+    """Return a transaction's status and, once it is final, the proof of its outcome. With `wait_ms`, wait for that."""
+    if params.wait_ms:
+        with limit_wait(params.wait_ms / 1_000):
+            await call.backend.wait_for_outcome(params.id)
+    return await _read_receipt(call, params.id)
+
+
+async def _read_receipt(call: CallContext, bundle_id: Digest) -> ReceiptResponse:
     record = await call.backend.get_transaction(bundle_id)
+    is_decided = record is not None and record.status in (BundleStatus.COMMITTED, BundleStatus.ABORTED)
+    proof = await call.backend.get_receipt(bundle_id) if is_decided else None
     info = _make_transaction_info(record) if record else TransactionInfo(bundle_id, "unknown")
     return ReceiptResponse(
         **asdict(info),

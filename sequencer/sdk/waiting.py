@@ -1,0 +1,87 @@
+"""Wait for an outcome with calls that the node holds, and decide when to ask another node instead."""
+
+from __future__ import annotations
+
+import math
+
+import anyio
+
+from sequencer.api import methods
+from sequencer.api.results.submissions import ReceiptResponse
+from sequencer.api.waiting import MAX_WAIT_MS
+from sequencer.protocol.primitives import Digest
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.transport import Backoff, RpcCaller
+
+MAX_TURN_FACTOR = 4
+"""A turn grows to at most this many times its first length."""
+ANSWER_SHARE = 1 / 3
+"""The further part of a turn for which a client awaits the answer to a call that was held for the whole turn."""
+MAX_PAUSE_SECONDS = 2.0
+
+
+class WaitPacer:
+    """Spaces the calls of one wait if the node does not hold them, as when it has too many waiting calls.
+
+    The interval doubles with each call. A call that was held has already outlasted it, so the next follows at once.
+    """
+
+    def __init__(self) -> None:
+        self._backoff = Backoff(MAX_PAUSE_SECONDS)
+        self._called_at = anyio.current_time()
+
+    async def pause(self, hint_ms: int = 0) -> None:
+        """Wait until the next call is due, and for at least the time that the node has suggested."""
+        due_at = self._called_at + self._backoff.next_delay()
+        if hint_ms > 0:
+            await anyio.sleep(self._backoff.next_delay(hint_ms))
+        await anyio.sleep_until(due_at)
+        self._called_at = anyio.current_time()
+
+
+class Turns:
+    """Times the turns in which a client gives its nodes a chance, one after another.
+
+    Turns double after each round, so that a slow network gets fewer calls and a slow answer arrives in the end. A
+    client with one node abandons no call, because it could only repeat it there.
+    """
+
+    def __init__(self, failover_seconds: float, node_count: int) -> None:
+        self.seconds = failover_seconds
+        """The length of the current turn."""
+        self._max_seconds = MAX_TURN_FACTOR * failover_seconds
+        self._node_count = node_count
+        self._ended = 0
+
+    def limit_calls(self) -> anyio.CancelScope:
+        """Return a scope that abandons the calls of a turn that starts now, once their answers are overdue."""
+        return anyio.move_on_after(math.inf if self._node_count == 1 else (1 + ANSWER_SHARE) * self.seconds)
+
+    def advance(self) -> None:
+        """Record that a turn has passed without a result."""
+        self._ended += 1
+        if self._ended % self._node_count == 0:
+            self.seconds = min(2 * self.seconds, self._max_seconds)
+
+
+async def wait_for_receipt(
+    node: RpcCaller, bundle_id: Digest, deadline: float, pacer: WaitPacer
+) -> ReceiptResponse | None:
+    """Return a node's receipt once it is conclusive, or its latest one at `deadline`, or None if it was too busy.
+
+    Raises like `RpcCaller.request`, except for the errors that can be retried.
+    """
+    receipt = None
+    while (seconds := deadline - anyio.current_time()) > 0:
+        wait_ms = math.ceil(min(1_000 * seconds, MAX_WAIT_MS))
+        try:
+            receipt = await node.request(methods.GET_TRANSACTION_RECEIPT, methods.ReceiptParams(bundle_id, wait_ms))
+        except ResponseError as error:
+            if not error.is_retryable:
+                raise
+            await pacer.pause(error.retry_after_ms)
+            continue
+        if receipt.is_conclusive:
+            break
+        await pacer.pause()
+    return receipt
