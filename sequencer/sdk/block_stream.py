@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncGenerator
 from itertools import cycle
 
@@ -17,6 +18,8 @@ from sequencer.sdk.transport import Backoff, Connection, Endpoint
 from sequencer.sdk.upgrades import UpgradeFollower
 
 MAX_STALL_SECONDS = 30.0
+MIN_BYTES_PER_SECOND = 16_000
+"""A block that arrives at this rate or faster has not stalled, however large it is."""
 
 
 class _Lag:
@@ -42,6 +45,7 @@ async def follow_blocks(
     backoff = Backoff()
     stall_seconds = failover_seconds
     faulty: set[Endpoint] = set()  # The nodes that cannot serve the next height.
+    has_other_nodes = len(router.endpoints) > 1
     for endpoint in cycle(await router.rank()):
         verifier.reset()
         genesis_hash = verifier.light.genesis.hash
@@ -49,9 +53,11 @@ async def follow_blocks(
         try:
             async with await endpoint.connect(target, stall_seconds) as connection:
                 lag = _Lag()
-                while lag.seconds < failover_seconds:
+                while lag.seconds < failover_seconds or not has_other_nodes:
                     waiting_since = anyio.current_time()
-                    blocks = await _receive_final(endpoint, connection, verifier, stall_seconds)
+                    # A faulty node could send useless bytes without end.
+                    with anyio.fail_after(stall_seconds + MAX_STALL_SECONDS if has_other_nodes else math.inf):
+                        blocks = await _receive_final(endpoint, connection, verifier, stall_seconds)
                     lag.update(anyio.current_time() - waiting_since, blocks[-1].time_ms)
                     for block in blocks:
                         yield block
@@ -81,9 +87,14 @@ async def follow_blocks(
 async def _receive_final(
     endpoint: Endpoint, connection: Connection, verifier: FinalityVerifier, seconds: float
 ) -> tuple[FinalBlock, ...]:
-    with anyio.fail_after(seconds):
+    """Return the next final blocks, or raise `TimeoutError` once the bytes are `seconds` behind the minimum rate."""
+
+    def extend_deadline(size: int) -> None:
+        scope.deadline = min(scope.deadline + size / MIN_BYTES_PER_SECOND, anyio.current_time() + seconds)
+
+    with anyio.fail_after(seconds) as scope:
         while True:
-            message = await connection.receive(BlockMessage)
+            message = await connection.receive(BlockMessage, extend_deadline)
             await sync_epochs(verifier.light, endpoint, message.commitment.epoch)
             if final := verifier.add(message):
                 return final

@@ -30,6 +30,7 @@ from sequencer.sdk.errors import DEADLINE
 from sequencer.sdk.finality import FinalBlock
 from sequencer.sdk.routing import REJECTIONS_TO_BELIEVE
 from sequencer.sdk.transport import Backoff
+from sequencer.sdk.waiting import MAX_TURN_FACTOR
 
 PREDECESSOR = "PREDECESSOR"
 CLOSED = "CLOSED"
@@ -93,6 +94,8 @@ class _Transaction:
     is_exposed: bool = False
     is_in_flight: bool = False
     is_ordered: bool = False
+    loss_count: int = 0
+    """How often it has been taken from a node that was presumed to have it."""
     rejected_by: frozenset[int] = frozenset()
     """The indices of the nodes that have rejected it."""
     rejection: str = ""
@@ -285,6 +288,8 @@ class SendQueue:
         node.is_reachable = False
         in_flight = [transaction for batch in node.requests.values() for transaction in batch]
         node.requests.clear()
+        if in_flight:  # On a slow link, requests of the same size would time out again.
+            node.target_bytes = MIN_TARGET_BYTES
         for transaction in in_flight:
             transaction.is_exposed = True
             transaction.is_in_flight = transaction.nonce_key.is_in_flight = False
@@ -353,9 +358,20 @@ class SendQueue:
         return self._chain_time - node.last_ordered >= self._failover_seconds
 
     def _find_lost(self, node: NodeQueue) -> list[_Transaction]:
-        """Return the sent transactions that count as lost, because new blocks have omitted them for too long."""
-        limit = self._chain_time - self._failover_seconds * (1 if self._is_stalled(node) else BUSY_NODE_FACTOR)
-        return list(takewhile(lambda transaction: node.sent[transaction] <= limit, node.sent))
+        """Return the sent transactions that count as lost, because new blocks have omitted them for too long.
+
+        That time doubles once every node has had a turn, since the network is then probably just slow.
+        """
+        seconds = self._failover_seconds * (1 if self._is_stalled(node) else BUSY_NODE_FACTOR)
+        lost = []
+        for transaction, sent_at in node.sent.items():
+            age = self._chain_time - sent_at
+            if age < seconds:
+                break
+            rounds = transaction.loss_count // len(self.nodes)
+            if age >= self._failover_seconds * min(2**rounds, MAX_TURN_FACTOR):
+                lost.append(transaction)
+        return lost
 
     def _on_overloaded(self, node: NodeQueue, taken_bytes: int, hint_ms: int, now: float) -> None:
         # Uploading much more than the node takes would only add to its load.
@@ -384,7 +400,8 @@ class SendQueue:
     def _fail_over(self, nonce_key: _NonceKey, now: float) -> None:
         nonce_key.node.ready.pop(nonce_key, None)
         for transaction in nonce_key.transactions:
-            nonce_key.node.sent.pop(transaction, None)
+            if nonce_key.node.sent.pop(transaction, None) is not None:
+                transaction.loss_count += 1
         nonce_key.node = self._choose_next(nonce_key.node, now)
         self._schedule(nonce_key)
 

@@ -31,6 +31,7 @@ from sequencer.api.stream import BlockMessage, ErrorMessage, SubmitRequest, Subm
 from sequencer.api.waiting import OUTCOME_METHODS
 from sequencer.api.websocket import STREAM_ERRORS, DisconnectedError, WebSocket
 from sequencer.protocol.codec import decode, encode
+from sequencer.sdk.connection_pool import ConnectionPool
 from sequencer.sdk.errors import RejectedError, ResponseError, UnreachableError
 
 CONNECT_TIMEOUT_SECONDS = 2.0
@@ -40,8 +41,6 @@ MAX_CONNECTIONS = 16
 """The number of an endpoint's connections for the calls that need the same external rollups, or none."""
 MAX_WAITING_CONNECTIONS = 128
 """The number of further connections, for each such group, on which calls wait for outcomes."""
-KEEP_ALIVE_SECONDS = 5.0
-"""How long an idle connection is reused. A node closes it after 10 s by default."""
 MAX_RESPONSE_BYTES = 64 << 20
 """The default limit on a response body. It is far above a node's page size, because a block is never split."""
 
@@ -183,12 +182,16 @@ class _AnyioStream:
 
     def __init__(self, stream: ByteStream) -> None:
         self._stream = stream
+        self.on_received: Callable[[int], None] | None = None
 
     async def receive_some(self, max_bytes: int) -> bytes:
         try:
-            return await self._stream.receive(max_bytes)
+            data = await self._stream.receive(max_bytes)
         except anyio.EndOfStream:
             return b""
+        if self.on_received is not None:
+            self.on_received(len(data))
+        return data
 
     async def send_all(self, data: bytes) -> None:
         await self._stream.send(data)
@@ -200,7 +203,8 @@ class Connection(AsyncResource):
     def __init__(self, url: str, stream: ByteStream, max_message_bytes: int) -> None:
         self._url = url
         self._stream = stream
-        self._socket = WebSocket(_AnyioStream(stream), WSConnection(ConnectionType.CLIENT), max_message_bytes)
+        self._adapter = _AnyioStream(stream)
+        self._socket = WebSocket(self._adapter, WSConnection(ConnectionType.CLIENT), max_message_bytes)
 
     async def aclose(self) -> None:
         with anyio.CancelScope(shield=True):
@@ -221,8 +225,12 @@ class Connection(AsyncResource):
         except DisconnectedError as error:
             raise UnreachableError(f"{self._url}: {error}") from None
 
-    async def receive(self, schema: type[_MessageT]) -> _MessageT:
-        """Return the next message. Raise `ResponseError` if it is an error and `DecodeError` if it is malformed."""
+    async def receive(self, schema: type[_MessageT], on_received: Callable[[int], None] | None = None) -> _MessageT:
+        """Return the next message. Raise `ResponseError` if it is an error and `DecodeError` if it is malformed.
+
+        `on_received` gets the size in bytes of each part that arrives meanwhile.
+        """
+        self._adapter.on_received = on_received
         try:
             data = await self._socket.receive()
         except DisconnectedError as error:
@@ -277,7 +285,7 @@ class Endpoint(RpcCaller):
         self.has_responded = False
         self._is_closed = False
         # The client of httpx would add half to the CPU time of a call, and would log secret URLs.
-        self._pool = httpcore.AsyncConnectionPool(self._tls, max_connections=None, keepalive_expiry=KEEP_ALIVE_SECONDS)
+        self._pool = ConnectionPool(self._tls)
         self._slots: WeakValueDictionary[tuple[frozenset[str], bool], anyio.Semaphore] = WeakValueDictionary()
 
     @property
@@ -288,8 +296,7 @@ class Endpoint(RpcCaller):
     async def aclose(self) -> None:
         """Close the connections, even if the caller is cancelled. This does not block."""
         self._is_closed = True
-        with anyio.CancelScope(shield=True):
-            await self._pool.aclose()
+        await self._pool.aclose()
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         self._next_id += 1
@@ -298,7 +305,7 @@ class Endpoint(RpcCaller):
         rollups = frozenset[str]() if method == STATUS.name else _needed_rollups.get()
         may_wait = self._is_node and method in OUTCOME_METHODS
         # Each failure removes one connection from the pool, so the last attempt opens a new one.
-        retries = len(self._pool.connections) if self._is_node and is_read(method) else 0
+        retries = len(self._pool) if self._is_node and is_read(method) else 0
         while True:
             try:
                 status, body = await self._exchange_in_turn(request, path, rollups, may_wait=may_wait)
@@ -423,8 +430,15 @@ class Endpoint(RpcCaller):
             content=_Body(body),
             extensions={"timeout": self._timeouts, "trace": trace},
         )
+        connection = await self._pool.acquire(request.url.origin)
+        try:
+            return await self._read_response(await connection.handle_async_request(request))
+        finally:
+            await self._pool.release(connection)
+
+    async def _read_response(self, response: httpcore.Response) -> tuple[int, bytearray]:
         data = bytearray()
-        async with aclosing(await self._pool.handle_async_request(request)) as response:
+        async with aclosing(response):
             with anyio.CancelScope() as scope:
                 async for chunk in response.aiter_stream():
                     data += chunk

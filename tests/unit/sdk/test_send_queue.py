@@ -99,6 +99,27 @@ def test_accepted_transaction_is_resent_only_if_the_chain_advances_without_it() 
     assert harness.send(1) == [0]
 
 
+def test_transaction_that_takes_long_on_every_node_is_resent_ever_more_rarely() -> None:
+    harness = Harness(1)
+    harness.order()
+    sent_at = []
+    for second in range(29):
+        for node in (0, 1):
+            if harness.send(node):
+                harness.respond(HELD, node=node)
+                sent_at.append(second)
+        harness.wait(1, has_blocks=True)
+    assert sent_at == [0, 3, 6, 12, 18]
+
+
+def test_request_that_was_never_answered_is_repeated_in_smaller_parts() -> None:
+    harness = Harness(10, size=20_000)
+    for node in harness.nodes:
+        assert len(harness.send(node.index)) == 10
+        harness.queue.on_disconnected(node, harness.now)
+    assert harness.send() == [0]
+
+
 def test_backlog_of_a_node_that_makes_progress_is_not_resent() -> None:
     harness = Harness(5)
     harness.exchange(*[ACCEPTED] * 5)

@@ -1,0 +1,59 @@
+"""Reuse the HTTP connections to one server.
+
+httpcore's own pool compares every idle connection with all others, twice for each request. That costs more than the
+request itself once a client has a hundred connections for waiting calls.
+"""
+
+from __future__ import annotations
+
+import ssl
+from collections import deque
+
+import anyio
+import httpcore
+
+KEEP_ALIVE_SECONDS = 5.0
+"""How long an idle connection is reused. A node closes it after 10 s by default."""
+
+
+class ConnectionPool:
+    """Lends out connections, the most recently used first. The caller limits how many it takes."""
+
+    def __init__(self, tls: ssl.SSLContext) -> None:
+        self._tls = tls
+        self._connections: dict[httpcore.AsyncHTTPConnection, None] = {}
+        self._idle: deque[httpcore.AsyncHTTPConnection] = deque()
+
+    def __len__(self) -> int:
+        return len(self._connections)
+
+    async def acquire(self, origin: httpcore.Origin) -> httpcore.AsyncHTTPConnection:
+        """Return an idle connection, or a new one that connects with its first request."""
+        while len(self._idle) > 1 and self._idle[0].has_expired():
+            await self._close(self._idle.popleft())
+        while self._idle:
+            connection = self._idle.pop()
+            if not connection.has_expired():
+                return connection
+            await self._close(connection)
+        connection = httpcore.AsyncHTTPConnection(origin, self._tls, keepalive_expiry=KEEP_ALIVE_SECONDS)
+        self._connections[connection] = None
+        return connection
+
+    async def release(self, connection: httpcore.AsyncHTTPConnection) -> None:
+        """Take a connection back, and close it unless it is ready for another request."""
+        if connection.is_available() and connection in self._connections:
+            self._idle.append(connection)
+        else:
+            await self._close(connection)
+
+    async def aclose(self) -> None:
+        """Close all connections, including those in use, even if the caller is cancelled."""
+        self._idle.clear()
+        for connection in list(self._connections):
+            await self._close(connection)
+
+    async def _close(self, connection: httpcore.AsyncHTTPConnection) -> None:
+        self._connections.pop(connection, None)
+        with anyio.CancelScope(shield=True):
+            await connection.aclose()
