@@ -108,9 +108,10 @@ from sequencer.sdk.freshness import MinHeights, find_first_attestation, is_attes
 from sequencer.sdk.proof_requests import check_matches_request
 from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
 from sequencer.sdk.routing import SILENCE_SECONDS, Router
-from sequencer.sdk.submission import POLL_SECONDS, Submission, follow_plaintext, make_timeout
+from sequencer.sdk.submission import Submission, follow_plaintext, make_timeout
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller, use_connections_for
 from sequencer.sdk.upgrades import UpgradeFollower, fetch_starting_genesis
+from sequencer.sdk.waiting import Turns, WaitPacer, wait_for_receipt
 
 DEFAULT_FAILOVER_SECONDS = 3.0
 MAX_FETCHED_CLAIMS = 65_536
@@ -178,7 +179,8 @@ class Client(RpcCaller):
             trust: A recent starting point, which open staking needs after the trusting period of the genesis (E9).
             pin_genesis: Raise `OutdatedGenesisError` instead of following a planned upgrade (U6).
             max_age_seconds: How old a proof of the current state may be.
-            failover_seconds: How long to wait for finality on one node before trying the next.
+            failover_seconds: How long to wait for finality on one node before trying the next. It doubles after each
+                round of the nodes, up to four times this value.
             max_response_bytes: A node that sends a larger response is treated as unreachable.
         """
         self.failover_seconds = failover_seconds
@@ -348,7 +350,7 @@ class Client(RpcCaller):
                 return await self.router.call(method, parameters, add_genesis_condition(path, known), rollup=rollup)
             except ResponseError as error:
                 # A node that has stopped at the halt is unavailable, and its error hides the refusals of the others.
-                if error.code in (ErrorCode.OTHER_GENESIS, ErrorCode.UNAVAILABLE):
+                if error.code in (ErrorCode.OTHER_GENESIS, ErrorCode.UNAVAILABLE) and "limit" not in error.data:
                     self.upgrades.on_refusal()
                 if error.code != ErrorCode.OTHER_GENESIS:
                     raise
@@ -892,10 +894,17 @@ class Client(RpcCaller):
             DroppedError: A node has given up on the transaction, and no other reachable node has it.
             NotFinalError: The transaction is not final after `seconds`.
         """
+        turns = Turns(self.failover_seconds, len(self.endpoints))
+        pacer = WaitPacer()
         with anyio.move_on_after(seconds):
             while True:
-                with anyio.move_on_after(self.failover_seconds):
-                    return await self._poll_receipt(bundle_id)
+                try:
+                    with turns.limit_calls():
+                        if receipt := await self._wait_for_proof(bundle_id, turns.seconds, pacer):
+                            return receipt
+                    turns.advance()
+                except (VerificationError, DecodeError, UnreachableError, ResponseError):
+                    await pacer.pause()
                 await self.upgrades.finish_update()
                 self.switch_endpoint()
         raise await make_timeout(self.router, bundle_id, seconds)
@@ -940,18 +949,16 @@ class Client(RpcCaller):
             raise LocalError(f"the L1 contract was frozen before it covered height {height}", check="l1.frozen")
         return anchored_height >= height
 
-    async def _poll_receipt(self, bundle_id: Digest) -> VerifiedReceipt:
-        """Poll until a valid proof arrives, switching nodes after any error or invalid proof."""
-        while True:
-            try:
-                receipt = await self.get_receipt(bundle_id)
-                if receipt.proof is not None:
-                    return await self.verify_receipt(receipt.proof, bundle_id)
-                if receipt.status in DROPPED_STATUSES and not await self._switch_to_holder(bundle_id):
-                    raise DroppedError(bundle_id, receipt.status, receipt.reason)
-            except (VerificationError, DecodeError, UnreachableError, ResponseError):
-                self.switch_endpoint()
-            await anyio.sleep(POLL_SECONDS)
+    async def _wait_for_proof(self, bundle_id: Digest, seconds: float, pacer: WaitPacer) -> VerifiedReceipt | None:
+        """Return the verified receipt, or None after `seconds`. Raise `DroppedError` if no node has the transaction."""
+        deadline = anyio.current_time() + seconds
+        while (receipt := await wait_for_receipt(self, bundle_id, deadline, pacer)) and receipt.is_conclusive:
+            if receipt.proof is not None:
+                return await self.verify_receipt(receipt.proof, bundle_id)
+            if not await self._switch_to_holder(bundle_id):
+                raise DroppedError(bundle_id, receipt.status, receipt.reason)
+            await pacer.pause()
+        return None
 
     async def _switch_to_holder(self, bundle_id: Digest) -> bool:
         """Switch to a node on which the transaction is pending or decided, and return whether there is one."""

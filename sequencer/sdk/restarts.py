@@ -39,12 +39,14 @@ def get_remaining_seconds() -> float:
 def _is_temporary(error: SequencerError) -> bool:
     if not isinstance(error, ResponseError):
         return isinstance(error, UnreachableError)
+    if error.retry_after_ms > 0:
+        return True
     # A new genesis has no certified height until enough validators have switched.
     return error.code in (ErrorCode.UNAVAILABLE, ErrorCode.OTHER_GENESIS) or error.data.get("reason") == "future"
 
 
 async def retry_during_restart(router: Router, call: Callable[[], Awaitable[_T]], *, is_submission: bool = False) -> _T:
-    """Make a call, and inside `tolerate_restarts` repeat it while the nodes are unreachable or unavailable.
+    """Make a call, and inside `tolerate_restarts` repeat it while the nodes are unreachable, unavailable or busy.
 
     It fails at once if no node has ever responded, because the URLs are then probably wrong.
     """
@@ -56,7 +58,7 @@ async def retry_during_restart(router: Router, call: Callable[[], Awaitable[_T]]
         except SequencerError as error:
             failure = choose_submission_error(error, earlier) if is_submission else error
             earlier = [failure]
-            delay = backoff.next_delay()
+            delay = backoff.next_delay(error.retry_after_ms if isinstance(error, ResponseError) else 0)
             if not (_is_temporary(error) and router.has_reached_a_node and delay < get_remaining_seconds()):
                 if failure is error:
                     raise

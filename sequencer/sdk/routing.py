@@ -10,24 +10,30 @@ from __future__ import annotations
 
 import json
 import math
+from collections import defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from statistics import median_high
 from typing import Any
+from weakref import WeakValueDictionary
 
 import anyio
 
 from sequencer.api import methods
+from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.genesis_condition import SUBMITTING_METHODS
 from sequencer.api.health import is_ready
+from sequencer.api.min_height import add_min_height
 from sequencer.api.results.status import StatusResponse
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError
+from sequencer.protocol.primitives import RollupId
 from sequencer.sdk.attempts import check_bulk_result, choose_submission_error, is_already_known
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import (
+    MAX_CONNECTIONS,
     MAX_RESPONSE_BYTES,
     RESPONSE_TIMEOUT_SECONDS,
     Endpoint,
@@ -48,7 +54,6 @@ SILENCE_SECONDS = 2.0
 """How long it waits if no node is suitable yet. A node that takes longer to report its status counts as silent."""
 RETRY_SILENT_SECONDS = 10.0
 """For this long, surveys do not wait for a node that has kept one of them waiting."""
-CATCH_UP_POLL_SECONDS = 0.02
 MAX_ROUTES = 1_024
 """Bounds the rollups for which a node is remembered, since nodes supply their names."""
 
@@ -93,6 +98,22 @@ class _Route:
         return status is None or status.height < self.height
 
 
+class _Probe:
+    """Checks whether a node still responds, once for all the calls that are open there."""
+
+    def __init__(self) -> None:
+        self._lock = anyio.Lock()
+        self._has_responded = True
+        self._expires_at = -math.inf
+
+    async def is_responding(self, endpoint: Endpoint) -> bool:
+        async with self._lock:
+            if anyio.current_time() >= self._expires_at:
+                self._has_responded = await _is_responding(endpoint)
+                self._expires_at = anyio.current_time() + PATIENCE_SECONDS
+            return self._has_responded
+
+
 class Router(RpcCaller):
     """Sends each call to a node that can answer it. Clients and relaying nodes both choose their nodes here."""
 
@@ -113,6 +134,10 @@ class Router(RpcCaller):
         self._rejections_to_believe = rejections_to_believe
         self._executed: dict[Endpoint, set[str]] = {}
         """The external rollups that each node executed when it last reported its status."""
+        self._probes: defaultdict[Endpoint, _Probe] = defaultdict(_Probe)
+        self._submission_slots: WeakValueDictionary[tuple[Endpoint, frozenset[RollupId]], anyio.Semaphore] = (
+            WeakValueDictionary()
+        )
         self._routes: dict[str | None, _Route] = {}
         self._abandoned: Endpoint | None = None
         """The node that `switch` or `use` has left last. It cannot win the client back by overstating its height."""
@@ -197,6 +222,15 @@ class Router(RpcCaller):
         if silent := [endpoint.url for endpoint in self.endpoints if endpoint not in statuses]:
             phrases.append(f"no status from {', '.join(silent)}")
         return phrases
+
+    def get_submission_slots(self, endpoint: Endpoint, rollups: Collection[RollupId]) -> anyio.Semaphore:
+        """Return the limit on concurrent attempts to give a node bundles for these rollups.
+
+        A refused attempt keeps its slot while it pauses, so the node gets few retries however many calls are waiting.
+        """
+        return self._submission_slots.setdefault(
+            (endpoint, frozenset(rollups)), anyio.Semaphore(MAX_CONNECTIONS, fast_acquire=True)
+        )
 
     def use(self, endpoint: Endpoint) -> None:
         """Prefer this node from now on, because it has served the client where another has not."""
@@ -335,7 +369,7 @@ class Router(RpcCaller):
         async def watch() -> None:
             while True:
                 await anyio.sleep(PATIENCE_SECONDS)
-                if not await _is_responding(endpoint):
+                if not await self._probes[endpoint].is_responding(endpoint):
                     tasks.cancel_scope.cancel()
 
         failure: Exception = UnreachableError(f"{endpoint.url}: timed out", check="timeout")
@@ -437,9 +471,9 @@ class Router(RpcCaller):
 
 async def _wait_until_caught_up(route: _Route, endpoint: Endpoint) -> None:
     with anyio.move_on_after(PATIENCE_SECONDS), suppress(UnreachableError, ResponseError, DecodeError):
-        while route.is_behind(endpoint):
-            await anyio.sleep(CATCH_UP_POLL_SECONDS)
-            route.statuses[endpoint] = await endpoint.request(methods.STATUS, methods.NoParams())
+        if route.is_behind(endpoint):
+            status = await endpoint.call(methods.STATUS.name, {}, add_min_height("", route.height))
+            route.statuses[endpoint] = from_json(status, StatusResponse)
 
 
 async def _is_responding(endpoint: Endpoint) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from dataclasses import dataclass, field
 from typing import Protocol
 
 import anyio
@@ -11,7 +12,8 @@ from sequencer.api import methods
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.genesis_condition import add_genesis_condition
-from sequencer.api.results.submissions import DROPPED_STATUSES
+from sequencer.api.min_height import add_min_height
+from sequencer.api.results.submissions import ReceiptResponse
 from sequencer.api.transactions import RawTransaction
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.item import SignedBundle
@@ -35,12 +37,12 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.routing import REJECTIONS_TO_BELIEVE, Router
-from sequencer.sdk.transport import Backoff, Endpoint
+from sequencer.sdk.transport import Backoff, Endpoint, use_connections_for
 from sequencer.sdk.upgrades import UpgradeFollower
+from sequencer.sdk.waiting import Turns, WaitPacer, wait_for_receipt
 
-POLL_SECONDS = 0.05
 LOSS_EVIDENCE_BLOCKS = 2
-"""How many further blocks must be certified without an overdue transaction before it is resent."""
+"""How many further blocks must pass without an overdue transaction before it is resent."""
 _STATUS_BY_REJECTION = {"SEQUENCE_USED": "replaced", "EXPIRED": "expired", "UNFUNDED": "inadmissible"}
 _PRUNED = (
     "may have executed: its sequence number is used, but the nodes have pruned the blocks that would tell by which "
@@ -87,6 +89,16 @@ async def follow_plaintext(
     raise NotFinalError(item.plaintext.id, "; ".join([summary, *await client.router.describe_problems()]))
 
 
+@dataclass(slots=True)
+class _Attempts:
+    """What the failed attempts of one `Submission.submit` have shown."""
+
+    failover_at: float
+    """When a node that keeps refusing the transaction loses its turn."""
+    unreachable: set[Endpoint] = field(default_factory=set)
+    rejections: dict[Endpoint, RejectedError] = field(default_factory=dict)
+
+
 class Submission:
     """The attempts of one `Client.send_and_wait`. It calls nodes directly, because it must notice every failure."""
 
@@ -103,6 +115,9 @@ class Submission:
         self._tried: set[Endpoint] = set()
         """The nodes that have had their turn in the current round."""
         self._backoff = Backoff()
+        self._turns = Turns(client.failover_seconds, len(self._router.endpoints))
+        self._holders: set[Endpoint] = set()
+        """The nodes that have acknowledged the transaction or seen it ordered, and have not forgotten it since."""
         self._has_given_up: dict[Endpoint, bool] = {}
         """True for a node that has dropped the transaction or was never reached, and False if it may have it."""
         self._outage: UnreachableError | ResponseError | None = None
@@ -129,12 +144,21 @@ class Submission:
     async def finish(self) -> VerifiedReceipt:
         """Wait for the receipt, and resend the transaction whenever it is lost."""
         try:
-            receipt = await self._wait()
-            if isinstance(self._item, EncryptedItem):
-                return await follow_plaintext(self._client, receipt, self._item, self._deadline)
+            with use_connections_for(self._list_external_rollups()):
+                receipt = await self._wait()
+                if isinstance(self._item, EncryptedItem):
+                    return await follow_plaintext(self._client, receipt, self._item, self._deadline)
         except OutdatedGenesisError as error:
             raise self._make_unverifiable_error(error) from error
         return receipt
+
+    def _list_external_rollups(self) -> list[str]:
+        """Return the rollups whose silence would prolong the wait."""
+        plaintext = self._item.plaintext if isinstance(self._item, EncryptedItem) else self._item
+        used = plaintext.bundle.rollups if isinstance(plaintext, SignedBundle) else ()
+        return [
+            rollup.name for rollup in self._client.light.genesis.rollups if rollup.is_external and rollup.id in used
+        ]
 
     def _make_unverifiable_error(self, cause: LocalError) -> NotFinalError:
         return NotFinalError(self._signed.id, f"may have executed, but cannot be verified ({cause})")
@@ -163,6 +187,7 @@ class Submission:
     def _on_dropped(self, status: str, detail: str | None) -> None:
         """Try the next node, so that one node cannot censor the transaction. Raise `DroppedError` after the last."""
         self._has_given_up[self._endpoint] = True
+        self._holders.discard(self._endpoint)
         if all(map(self._has_given_up.get, self._router.endpoints)):
             if self._may_be_pruned:
                 raise NotFinalError(self._signed.id, _PRUNED)
@@ -196,105 +221,139 @@ class Submission:
 
     async def submit(self) -> None:
         """Send the transaction until a node has it or may have it."""
-        unreachable: set[Endpoint] = set()
-        rejections: dict[Endpoint, RejectedError] = {}
-        failover_at = anyio.current_time() + self._client.failover_seconds
+        attempts = _Attempts(failover_at=anyio.current_time() + self._client.failover_seconds)
         while True:
-            hint_ms = 0
-            self._outage = None
-            was_exposed = self.is_exposed
-            self.is_exposed = True  # If the call is cancelled, the node may have the transaction.
+            slots = self._router.get_submission_slots(self._endpoint, self._signed.bundle.rollups)
+            with self._turns.limit_calls() as scope:
+                await slots.acquire()
+            if scope.cancelled_caught:
+                self._fail_over()
+                continue
             try:
-                with anyio.move_on_after(self._client.failover_seconds):
-                    await self._send()
-                self._has_given_up[self._endpoint] = False
-                self._refusal = None
-                return
-            except RejectedError as error:
-                if error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data):
+                if await self._attempt(attempts):
                     return
-                if not was_exposed:
-                    self.is_exposed = False
-                    self._has_given_up[self._endpoint] = True
-                    rejections[self._endpoint] = error
-                    await self._get_second_opinion(rejections, unreachable)
-                    continue
-                if error.reason not in _STATUS_BY_REJECTION:
-                    return
-                oldest_height = error.data.get("oldest_height")
-                self._may_be_pruned |= isinstance(oldest_height, int) and oldest_height > self._signed.valid_from
-                self._on_dropped(_STATUS_BY_REJECTION[error.reason], error.reason)
-            except UnreachableError as error:
-                self.is_exposed = was_exposed or may_have_been_processed(error)
-                self._has_given_up.setdefault(self._endpoint, not may_have_been_processed(error))
-                unreachable.add(self._endpoint)
-                if not self.is_exposed and len(unreachable) == len(self._router.endpoints):
-                    if not self._router.has_reached_a_node:
-                        raise
-                    self._outage = error  # All nodes restart at once in an upgrade.
-                self._fail_over()
-            except DecodeError:
-                self._fail_over()
-            except ResponseError as error:
-                has_failed = error.code == ErrorCode.INTERNAL_ERROR
-                if not (error.is_retryable or has_failed or was_exposed):
-                    raise
-                hint_ms = error.retry_after_ms
-                self._refusal = error
-                has_other_genesis = error.code == ErrorCode.OTHER_GENESIS
-                if has_other_genesis:
-                    self._outage = error
-                    self._client.upgrades.on_refusal()
-                self.is_exposed = was_exposed or may_have_been_processed(error)
-                if has_failed or has_other_genesis or anyio.current_time() >= failover_at:
-                    failover_at = anyio.current_time() + self._client.failover_seconds
-                    self._fail_over()
-            await anyio.sleep(self._backoff.next_delay(hint_ms))
+            finally:
+                slots.release()
             await self._check_genesis()
+
+    async def _attempt(self, attempts: _Attempts) -> bool:
+        """Send the transaction once, and return whether a node may have it now. After a failure, pause first."""
+        hint_ms = 0
+        self._outage = None
+        was_exposed = self.is_exposed
+        self.is_exposed = True  # If the call is cancelled, the node may have the transaction.
+        try:
+            with self._turns.limit_calls():
+                await self._send()
+                self._holders.add(self._endpoint)
+            self._has_given_up[self._endpoint] = False
+            self._refusal = None
+            return True
+        except RejectedError as error:
+            if error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data):
+                self._holders.add(self._endpoint)
+                return True
+            if not was_exposed:
+                self.is_exposed = False
+                self._has_given_up[self._endpoint] = True
+                attempts.rejections[self._endpoint] = error
+                await self._get_second_opinion(attempts.rejections, attempts.unreachable)
+                return False
+            if error.reason not in _STATUS_BY_REJECTION:
+                return True
+            oldest_height = error.data.get("oldest_height")
+            self._may_be_pruned |= isinstance(oldest_height, int) and oldest_height > self._signed.valid_from
+            self._on_dropped(_STATUS_BY_REJECTION[error.reason], error.reason)
+        except UnreachableError as error:
+            self.is_exposed = was_exposed or may_have_been_processed(error)
+            self._has_given_up.setdefault(self._endpoint, not may_have_been_processed(error))
+            attempts.unreachable.add(self._endpoint)
+            if not self.is_exposed and len(attempts.unreachable) == len(self._router.endpoints):
+                if not self._router.has_reached_a_node:
+                    raise
+                self._outage = error  # All nodes restart at once in an upgrade.
+            self._fail_over()
+        except DecodeError:
+            self._fail_over()
+        except ResponseError as error:
+            has_failed = error.code == ErrorCode.INTERNAL_ERROR
+            if not (error.is_retryable or has_failed or was_exposed):
+                raise
+            hint_ms = error.retry_after_ms
+            self._refusal = error
+            has_other_genesis = error.code == ErrorCode.OTHER_GENESIS
+            if has_other_genesis:
+                self._outage = error
+                self._client.upgrades.on_refusal()
+            self.is_exposed = was_exposed or may_have_been_processed(error)
+            if has_failed or has_other_genesis or anyio.current_time() >= attempts.failover_at:
+                attempts.failover_at = anyio.current_time() + self._client.failover_seconds
+                self._fail_over()
+        await anyio.sleep(max(self._backoff.next_delay(), min(hint_ms, Backoff.MAX_HINT_MS) / 1_000))
+        return False
 
     async def wait_unless_lost(self) -> VerifiedReceipt | None:
         """Return the verified receipt, or None on evidence of loss.
 
-        Once the transaction is overdue, the nodes are polled in turn, because the first may be cut off from the chain.
+        Once the transaction is overdue, the nodes are asked in turn, because the first may be cut off from the chain.
         """
-        holder = self._endpoint
+        recipient = self._endpoint
         is_overdue = False
         heights: dict[Endpoint, Height] = {}
+        pacer = WaitPacer()
         while True:
+            deadline = anyio.current_time() + self._turns.seconds
             try:
-                with anyio.move_on_after(self._client.failover_seconds):
-                    return await self._poll(heights if is_overdue else None)
+                with self._turns.limit_calls():
+                    if is_overdue and self._endpoint not in self._holders and await self._is_lost(heights):
+                        return None
+                    receipt = await wait_for_receipt(self._endpoint, self._signed.id, deadline, pacer)
+                    if receipt is not None and receipt.is_conclusive:
+                        return await self._conclude(receipt)
+                    if receipt is not None and receipt.status == "unknown":
+                        self._holders.discard(self._endpoint)
             except (VerificationError, DecodeError, UnreachableError, ResponseError):
                 await anyio.sleep(self._backoff.next_delay())
-                if self._endpoint is holder:
+                if self._endpoint is recipient:
                     self._fail_over()
                     return None
             await self._client.upgrades.finish_update()
             is_overdue = True
+            self._turns.advance()
             self._fail_over()
 
-    async def _poll(self, heights: dict[Endpoint, Height] | None) -> VerifiedReceipt | None:
-        """Ask one node for the receipt until it has one.
+    async def _conclude(self, receipt: ReceiptResponse) -> VerifiedReceipt | None:
+        """Verify a conclusive receipt, or return None if it says that the node has dropped the transaction."""
+        if receipt.proof is not None:
+            return await self._client.verify_receipt(receipt.proof, self._signed.id)
+        self._on_dropped(receipt.status, receipt.reason)
+        await anyio.sleep(self._backoff.next_delay())
+        return None
 
-        If the first height seen on each node is given, return None once the chain has advanced from that height.
+    async def _is_lost(self, heights: dict[Endpoint, Height]) -> bool:
+        """Return whether the current node's chain has advanced without the transaction since it became overdue.
+
+        `heights` keeps the first height that each node has reported.
         """
         endpoint = self._endpoint
-        bundle_id = self._signed.id
-        while True:
-            try:
-                receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.ReceiptParams(bundle_id))
-                if receipt.proof is not None:
-                    return await self._client.verify_receipt(receipt.proof, bundle_id)
-                if receipt.status in DROPPED_STATUSES:
-                    self._on_dropped(receipt.status, receipt.reason)
-                    await anyio.sleep(self._backoff.next_delay())
-                    return None
-                if heights is not None and receipt.height is None:
-                    height = (await endpoint.request(methods.STATUS, methods.NoParams())).certified_height
-                    if height >= heights.setdefault(endpoint, height) + LOSS_EVIDENCE_BLOCKS:
-                        return None
-            except ResponseError as error:
-                if not error.is_retryable:
-                    raise
-                await anyio.sleep(self._backoff.next_delay(error.retry_after_ms))
-            await anyio.sleep(POLL_SECONDS if heights is None else self._backoff.next_delay())
+        try:
+            if not await self._is_unordered(min_height=0):
+                return False
+            if endpoint not in heights:
+                heights[endpoint] = (await endpoint.request(methods.STATUS, methods.NoParams())).height
+            return await self._is_unordered(min_height=heights[endpoint] + LOSS_EVIDENCE_BLOCKS)
+        except ResponseError as error:
+            if not error.is_retryable:
+                raise
+            return False  # The node is busy, or its chain has stalled.
+
+    async def _is_unordered(self, min_height: Height) -> bool:
+        """Return whether the current node, once it has this height, has neither ordered nor dropped the transaction."""
+        parameters = methods.ReceiptParams(self._signed.id)
+        result = await self._endpoint.call(
+            methods.GET_TRANSACTION_RECEIPT.name, parameters, add_min_height("", min_height)
+        )
+        receipt = from_json(result, ReceiptResponse)
+        if receipt.height is not None:
+            self._holders.add(self._endpoint)
+        return receipt.height is None and not receipt.is_conclusive

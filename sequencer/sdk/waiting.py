@@ -72,16 +72,18 @@ async def wait_for_receipt(
     Raises like `RpcCaller.request`, except for the errors that can be retried.
     """
     receipt = None
-    while (seconds := deadline - anyio.current_time()) > 0:
-        wait_ms = math.ceil(min(1_000 * seconds, MAX_WAIT_MS))
+    while True:
+        remaining_ms = max(0, 1_000 * (deadline - anyio.current_time()))
+        parameters = methods.ReceiptParams(bundle_id, wait_ms=math.ceil(min(remaining_ms, MAX_WAIT_MS)))
+        hint_ms = 0
         try:
-            receipt = await node.request(methods.GET_TRANSACTION_RECEIPT, methods.ReceiptParams(bundle_id, wait_ms))
+            receipt = await node.request(methods.GET_TRANSACTION_RECEIPT, parameters)
+            if receipt.is_conclusive:
+                return receipt
         except ResponseError as error:
             if not error.is_retryable:
                 raise
-            await pacer.pause(error.retry_after_ms)
-            continue
-        if receipt.is_conclusive:
-            break
-        await pacer.pause()
-    return receipt
+            hint_ms = error.retry_after_ms
+        await pacer.pause(hint_ms)
+        if anyio.current_time() >= deadline:
+            return receipt

@@ -54,11 +54,11 @@ from sequencer.sdk.builder import (
 from sequencer.sdk.client import Client
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError, UnreachableError
-from sequencer.sdk.submission import POLL_SECONDS
 from sequencer.sdk.transport import Backoff
 from sequencer.vm.builtin.transfer import ADDRESS_POSITIONS
 from sequencer.vm.discovery import find_standard_operations
 
+LOCK_POLL_SECONDS = 0.05
 LOCK_SECONDS = 30
 """How long a command waits for other commands of the same payer."""
 UNUSUAL_WAIT_SECONDS = 8.0
@@ -370,7 +370,7 @@ async def _lock_payer(payer: Address) -> AsyncIterator[None]:
                 with suppress(BlockingIOError):
                     fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                     break
-                await trio.sleep(POLL_SECONDS)
+                await trio.sleep(LOCK_POLL_SECONDS)
         yield
 
 

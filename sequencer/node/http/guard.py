@@ -28,7 +28,7 @@ _RETRYABLE = {429: ErrorCode.LIMIT_EXCEEDED, 503: ErrorCode.UNAVAILABLE}
 
 
 class HttpError(RpcError):
-    """A request was rejected at the HTTP level, before its calls were parsed."""
+    """A request was rejected at the HTTP level, before its calls ran."""
 
     def __init__(
         self,

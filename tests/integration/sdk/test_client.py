@@ -14,7 +14,6 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.api.errors import ErrorCode
-from sequencer.api.results.status import StatusResponse
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.errors import LocalError, VerificationError
@@ -148,7 +147,7 @@ class BusyNode(InMemoryBackend):
         return await super().get_blocks(from_height, until_height)
 
 
-async def test_polling_continues_after_a_node_was_busy(nursery: trio.Nursery) -> None:
+async def test_wait_continues_after_a_node_was_busy(nursery: trio.Nursery) -> None:
     node = BusyNode()
     server = await serve(nursery, node)
     async with Client(server.url, node.amended_genesis) as client, producing_blocks(node):
@@ -195,17 +194,17 @@ async def test_rejection_after_queue_full_is_raised(nursery: trio.Nursery) -> No
 
 
 async def test_accepted_transaction_is_not_resent_while_the_chain_is_stalled(nursery: trio.Nursery) -> None:
-    class PolledNode(InMemoryBackend):
-        polls = 0
+    class StalledNode(InMemoryBackend):
+        waits = 0
 
-        async def get_status(self) -> StatusResponse:
-            self.polls += 1  # The client reads the status only for an overdue transaction.
-            if self.polls == 5:
+        async def wait_for_outcome(self, item_id: bytes) -> None:
+            self.waits += 1
+            if self.waits == 4:
                 self.advance()
-            return await super().get_status()
+            await super().wait_for_outcome(item_id)
 
-    node = PolledNode()
-    async with Client((await serve(nursery, node)).url, node.amended_genesis, failover_seconds=1) as client:
+    node = StalledNode()
+    async with Client((await serve(nursery, node)).url, node.amended_genesis, failover_seconds=0.1) as client:
         await client.send_and_wait(make_transfer(node.amended_genesis, 0))
     assert node.submissions == 1
 

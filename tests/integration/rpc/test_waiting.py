@@ -1,0 +1,126 @@
+"""Calls that wait for an outcome are answered when it exists, are bounded, and leave room for other calls."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from sequencer.api import methods
+from sequencer.api.errors import ErrorCode
+from sequencer.api.results.state import AccountResponse
+from sequencer.node.http.cpu_budget import charge_cpu
+from sequencer.node.http.limits import RpcLimits
+from sequencer.sdk.client import Client
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.transport import MAX_CONNECTIONS, Endpoint
+from tests.integration.rpc.conftest import serve
+from tests.support.rpc_backend import InMemoryBackend, make_transfer
+from tests.support.waiting import wait_until
+
+RECEIPT = methods.GET_TRANSACTION_RECEIPT.name
+UNKNOWN_ID = f"0x{bytes(32).hex()}"
+ENDLESS_WAIT = {"id": UNKNOWN_ID, "wait_ms": 9_000}
+STUCK_SUBMISSION = {"transaction": {"item": "0x00"}}
+
+pytestmark = pytest.mark.usefixtures("free_cpu")
+
+
+@pytest.fixture
+def free_cpu(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The clock of these tests stands still, so the budget could not repay the time that they really use."""
+    monkeypatch.setattr("sequencer.node.http.cpu_budget.Stopwatch.read", lambda stopwatch: 0)
+
+
+class Node(InMemoryBackend):
+    """Counts the waits for outcomes. Its reads of accounts are expensive and never end."""
+
+    waits = 0
+    account_reads = 0
+
+    async def wait_for_outcome(self, item_id: bytes) -> None:
+        self.waits += 1
+        await super().wait_for_outcome(item_id)
+
+    async def get_account(self, address: bytes) -> AccountResponse:
+        self.account_reads += 1
+        charge_cpu(1)
+        await trio.Event().wait()
+        return await super().get_account(address)
+
+
+async def test_waiting_calls_take_neither_slots_nor_the_connections_of_other_calls(
+    nursery: trio.Nursery, mock_clock: MockClock
+) -> None:
+    node = Node()
+    server = await serve(nursery, node, RpcLimits(max_requests=1))
+    signed = make_transfer(node.amended_genesis, 0)
+    count = 2 * MAX_CONNECTIONS
+    async with Client(server.url, node.amended_genesis) as client, trio.open_nursery() as callers:
+        for _ in range(count):
+            callers.start_soon(client.wait_for_final, signed.id)
+        await wait_until(lambda: node.waits == count)
+        await client.send(signed)
+        node.advance()
+    assert node.waits == count
+
+
+async def test_receipt_is_served_while_new_work_fills_all_slots(nursery: trio.Nursery) -> None:
+    node = Node()
+    node.is_stuck = True
+    server = await serve(nursery, node, RpcLimits(max_requests=1))
+    async with Endpoint(server.url) as endpoint, trio.open_nursery() as callers:
+        callers.start_soon(endpoint.call, "seq_sendTransaction", STUCK_SUBMISSION)
+        await wait_until(lambda: node.submissions == 1)
+        assert (await endpoint.call(RECEIPT, [UNKNOWN_ID]))["status"] == "unknown"
+        with pytest.raises(ResponseError, match="max_requests"):
+            await endpoint.call_batch([(RECEIPT, [UNKNOWN_ID]), ("seq_status", [])])
+        callers.cancel_scope.cancel()
+
+
+async def test_call_beyond_half_of_the_connections_is_answered_without_waiting(
+    nursery: trio.Nursery, mock_clock: MockClock
+) -> None:
+    node = Node()
+    server = await serve(nursery, node, RpcLimits(max_connections=6))
+    async with Endpoint(server.url) as endpoint, trio.open_nursery() as callers:
+        for _ in range(3):
+            callers.start_soon(endpoint.call, RECEIPT, ENDLESS_WAIT)
+        await wait_until(lambda: node.waits == 3)
+        assert (await endpoint.call(RECEIPT, ENDLESS_WAIT))["status"] == "unknown"
+        callers.cancel_scope.cancel()
+
+
+async def test_batch_frees_its_slot_while_it_waits_and_ends_before_its_deadline(
+    nursery: trio.Nursery, mock_clock: MockClock
+) -> None:
+    node = Node()
+    server = await serve(nursery, node, RpcLimits(max_requests=1, max_request_seconds=4))
+
+    async def call_batch() -> None:
+        *receipts, status = await endpoint.call_batch(
+            [(RECEIPT, ENDLESS_WAIT), (RECEIPT, ENDLESS_WAIT), ("seq_status", [])]
+        )
+        assert [receipt["status"] for receipt in receipts] == ["unknown", "unknown"]
+        assert status["height"] == 0
+
+    async with Endpoint(server.url) as endpoint, trio.open_nursery() as callers:
+        callers.start_soon(call_batch)
+        await wait_until(lambda: node.waits == 1)
+        await endpoint.call("seq_status", [])
+        mock_clock.jump(3.9)
+
+
+async def test_backlog_of_a_busy_method_refuses_only_that_method(nursery: trio.Nursery, mock_clock: MockClock) -> None:
+    node = Node()
+    server = await serve(nursery, node)
+    async with Endpoint(server.url) as endpoint, trio.open_nursery() as callers:
+        callers.start_soon(endpoint.call, "seq_getAccount", [UNKNOWN_ID])
+        await wait_until(lambda: node.account_reads == 1)
+        mock_clock.jump(4)
+        with pytest.raises(ResponseError, match="cpu_share") as caught:
+            await endpoint.call("seq_getAccount", [UNKNOWN_ID])
+        await endpoint.call("seq_status", [])
+        callers.cancel_scope.cancel()
+    assert (caught.value.code, caught.value.retry_after_ms) == (ErrorCode.LIMIT_EXCEEDED, 1_000)
+    assert node.account_reads == 1
