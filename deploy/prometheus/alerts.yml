@@ -115,12 +115,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a clock that disagrees with block time."
       - alert: SequencerRpcThrottled
-        expr: rate(sequencer_rpc_cpu_waits_total[5m]) > 1
+        expr: rate(sequencer_rpc_rejected_total{status=~"429|503"}[5m]) > 1
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} delays clients; see rpc.limits.cpu_share."
+          summary: "{{ $labels.instance }} refuses clients; add nodes or see rpc.limits."
       - alert: SequencerAcceptFailures
         expr: increase(sequencer_rpc_accept_failures_total[5m]) > 0
         for: 0m
