@@ -22,7 +22,7 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 from pathlib import Path
 
-from scripts.benchmarks import clients, many_rollups, routes, scale
+from scripts.benchmarks import clients, many_rollups, ordinary_calls, routes, scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
 from scripts.benchmarks.cometbft import comet_network
 from scripts.benchmarks.hostile_bytecode import measure_programs
@@ -164,6 +164,15 @@ def measure_latency_stages(session: Session) -> str:
     return format_table(measure_stages("data", DATA_RATES, 10 * session.time_scale))
 
 
+def measure_calls(session: Session) -> str:
+    """Calls of `transact` with the public profile: on four validators, and then on two with a delay of 100 ms."""
+    near = ordinary_calls.Setup(parts=("summary",), seconds=ordinary_calls.Setup.seconds * session.time_scale)
+    distant = replace(near, parts=("latency", "overload"), validators=2, delay_ms=100)
+    return "\n\n".join(
+        table for setup in (near, distant) for table in ordinary_calls.measure_calls(setup, session.problems)
+    )
+
+
 def measure_routes(session: Session) -> str:
     """Bundles on two external rollups with four validators, by delay and route."""
     setup = routes.Setup(seconds=routes.Setup.seconds * session.time_scale)
@@ -291,6 +300,7 @@ def measure_bytecode(session: Session) -> str:
 
 
 SECTIONS: dict[str, Callable[[Session], str]] = {
+    "calls": measure_calls,
     "routes": measure_routes,
     "distances": measure_distances,
     "failures": measure_failures,

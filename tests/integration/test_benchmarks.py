@@ -98,3 +98,10 @@ def test_bundle_benchmarks_of_the_guide_make_their_tables(terminal: Terminal) ->
     options = "--rate 10 --seconds 1 --warm-up-seconds 0 --accounts 30 --failure-chart failures.svg"
     assert "Mean fee" in terminal.run("benchmarks.many_rollups", options).output
     assert "50 ms one way" in Path("failures.svg").read_text()
+
+
+@pytest.mark.release
+def test_benchmark_of_ordinary_calls_commits_every_kind_of_bundle() -> None:
+    output = run_benchmark("ordinary_calls", "--validators=1", "--seconds=1", "--rate=5").stdout
+    for row in ("60 kB of data, by gossip", "`transact` on 100 clients", "Overload"):
+        assert f"| {row} |" in output

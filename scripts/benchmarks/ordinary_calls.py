@@ -1,0 +1,306 @@
+"""Measure what a user gets from `Client.transact`, on real processes with the public profile.
+
+    python -m scripts.benchmarks.ordinary_calls
+    python -m scripts.benchmarks.ordinary_calls --parts latency overload --validators 2 --delay-ms 100
+
+A swap has a leg on an embedded rollup and one on an external rollup. It is sent to the executor, which gossips it.
+
+The part `summary` measures the latency of one caller and the throughput of many, for swaps, transfers and data.
+`latency` offers swaps at a fixed rate through the pipelined sender, through `transact` on one client, and through
+`transact` on many clients. `overload` finds the peak, offers three times as much, and measures the latency afterwards.
+The overload ends by cancelling the open calls, while the node keeps the bundles that it has accepted.
+
+Goodput counts the commits per second from the first to the last. The exit status is 1 if a bundle has not committed,
+unless a node has refused it.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import statistics
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+import trio
+
+from sequencer.cli.output import print_diagnostic
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY
+from sequencer.protocol.items.outcome import Status
+from sequencer.sdk import Account, BundleBuilder, Client, Completion, open_sender, operation, sign_bundle
+from sequencer.sdk.errors import ClientError, RejectedError
+from sequencer.testing import Devnet
+from sequencer.testing.bench.network import measure_verify_us
+from sequencer.testing.bench.tables import Row, format_table
+
+ROLLUPS = "alpha,gamma:transfer:executors=1,blobs:data"
+EXECUTOR = "gamma-0"
+VALIDATOR = "val0"
+ENTRY_BYTES = 60_000
+SEPARATE_CLIENTS = 100
+CALLERS = 256
+"""The concurrent calls that saturate the network with small bundles."""
+DATA_CALLERS = 16
+LIGHT_RATE = 5
+WARM_UP_SECONDS = 3
+OVERLOAD_FACTOR = 3
+RECOVERY_SECONDS = 10
+
+AddLegs: TypeAlias = Callable[[BundleBuilder, Account], BundleBuilder]
+
+
+def add_transfer(builder: BundleBuilder, payer: Account) -> BundleBuilder:
+    return builder.add_leg("alpha", payer, [operation("transfer", "gold", payer.address, 1)])
+
+
+def add_swap(builder: BundleBuilder, payer: Account) -> BundleBuilder:
+    return add_transfer(builder, payer).add_leg("gamma", payer, [operation("transfer", "gold", payer.address, 1)])
+
+
+def add_data(builder: BundleBuilder, payer: Account) -> BundleBuilder:
+    return builder.add_data("blobs", payer, [os.urandom(ENTRY_BYTES)])
+
+
+@dataclass(frozen=True)
+class Setup:
+    """The options of the command."""
+
+    parts: Sequence[str] = ("summary", "latency", "overload")
+    validators: int = 4
+    delay_ms: int = 0
+    rate: float = 40
+    seconds: float = 20
+
+
+@dataclass
+class Outcomes:
+    """What has become of the bundles of one load."""
+
+    latencies: list[float] = field(default_factory=list)
+    commit_times: list[float] = field(default_factory=list)
+    refused: int = 0
+
+    @property
+    def median_ms(self) -> int | None:
+        return round(1_000 * statistics.median(self.latencies)) if self.latencies else None
+
+    @property
+    def goodput(self) -> float:
+        if len(self.commit_times) < 2:
+            return 0
+        return (len(self.commit_times) - 1) / (self.commit_times[-1] - self.commit_times[0])
+
+    def to_row(self, load: str, rate: float | None) -> Row:
+        return {
+            "Load": load,
+            "Offered/s": rate,
+            "Goodput/s": self.goodput,
+            "p50 in ms": self.median_ms,
+            "Committed": len(self.latencies),
+            "Refused": self.refused,
+            "V in µs": measure_verify_us(),
+        }
+
+
+@dataclass
+class Users:
+    """Clients of one node, which send one kind of bundle. Consecutive bundles use different nonce keys."""
+
+    clients: Sequence[Client]
+    accounts: Sequence[Account]
+    add_legs: AddLegs
+    problems: list[str]
+
+    def _choose_payer(self, number: int) -> tuple[Client, Account, int]:
+        """Return the client, the payer and the nonce key of a bundle. A nonce key always has the same client."""
+        position = number % (len(self.accounts) * (MAX_NONCE_KEY + 1))
+        nonce_key, account_index = divmod(position, len(self.accounts))
+        return self.clients[position % len(self.clients)], self.accounts[account_index], nonce_key
+
+    def _record(self, outcomes: Outcomes, due_at: float, status: Status | None, reason: str) -> None:
+        if status is Status.COMMIT:
+            outcomes.commit_times.append(trio.current_time())
+            outcomes.latencies.append(trio.current_time() - due_at)
+        else:
+            self.problems.append(f"a bundle has not committed: {reason}")
+
+    async def _transact(self, number: int, due_at: float, outcomes: Outcomes) -> None:
+        client, payer, nonce_key = self._choose_payer(number)
+        try:
+            receipt = await client.transact(
+                self.add_legs(BundleBuilder(client.genesis), payer), payer, nonce_key=nonce_key
+            )
+        except RejectedError:
+            outcomes.refused += 1
+        except ClientError as error:
+            self._record(outcomes, due_at, None, str(error))
+        else:
+            self._record(outcomes, due_at, receipt.status, receipt.reason)
+
+    async def start_calls(self, nursery: trio.Nursery, rate: float, seconds: float) -> Outcomes:
+        """Start calls of `transact` at a fixed rate. The result is complete once the nursery has ended."""
+        outcomes = Outcomes()
+        for number, due_at in enumerate(_list_due_times(rate, seconds)):
+            if due_at > trio.current_time():  # Yielding before each call would lower the rate of a busy client.
+                await trio.sleep_until(due_at)
+            nursery.start_soon(self._transact, number, due_at, outcomes)
+        return outcomes
+
+    async def offer(self, rate: float, seconds: float) -> Outcomes:
+        """Call `transact` at a fixed rate, and wait for all calls."""
+        async with trio.open_nursery() as nursery:
+            return await self.start_calls(nursery, rate, seconds)
+
+    async def offer_to_sender(self, rate: float, seconds: float) -> Outcomes:
+        """Give bundles to a pipelined sender at a fixed rate, and wait for all of them."""
+        outcomes = Outcomes()
+        client = self.clients[0]
+        height = (await client.get_status()).height
+        sequences = {payer.address: list((await client.get_account(payer)).sequences) for payer in self.accounts}
+
+        def record(completion: Completion) -> None:
+            self._record(outcomes, completion.tag, completion.status, completion.reason)
+
+        async with open_sender(client, record) as sender:
+            for number, due_at in enumerate(_list_due_times(rate, seconds)):
+                await trio.sleep_until(due_at)
+                _, payer, nonce_key = self._choose_payer(number)
+                builder = self.add_legs(BundleBuilder(client.genesis), payer)
+                bundle = builder.build(payer, sequences[payer.address][nonce_key], height, nonce_key=nonce_key)
+                sequences[payer.address][nonce_key] += 1
+                await sender.send(sign_bundle(bundle, [payer]), due_at)
+            await sender.drain()
+        return outcomes
+
+    async def call_repeatedly(self, callers: int, seconds: float) -> Outcomes:
+        """Let each caller start its next call of `transact` as soon as its last one has returned."""
+        outcomes = Outcomes()
+        deadline = trio.current_time() + seconds
+
+        async def repeat(caller: int) -> None:
+            while trio.current_time() < deadline:
+                await self._transact(caller, trio.current_time(), outcomes)
+
+        async with trio.open_nursery() as nursery:
+            for caller in range(callers):
+                nursery.start_soon(repeat, caller)
+        return outcomes
+
+
+def _list_due_times(rate: float, seconds: float) -> list[float]:
+    start = trio.current_time()
+    return [start + number / rate for number in range(round(rate * seconds))]
+
+
+class Benchmark:
+    """The parts of the benchmark, on a running network. Each returns the rows of a table."""
+
+    def __init__(self, devnet: Devnet, setup: Setup, problems: list[str]) -> None:
+        self._devnet = devnet
+        self._setup = setup
+        self._problems = problems
+        self._clients = AsyncExitStack()
+
+    async def run(self, part: str) -> list[Row]:
+        parts = {"summary": self._summarize, "latency": self._compare_latencies, "overload": self._overload}
+        async with self._clients:
+            users = await self._connect(EXECUTOR, add_swap)
+            await users.offer(self._setup.rate, min(WARM_UP_SECONDS, self._setup.seconds))
+            return await parts[part]()
+
+    async def _connect(self, node: str, add_legs: AddLegs, client_count: int = 1) -> Users:
+        clients = [Client(self._devnet.get_url(node)) for _ in range(client_count)]
+        for client in clients:
+            await self._clients.enter_async_context(client)
+            await client.fetch_genesis()
+        funded = await clients[0].get_dev_accounts()
+        accounts = [Account(account.seed) for account in funded if account.name.startswith("load")]
+        return Users(clients, accounts, add_legs, self._problems)
+
+    async def _summarize(self) -> list[Row]:
+        rows: list[Row] = []
+        for name, node, add_legs in (
+            ("A swap, by gossip", EXECUTOR, add_swap),
+            ("A transfer, to a validator", VALIDATOR, add_transfer),
+            ("60 kB of data, by gossip", EXECUTOR, add_data),
+            ("60 kB of data, to a validator", VALIDATOR, add_data),
+        ):
+            users = await self._connect(node, add_legs)
+            is_data = add_legs is add_data
+            light = await users.call_repeatedly(1, self._setup.seconds / 4)
+            heavy = await users.call_repeatedly(DATA_CALLERS if is_data else CALLERS, self._setup.seconds)
+            megabytes = f"{heavy.goodput * ENTRY_BYTES / 1e6:.2f}" if is_data else None
+            rows.append(
+                {
+                    "Bundle": name,
+                    "p50 in ms": light.median_ms,
+                    "Most per second": heavy.goodput,
+                    "MB/s": megabytes,
+                    "Refused": heavy.refused,
+                    "V in µs": measure_verify_us(),
+                }
+            )
+        return rows
+
+    async def _compare_latencies(self) -> list[Row]:
+        rate = self._setup.rate
+        seconds = self._setup.seconds
+        single = await self._connect(EXECUTOR, add_swap)
+        separate = await self._connect(EXECUTOR, add_swap, SEPARATE_CLIENTS)
+        loads = {
+            "The pipelined sender": await single.offer_to_sender(rate, seconds),
+            "`transact`": await single.offer(rate, seconds),
+            f"`transact` on {SEPARATE_CLIENTS} clients": await separate.offer(rate, seconds),
+        }
+        return [outcomes.to_row(name, rate) for name, outcomes in loads.items()]
+
+    async def _overload(self) -> list[Row]:
+        seconds = self._setup.seconds
+        users = await self._connect(EXECUTOR, add_swap)
+        before = await users.offer(LIGHT_RATE, seconds / 4)
+        peak = await users.call_repeatedly(CALLERS, seconds)
+        rate = OVERLOAD_FACTOR * peak.goodput
+        async with trio.open_nursery() as nursery:
+            overload = await users.start_calls(nursery, rate, seconds)
+            nursery.cancel_scope.cancel()  # Refused calls would otherwise prolong the load with their retries.
+        await trio.sleep(RECOVERY_SECONDS)
+        after = await users.offer(LIGHT_RATE, seconds / 4)
+        return [
+            before.to_row("Before", LIGHT_RATE),
+            peak.to_row("Peak", None),
+            overload.to_row("Overload", rate),
+            after.to_row(f"{RECOVERY_SECONDS} s later", LIGHT_RATE),
+        ]
+
+
+def measure_calls(setup: Setup, problems: list[str]) -> Iterator[str]:
+    """Yield the table of each part, which gets a new network, and add missing or wrong outcomes to `problems`."""
+    for part in setup.parts:
+        with Devnet(setup.validators, ROLLUPS, time="real", strict=False) as devnet:
+            if setup.delay_ms:
+                for node in devnet.nodes:
+                    devnet.delay(node, setup.delay_ms)
+            rows = trio.run(Benchmark(devnet, setup, problems).run, part)
+        yield format_table(rows)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--parts", choices=Setup.parts, nargs="+", default=Setup.parts)
+    parser.add_argument("--validators", type=int, default=Setup.validators)
+    parser.add_argument("--delay-ms", type=int, default=Setup.delay_ms, help="one way, between nodes")
+    parser.add_argument("--rate", type=float, default=Setup.rate, help="swaps per second in the part `latency`")
+    parser.add_argument("--seconds", type=float, default=Setup.seconds, help="the duration of each load")
+    problems: list[str] = []
+    for table in measure_calls(Setup(**vars(parser.parse_args())), problems):
+        print(table, end="\n\n", flush=True)
+    if problems:
+        print_diagnostic(f"{len(problems)} bundles had a problem, such as this: {problems[0]}", "red")
+    return 1 if problems else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
