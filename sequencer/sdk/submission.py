@@ -238,6 +238,7 @@ class Submission:
 
     async def _attempt(self, attempts: _Attempts) -> bool:
         """Send the transaction once, and return whether a node may have it now. After a failure, pause first."""
+        await anyio.lowlevel.checkpoint_if_cancelled()  # A deadline that has passed must not leave the outcome open.
         hint_ms = 0
         self._outage = None
         was_exposed = self.is_exposed
