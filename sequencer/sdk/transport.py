@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from contextlib import aclosing, contextmanager
 from contextvars import ContextVar
 from functools import cache, lru_cache
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 from weakref import WeakValueDictionary
 
 import anyio
@@ -25,6 +25,7 @@ from wsproto import ConnectionType, WSConnection, events
 
 from sequencer.api.encoding import encode_json, from_json
 from sequencer.api.errors import ErrorCode
+from sequencer.api.genesis_condition import SUBMITTING_METHODS
 from sequencer.api.methods import STATUS, Method, ParamsT, ResultT
 from sequencer.api.min_height import is_read
 from sequencer.api.stream import BlockMessage, ErrorMessage, SubmitRequest, SubmitResponse
@@ -38,7 +39,10 @@ CONNECT_TIMEOUT_SECONDS = 2.0
 RESPONSE_TIMEOUT_SECONDS = 12.0
 """Slightly longer than a node's own request deadline of 10 s."""
 MAX_CONNECTIONS = 16
-"""The number of an endpoint's connections for the calls that need the same external rollups, or none."""
+"""The number of an endpoint's connections for the reads that need the same external rollups, or none.
+
+Submissions have as many again, so that the reads of new transactions cannot delay those that are already signed.
+"""
 MAX_WAITING_CONNECTIONS = 128
 """The number of further connections, for each such group, on which calls wait for outcomes."""
 MAX_RESPONSE_BYTES = 64 << 20
@@ -68,6 +72,14 @@ def use_connections_for(rollups: Iterable[str]) -> Iterator[None]:
         yield
     finally:
         _needed_rollups.reset(token)
+
+
+class _CallGroup(NamedTuple):
+    """Identifies the calls that share a limited number of connections."""
+
+    rollups: frozenset[str]
+    is_submission: bool = False
+    may_wait: bool = False
 
 
 class Backoff:
@@ -286,7 +298,7 @@ class Endpoint(RpcCaller):
         self._is_closed = False
         # The client of httpx would add half to the CPU time of a call, and would log secret URLs.
         self._pool = ConnectionPool(self._tls)
-        self._slots: WeakValueDictionary[tuple[frozenset[str], bool], anyio.Semaphore] = WeakValueDictionary()
+        self._slots: WeakValueDictionary[_CallGroup, anyio.Semaphore] = WeakValueDictionary()
 
     @property
     def is_local(self) -> bool:
@@ -303,12 +315,16 @@ class Endpoint(RpcCaller):
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
         # A router asks for the status to learn whether a node with unanswered calls is alive.
         rollups = frozenset[str]() if method == STATUS.name else _needed_rollups.get()
-        may_wait = self._is_node and method in OUTCOME_METHODS
+        group = _CallGroup(
+            rollups,
+            is_submission=method.startswith(SUBMITTING_METHODS),
+            may_wait=self._is_node and method in OUTCOME_METHODS,
+        )
         # Each failure removes one connection from the pool, so the last attempt opens a new one.
         retries = len(self._pool) if self._is_node and is_read(method) else 0
         while True:
             try:
-                status, body = await self._exchange_in_turn(request, path, rollups, may_wait=may_wait)
+                status, body = await self._exchange_in_turn(request, path, group)
                 break
             except UnreachableError as error:
                 if error.check != _BROKEN_CONNECTION or retries == 0:
@@ -325,7 +341,7 @@ class Endpoint(RpcCaller):
             {"jsonrpc": "2.0", "id": i, "method": name, "params": arguments}
             for i, (name, arguments) in enumerate(calls)
         ]
-        status, body = await self._exchange_in_turn(requests, "", _needed_rollups.get())
+        status, body = await self._exchange_in_turn(requests, "", _CallGroup(_needed_rollups.get()))
         try:
             responses = {load["id"]: load for load in json.loads(body)}
             ordered = [responses[index] for index in range(len(calls))]
@@ -336,13 +352,11 @@ class Endpoint(RpcCaller):
                 raise _make_error(self.url, response, status)
         return [response["result"] for response in ordered]
 
-    async def _exchange_in_turn(
-        self, request: object, path: str, rollups: frozenset[str], *, may_wait: bool = False
-    ) -> tuple[int, bytearray]:
-        limit = MAX_WAITING_CONNECTIONS if may_wait else MAX_CONNECTIONS
-        slots = self._slots.setdefault((rollups, may_wait), anyio.Semaphore(limit, fast_acquire=True))
+    async def _exchange_in_turn(self, request: object, path: str, group: _CallGroup) -> tuple[int, bytearray]:
+        limit = MAX_WAITING_CONNECTIONS if group.may_wait else MAX_CONNECTIONS
+        slots = self._slots.setdefault(group, anyio.Semaphore(limit, fast_acquire=True))
         # A long queue behind calls that the node holds is no sign that it has failed.
-        with anyio.move_on_after(None if may_wait else self._timeouts["pool"]) as scope:
+        with anyio.move_on_after(None if group.may_wait else self._timeouts["pool"]) as scope:
             await slots.acquire()
         if scope.cancelled_caught:
             raise UnreachableError(f"{self.url}: timed out", check="timeout")
