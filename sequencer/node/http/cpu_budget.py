@@ -133,7 +133,7 @@ class CpuBudget:
         while not self._may_run(account := self._get_account(meter)):
             self._metrics.cpu_waits.inc()
             if not self._queues:
-                trio.lowlevel.spawn_system_task(self._serve_queues, context=copy_context())
+                trio.lowlevel.spawn_system_task(self._serve_queues, context=copy_context())  # type: ignore[call-arg]  # libp2p installs outdated trio stubs.
             lot = trio.lowlevel.ParkingLot()
             self._queues.setdefault(account, []).append(lot)
             try:
