@@ -13,6 +13,7 @@ from msgspec import Meta, Struct, field
 
 from sequencer.api.encoding import Hex, Hex32, StrictStruct, documented_as, make_scalar, read_hex, read_number
 from sequencer.api.results.submissions import BundleStatus
+from sequencer.api.waiting import WaitMs
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.authorization import Authorization
@@ -307,6 +308,22 @@ class BundleQueryParams(StrictStruct, frozen=True, rename="camel"):
 
     hash: Hash
     chain_ids: tuple[Quantity64, ...] | None = None
+    wait_ms: WaitMs | None = None
+    """How long the node may hold the call while the bundle is pending."""
+
+
+class HeldHashParams(StrictStruct, frozen=True):
+    """The hash of a transaction or bundle, and how long an executor may hold a relay's call while that is pending."""
+
+    hash: Hash
+    wait_ms: WaitMs = 0
+
+
+class HeldReceiptParams(HeldHashParams, frozen=True):
+    """A request for a receipt that may not exist yet."""
+
+    awaits_gap: bool = False
+    """Whether the call is also held for a transaction that follows a missing nonce."""
 
 
 class AddressParams(StrictStruct, frozen=True):

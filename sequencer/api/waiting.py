@@ -5,6 +5,7 @@ A node can hold such a call until the outcome exists, so that the cost of waitin
 
 from __future__ import annotations
 
+import math
 from typing import Annotated, TypeAlias
 
 from msgspec import Meta
@@ -14,6 +15,17 @@ MAX_WAIT_MS = 9_000
 WaitMs: TypeAlias = Annotated[int, Meta(ge=0, le=MAX_WAIT_MS)]
 
 OUTCOME_METHODS = frozenset(
-    ("seq_getTransactionReceipt", "seq_getRawBundle", "eth_getTransactionReceipt", "executor_getBundle")
+    (
+        "seq_getTransactionReceipt",
+        "seq_getRawBundle",
+        "eth_getTransactionReceipt",
+        "executor_getBundle",
+        "executor_getReceipt",
+    )
 )
 """The methods that report an outcome. Nodes and clients keep separate capacity for them, because they may wait."""
+
+
+def to_wait_ms(seconds: float) -> int:
+    """Convert a remaining time, which may be negative, to a wait that one call can ask for."""
+    return math.ceil(min(1_000 * max(0, seconds), MAX_WAIT_MS))

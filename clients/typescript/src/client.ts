@@ -26,12 +26,12 @@ import { describeOutcome, findReplacement, type BundleOutcome } from "./reports.
 import { verifyProof, type ProofKind, type ProofRequest, type Proven } from "./requests.js";
 import { amendGenesis, type ProvenState, type StateQuery } from "./state.js";
 import { DROPPED_STATUSES, isUnavailable, mayHaveBeenProcessed, parseBytes } from "./transport.js";
-import { POLL_INTERVAL_MS, Poller, post, throwIfConclusive } from "./transport.js";
+import { Poller, post, throwIfConclusive } from "./transport.js";
 import { fetchGenesis, UpgradeFollower, type Request } from "./upgrades.js";
 import { buildWrapper, isTransaction } from "./wrapper.js";
 
 const DEFAULT_TIMEOUT_MS = 60_000;
-const DIRECTORY_ATTEMPTS = 30;
+const DIRECTORY_ATTEMPTS = 7;
 const VALUE_KINDS: ProofKind[] = ["state", "sequence", "fee_balance"];
 /** How far ahead of the local clock a node can claim block time to be without proving it. */
 const MAX_UNVERIFIED_LEAD_MS = 60_000;
@@ -104,6 +104,7 @@ export class Client {
 
   /** Verifies which rollups have started since the genesis, and adds them to `genesis` (A50). */
   async syncRollups(): Promise<void> {
+    const poller = new Poller(this.url, DEFAULT_TIMEOUT_MS);
     for (let attempt = 1; ; attempt++) {
       const { directory } = await this.request<{ directory: Hex }>("seq_getDirectory");
       const data = parseBytes(directory, "directory");
@@ -115,7 +116,7 @@ export class Client {
       }
       // A node executes a closing block before it has the certificate.
       ensure(attempt < DIRECTORY_ATTEMPTS, "the directory is not the proven one");
-      await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
+      await poller.pause();
     }
   }
 
@@ -354,6 +355,8 @@ export class Client {
     this.light.checkTrust();
     const poller = new Poller(this.url, timeoutMs);
     const getStatus = ({ id }: ItemIdentity) => poller.call<StatusReport>("seq_getTransactionReceipt", { id });
+    const awaitStatus = ({ id }: ItemIdentity) =>
+      poller.callHeld<StatusReport>("seq_getTransactionReceipt", (waitMs) => ({ id, wait_ms: waitMs }));
     let [needsSending, mayBeInFlight] = [true, item === null];
     while (poller.remainingMs > 0) {
       let sendError: unknown;
@@ -364,10 +367,10 @@ export class Client {
           mayBeInFlight ||= sendError === undefined || mayHaveBeenProcessed(sendError);
         }
         // A node also rejects a bundle that it has already executed, so only the status tells whether a rejection is final.
-        let report = await getStatus(bundle);
+        let report = await (sendError ? getStatus(bundle) : awaitStatus(bundle));
         const isMissing = [...DROPPED_STATUSES, "unknown"].includes(report.status);
         const replacement = isMissing && bundle.kind === ItemKind.EVM_BUNDLE && (await findReplacement(poller, bundle));
-        if (replacement) report = await getStatus(replacement);
+        if (replacement) report = await awaitStatus(replacement);
         const { status, reason, proof } = report;
         const version = replacement || bundle;
         if (proof) {

@@ -42,12 +42,12 @@ interface Report {
 /**
  * Returns the report on a pending or committed version of a bundle, or else on one that has failed.
  *
- * The node asks only the executors of `chainIds`.
+ * The node asks only the executors of `chainIds`, and holds the call while the bundle is pending.
  */
 export async function findReport(poller: Poller, hashes: Hex[], chainIds: Hex[]): Promise<Report | null> {
   let failed: Report | null = null;
   for (const hash of [bundleHash(hashes), ...hashes]) {
-    const report = await poller.call<Report | null>("seq_getRawBundle", [hash, chainIds]);
+    const report = await poller.callHeld<Report | null>("seq_getRawBundle", (waitMs) => [hash, chainIds, waitMs]);
     if (report?.status === "pending" || report?.status === "committed") return report;
     if (!failed || report?.status === "aborted") failed = report;
   }
@@ -73,7 +73,7 @@ export async function describeOutcome({ url, genesis }: Connection, id: Hex, rec
   let report: Report | null = null;
   while (poller.remainingMs > 0) {
     try {
-      report = await poller.call<Report | null>("seq_getRawBundle", [receipt.id]);
+      report = await poller.callHeld<Report | null>("seq_getRawBundle", (waitMs) => [receipt.id, null, waitMs]);
       if (report?.status === status && (status === "aborted" || report.legs.every((leg) => leg.blockNumber))) break;
       await poller.pause();
     } catch (error) {

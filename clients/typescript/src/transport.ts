@@ -8,11 +8,17 @@ const INTERNAL_ERROR = -32603;
 const UNAVAILABLE = -32002;
 const LIMIT_EXCEEDED = -32005;
 const OTHER_GENESIS = -32008;
+const MIN_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 2000;
 export const DROPPED_STATUSES = ["replaced", "expired", "evicted", "inadmissible"];
 const REQUEST_TIMEOUT_MS = 15_000;
 const STATUS_TIMEOUT_MS = 1000;
-export const POLL_INTERVAL_MS = 100;
+const MAX_WAIT_MS = 5000;
+/** A browser has six connections to a host, so half of them stay free for other calls. */
+const MAX_HELD_CALLS_IN_BROWSER = 3;
+const MAX_HELD_CALLS = 128;
+/** The number of calls that each host may be holding, for all clients of this program. */
+const heldCalls = new Map<string, number>();
 
 export async function post<T>(url: string, method: string, params: object, signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS)) {
   const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
@@ -53,7 +59,7 @@ export function throwIfConclusive(error: unknown, id: Hex, mayBeInFlight: boolea
 }
 
 function suggestedDelayMs(error: unknown): number {
-  if (!hasCode(error, LIMIT_EXCEEDED)) return 0;
+  if (!(error instanceof RpcError)) return 0;
   const data = error.data as { retry_after_ms?: number; retry_after_seconds?: number } | undefined;
   return Number(data?.retry_after_ms ?? 1000 * (data?.retry_after_seconds ?? 0)) || 0;
 }
@@ -61,7 +67,8 @@ function suggestedDelayMs(error: unknown): number {
 /** Paces the requests of one wait, and ends them at its deadline. */
 export class Poller {
   lastError: unknown;
-  #failures = 0;
+  #backoffMs = MIN_BACKOFF_MS;
+  #attemptedAt = performance.now();
   readonly #deadline: number;
 
   constructor(
@@ -85,6 +92,22 @@ export class Poller {
     return post<T>(url, method, params, AbortSignal.timeout(Math.min(this.remainingMs, REQUEST_TIMEOUT_MS)));
   }
 
+  /** Calls a method that the node may hold for `waitMs`, which is 0 if too many calls to that host are held already. */
+  async callHeld<T>(method: string, makeParams: (waitMs: number) => object): Promise<T> {
+    const { location } = globalThis as { location?: { href: string } };
+    const { origin } = new URL(this.url, location?.href);
+    const count = heldCalls.get(origin) ?? 0;
+    if (count >= (location ? MAX_HELD_CALLS_IN_BROWSER : MAX_HELD_CALLS)) return this.call<T>(method, makeParams(0));
+    heldCalls.set(origin, count + 1);
+    try {
+      return await this.call<T>(method, makeParams(Math.min(this.remainingMs, MAX_WAIT_MS)));
+    } finally {
+      const remaining = heldCalls.get(origin)! - 1;
+      if (remaining === 0) heldCalls.delete(origin);
+      else heldCalls.set(origin, remaining);
+    }
+  }
+
   /** Returns the error for a bundle that is not final at the deadline, with the problems that the node reports. */
   async makeTimeout(id: Hex): Promise<NotFinalError> {
     let details: string[];
@@ -99,12 +122,16 @@ export class Poller {
     return new NotFinalError(id, { cause: this.lastError }, details);
   }
 
-  /** Waits until the next attempt is due. The pause grows while attempts end with an `error`. */
+  /**
+   * Waits until the next attempt is due, and for at least the time that the node's `error` suggests.
+   *
+   * The interval doubles with each attempt. A call that was held has already outlasted it, so the next follows at once.
+   */
   async pause(error?: unknown): Promise<void> {
-    this.#failures = error ? this.#failures + 1 : 0;
     this.lastError = error ?? this.lastError;
-    const backoffMs = Math.min(POLL_INTERVAL_MS * 2 ** this.#failures, MAX_BACKOFF_MS);
-    const delayMs = Math.max(backoffMs, suggestedDelayMs(error));
+    const delayMs = Math.max(0, this.#attemptedAt + this.#backoffMs - performance.now(), suggestedDelayMs(error));
     await new Promise((resolve) => setTimeout(resolve, Math.min(delayMs, this.remainingMs)));
+    this.#backoffMs = Math.min(2 * this.#backoffMs, MAX_BACKOFF_MS);
+    this.#attemptedAt = performance.now();
   }
 }

@@ -234,7 +234,7 @@ class RpcApplication:
         connection: HttpConnection = request["connection"]
 
         async def serve(socket: WebSocket, throttle: Throttle) -> None:
-            session = WebSocketSession(endpoint, connection, socket, throttle)
+            session = WebSocketSession(endpoint, connection, socket, throttle, self._slots.waiting)
             await session.serve(self._jsonrpc, partial(self._charge, connection.client))
 
         await self._run_websocket(request, self._limits.max_body_bytes, serve, str)

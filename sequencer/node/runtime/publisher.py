@@ -21,6 +21,7 @@ from sequencer.node.peers.router import MessageRouter
 from sequencer.node.peers.verdict_gossip import VerdictGossip
 from sequencer.node.runtime.recent_blocks import RecentBlocks
 from sequencer.node.runtime.recent_outcomes import RecentOutcomes
+from sequencer.node.runtime.waiters import Waiters
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import Membership
@@ -84,7 +85,7 @@ class Publisher:
         )
         self._closed_at: float | None = None
         """The time at which the newest block was stored, if it closes its epoch."""
-        self._waiters: dict[trio.Event, Callable[[], bool]] = {}
+        self._waiters = Waiters()
 
     def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
         self._router.send(peer, message)
@@ -163,20 +164,11 @@ class Publisher:
 
     def _notify(self) -> None:
         self.update_count += 1
-        for has_held, condition in self._waiters.items():
-            if not has_held.is_set() and condition():
-                has_held.set()
+        self._waiters.notify()
 
     async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Return once a condition has held, now or right after an update. The task does not run until then."""
-        if condition():
-            return
-        has_held = trio.Event()
-        self._waiters[has_held] = condition
-        try:
-            await has_held.wait()
-        finally:
-            del self._waiters[has_held]
+        await self._waiters.wait_until(condition)
 
     async def wait_for_update(self, seen: int) -> int:
         """Wait until `update_count` exceeds `seen`, and return it."""

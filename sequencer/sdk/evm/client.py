@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from typing import Annotated, Any, Self, TypeAlias
 from weakref import WeakValueDictionary
 
@@ -20,6 +21,7 @@ from sequencer.api.errors import ErrorCode
 from sequencer.api.ethereum import Quantity, format_authorization, read_data, read_quantity
 from sequencer.api.results.state import AccountResponse
 from sequencer.api.results.submissions import DROPPED_STATUSES
+from sequencer.api.waiting import MAX_WAIT_MS, to_wait_ms
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
@@ -78,11 +80,11 @@ from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages, open_wrappe
 from sequencer.sdk.restarts import get_remaining_seconds, retry_during_restart, tolerate_restarts
 from sequencer.sdk.submission import make_timeout
 from sequencer.sdk.transport import Backoff, use_connections_for
+from sequencer.sdk.waiting import Turns, WaitPacer
 
 DEFAULT_VALID_SECONDS = 120
 ENCRYPTED_VALID_UNTIL = 2**53 - 1
 """The encrypted bundle's window limits a plaintext. One that expired earlier would be revealed without running."""
-GATEWAY_POLL_SECONDS = 0.1
 EXECUTOR_BLOCK_SECONDS = 15.0
 FEE_HEADROOM = 2
 """The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A42)."""
@@ -420,27 +422,32 @@ class EvmClient(AsyncResource):
 
     async def _follow_transactions(self, item: SignedItem, seconds: float) -> SignedItem:
         """Wait until no version of a bundle is pending, and return the one that was decided, or else `item`."""
+        turns = Turns(self.client.failover_seconds, len(self.client.router.endpoints))
+        pacer = WaitPacer()
         with anyio.move_on_after(seconds):
             while True:
                 # A node that is cut off or lies can report the bundle as pending for ever.
-                with anyio.move_on_after(self.client.failover_seconds), suppress(*_NODE_FAULTS):
-                    report = await self._find_any_version(item)
-                    while report is None or report.status == "pending":
-                        await anyio.sleep(GATEWAY_POLL_SECONDS)
-                        report = await self._find_any_version(item)
-                    return await self._fetch_version(item, report)
+                turn_end = anyio.current_time() + turns.seconds
+                with turns.limit_calls(), suppress(*_NODE_FAULTS):
+                    while anyio.current_time() < turn_end:
+                        report = await self._find_any_version(item, turn_end - anyio.current_time())
+                        if report is not None and report.status != "pending":
+                            return await self._fetch_version(item, report)
+                        await pacer.pause()
                 self.client.switch_endpoint()
-                await anyio.sleep(GATEWAY_POLL_SECONDS)
+                turns.advance()
+                with anyio.CancelScope(deadline=turn_end):  # Only a turn that has failed early needs a pause.
+                    await pacer.pause()
         raise await make_timeout(self.client.router, item.id, seconds)
 
-    async def _find_any_version(self, item: SignedItem) -> BundleReport | None:
+    async def _find_any_version(self, item: SignedItem, wait_seconds: float) -> BundleReport | None:
         """Return the report on a pending or committed bundle with one of the item's legs, or else on a failed one.
 
         Return None if there is no report on the item or on any leg.
         """
         failed = None
         for digest in (item.id, *item.hashes):
-            if (report := await self.find_report(item, digest)) is None:
+            if (report := await self.find_report(item, digest, wait_seconds=wait_seconds)) is None:
                 continue
             if report.status in ("pending", "committed"):
                 return report
@@ -473,16 +480,20 @@ class EvmClient(AsyncResource):
         legs = list[LegReport]()
         is_committed = receipt.status is Status.COMMIT
         chain_ids = list(map(hex, item.chain_ids))
+        pacer = WaitPacer()
         with anyio.move_on_after(EXECUTOR_BLOCK_SECONDS), use_connections_for(self._list_external(item.chain_ids)):
             while True:
                 report = None
-                with suppress(*_NODE_FAULTS):  # An error would hide the proven outcome.
-                    found = await self.client.call("seq_getRawBundle", [receipt.bundle_id, chain_ids])
+                hint_ms = 0
+                try:
+                    found = await self.client.call("seq_getRawBundle", [receipt.bundle_id, chain_ids, MAX_WAIT_MS])
                     report = None if found is None else from_json(found, BundleReport)
+                except _NODE_FAULTS as error:  # An error would hide the proven outcome.
+                    hint_ms = error.retry_after_ms if isinstance(error, ResponseError) else 0
                 legs = report.legs if report else []
                 if report and report.wrapper and (not is_committed or all(leg.block_number for leg in legs)):
                     break
-                await anyio.sleep(GATEWAY_POLL_SECONDS)
+                await pacer.pause(hint_ms)
         results = tuple(map(LegReport.to_result, legs))
         return Outcome(
             is_committed, receipt.reason, results, item, receipt.decided_height, wrapper_id=receipt.bundle_id
@@ -494,14 +505,17 @@ class EvmClient(AsyncResource):
         For a plain transaction, that proves only its publication. Its success is the executor's report.
         """
         report = None
+        pacer = WaitPacer()
+        # Between two calls, the router can leave a node that is cut off. A timeout should also have a report to quote.
+        find = partial(self.find_report, item, wait_seconds=min(self.client.failover_seconds, seconds / 2))
         with anyio.move_on_after(seconds):
             while True:
-                report = await retry_during_restart(self.client.router, lambda: self.find_report(item))
+                report = await retry_during_restart(self.client.router, find)
                 if report is not None and report.status in DROPPED_STATUSES:
                     raise DroppedError(item.id, report.status, report.reason)
                 if report is not None and report.status != "pending" and report.wrapper is not None:
                     break
-                await anyio.sleep(GATEWAY_POLL_SECONDS)
+                await pacer.pause()
             wrapper = open_wrapper(report.wrapper, item, self.client.genesis)
             receipt = await self.client.wait_for_final(wrapper.id, seconds)
             is_committed = receipt.status is Status.COMMIT
@@ -517,10 +531,13 @@ class EvmClient(AsyncResource):
             state = f"its gateway reports it as {report.status}"
         raise await make_timeout(self.client.router, item.id, seconds, state)
 
-    async def find_report(self, item: SignedItem, digest: bytes | None = None) -> BundleReport | None:
+    async def find_report(
+        self, item: SignedItem, digest: bytes | None = None, *, wait_seconds: float = 0
+    ) -> BundleReport | None:
         """Ask the executors for the status of an item, or of its leg `digest`, and return the most relevant report.
 
-        A report of a failed wrapper counts only if no executor knows a pending or committed one.
+        A report of a failed wrapper counts only if no executor knows a pending or committed one. While the item is
+        pending, a node may hold the call for `wait_seconds`.
         """
         rollup = self.get_rollup(item.transactions[0].chain_id or 0)
         path = f"evm/{rollup.name}"
@@ -528,7 +545,7 @@ class EvmClient(AsyncResource):
         needed = self._list_external(item.chain_ids)
         first, *others = await router.list_responding(rollup.name if rollup.is_external else None)
         endpoints = [first, *(other for other in others if not router.executes_other_rollup(other, needed))]
-        parameters = [digest or item.id, list(map(hex, item.chain_ids))]
+        parameters = [digest or item.id, list(map(hex, item.chain_ids)), to_wait_ms(wait_seconds)]
         reports: list[BundleReport] = []
         failures: list[ClientError] = []
         for endpoint in endpoints:
@@ -539,6 +556,7 @@ class EvmClient(AsyncResource):
                 failures.insert(0, error)
             except ResponseError as error:
                 if error.code == ErrorCode.LIMIT_EXCEEDED:
+                    await anyio.sleep(max(0, min(wait_seconds, error.retry_after_ms / 1_000)))
                     return None
                 if error.code == ErrorCode.NOT_EXECUTED:
                     failures.append(error)

@@ -54,11 +54,12 @@ export async function sendBundle(legs, { validSeconds = 120, ...otherOptions } =
   const signed = await Promise.all(txs.map((tx, i) => legs[i].account.signTransaction({ ...tx, accessList })));
 
   const { bundleHash } = await request("seq_sendRawBundle", { txs: signed, validUntil: toHex(validUntil) });
+  const getReport = (hash) => request("seq_getRawBundle", hash, null, 5000); // The node waits up to 5 s for the outcome.
   for (const deadline = Date.now() + 1000 * (validSeconds + 10); Date.now() < deadline; ) {
     // Another signer can change the bundle's hash by signing again with other fees, so follow the first leg.
-    const report = (await request("seq_getRawBundle", keccak256(signed[0]))) ?? (await request("seq_getRawBundle", bundleHash));
+    const report = (await getReport(keccak256(signed[0]))) ?? (await getReport(bundleHash));
     if (report && report.status !== "pending") return report;
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await new Promise((resolve) => setTimeout(resolve, 500));
   }
   throw new Error(`the outcome of bundle ${bundleHash} is unknown`);
 }

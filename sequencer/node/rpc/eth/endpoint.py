@@ -17,6 +17,7 @@ from sequencer import __version__
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.methods import Method, NoParams
+from sequencer.api.waiting import to_wait_ms
 from sequencer.node.fork.loader import run_loading
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
@@ -28,11 +29,11 @@ from sequencer.node.rpc.eth.filters import FilterTable
 from sequencer.node.rpc.eth.pool import Pool
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
+from sequencer.node.rpc.eth.waiting import HOLD_SHARE
 from sequencer.protocol.ethereum.hashing import keccak
 
 POOL_METHODS = (
     "eth_sendRawTransaction",
-    "eth_sendRawTransactionSync",
     "txpool_status",
     "txpool_content",
     "txpool_contentFrom",
@@ -65,8 +66,9 @@ async def _run(function: Callable[[Any], Awaitable[object]], call: CallContext, 
 class EthEndpoint:
     """The handlers and filters at `/evm/<name>`. It starts with the methods that need only a `ChainSource`."""
 
-    def __init__(self, node: RpcBackend, source: ChainSource) -> None:
+    def __init__(self, node: RpcBackend, source: ChainSource, wait_for_receipt: receipts.ReceiptWaiter) -> None:
         self.node = node
+        self.wait_for_receipt = wait_for_receipt
         self.source = source
         self.filters = FilterTable()
         has_controls = node.amended_genesis.has_controls(source.rollup)
@@ -124,13 +126,27 @@ class EthEndpoint:
 
     def add_pool(self, pool: Pool, send: Callable[[api.DataParams], Awaitable[bytes]], limits: RpcLimits) -> None:
         """Serve the methods that fill and show the rollup's pool."""
-        send_and_wait = partial(receipts.send_and_wait, self.node, limits, send, self.source.get_receipt)
         self.add("eth_sendRawTransaction", api.DataParams, send)
-        self.add("eth_sendRawTransactionSync", api.SyncSendParams, send_and_wait)
         self.add("txpool_status", NoParams, partial(txpool.get_status, pool, limits))
         self.add("txpool_content", NoParams, partial(txpool.get_content, pool, limits))
         self.add("txpool_contentFrom", api.AddressParams, partial(txpool.get_content_from, pool, limits))
         self.add("txpool_inspect", NoParams, partial(txpool.inspect, pool, limits))
+
+    def add_waiting_methods(self, send: Callable[[api.DataParams], Awaitable[bytes]], limits: RpcLimits) -> None:
+        """Serve the methods that wait for a receipt.
+
+        On an external rollup, `eth_getTransactionReceipt` is one of them. After a null, ethers asks again only when it
+        sees another block, which an idle external rollup never makes.
+        """
+
+        async def get_receipt(params: api.HashParams) -> object:
+            wait_ms = to_wait_ms(HOLD_SHARE * limits.max_request_seconds)
+            return await self.wait_for_receipt(api.HeldReceiptParams(params.hash, wait_ms))
+
+        send_and_wait = partial(receipts.send_and_wait, limits, send, self.wait_for_receipt)
+        self.add("eth_sendRawTransactionSync", api.SyncSendParams, send_and_wait)
+        if self.source.rollup.is_external:
+            self.add("eth_getTransactionReceipt", api.HashParams, get_receipt)
 
     async def _count_peers(self, source: ChainSource, params: NoParams) -> str:
         return hex((await self.node.get_status()).peers)

@@ -6,13 +6,15 @@ import json
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from typing import TypeAlias
 
 import trio
 
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import encode_json
-from sequencer.api.errors import BytesDataError, ErrorCode, explain_abort
+from sequencer.api.errors import BytesDataError, ErrorCode, RpcError, explain_abort
 from sequencer.api.remote_failures import ALL_CHAINS_TRACER, explain_remote_failure, find_failed_chain
+from sequencer.api.waiting import to_wait_ms
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
@@ -20,8 +22,10 @@ from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.node.rpc.eth.objects import Json
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
-from sequencer.protocol.errors import SequencerError
+from sequencer.node.rpc.eth.waiting import hold_call
+from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.primitives import Digest
+from sequencer.sdk.waiting import WaitPacer
 from sequencer.vm.evm.execution import Tracer
 
 WAIT_SHARE = 0.8
@@ -32,6 +36,9 @@ MAX_REPLAY_GAS = 3_000_000
 Outside development networks, a receipt replays no larger block, since each of its failures would repeat the work.
 """
 MAX_REPLAY_SECONDS = 5.0
+
+ReceiptWaiter: TypeAlias = Callable[[api.HeldReceiptParams], Awaitable[Json | None]]
+"""Returns a receipt or None, after waiting for a pending transaction as the parameters allow."""
 
 
 async def get_receipt(node: RpcBackend, chain: EthChain, params: api.HashParams) -> Json | None:
@@ -84,22 +91,26 @@ async def _find_failed_peer(chain: EthChain, digest: Digest) -> EthChain | None:
 
 
 async def send_and_wait(
-    node: RpcBackend,
     limits: RpcLimits,
     send: Callable[[api.DataParams], Awaitable[bytes]],
-    find_receipt: Callable[[Digest], Awaitable[Json | None]],
+    wait_for_receipt: ReceiptWaiter,
     params: api.SyncSendParams,
 ) -> Json:
     """Submit a signed transaction and return its receipt, or raise error 4 with its hash (EIP-7966)."""
     seconds = WAIT_SHARE * limits.max_request_seconds
     seconds = min(seconds, params.timeout / 1_000) if params.timeout else seconds
     deadline = trio.current_time() + seconds
-    updates = 0
     digest = await send(api.DataParams(params.data))
-    while (receipt := await find_receipt(digest)) is None:
-        if trio.current_time() >= deadline:
-            problem = f"the transaction was added to the mempool but was not included within {seconds:g} s"
+    pacer = WaitPacer()
+    while True:
+        wait_ms = to_wait_ms(deadline - trio.current_time())
+        with suppress(RpcError, LocalError):  # The client could mistake an error for a refusal of its transaction.
+            receipt = await wait_for_receipt(api.HeldReceiptParams(digest, wait_ms, awaits_gap=True))
+            if receipt is not None:
+                return receipt
+        # A wait ends early if the node has dropped the transaction, which another node may still include.
+        with hold_call(deadline - trio.current_time()) as scope:
+            await pacer.pause()
+        if scope.cancelled_caught:
+            problem = f"the transaction was added to the mempool but has no receipt after a wait of up to {seconds:g} s"
             raise BytesDataError(ErrorCode.NOT_FINAL, f"{problem}; poll eth_getTransactionReceipt", digest)
-        with trio.move_on_at(deadline):
-            updates = await node.wait_for_update(updates)
-    return receipt

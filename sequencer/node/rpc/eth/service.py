@@ -17,6 +17,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, NoParams
 from sequencer.api.mnemonic import derive_accounts
 from sequencer.api.results.submissions import BundleStatus
+from sequencer.api.waiting import MAX_WAIT_MS, to_wait_ms
 from sequencer.node.executor.geth.adapter import GethAdapter
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.backend import RpcBackend
@@ -34,13 +35,16 @@ from sequencer.node.rpc.eth.development.wallet import DevelopmentWallet
 from sequencer.node.rpc.eth.endpoint import POOL_METHODS, EthEndpoint, make_handler
 from sequencer.node.rpc.eth.gateway import ids, reports
 from sequencer.node.rpc.eth.gateway.service import Gateway
+from sequencer.node.rpc.eth.objects import Json
 from sequencer.node.rpc.eth.simulation import bundles
 from sequencer.node.rpc.eth.sources import relay
 from sequencer.node.rpc.eth.sources.geth import source as geth
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
 from sequencer.node.rpc.eth.upstream_history import forward_history
+from sequencer.node.rpc.eth.waiting import HOLD_SHARE, hold_call
 from sequencer.node.rpc.methods.security import describe_steps
+from sequencer.node.rpc.min_height import use_min_height
 from sequencer.node.rpc.request_slots import add_needed_rollups
 from sequencer.node.runtime.transaction_journal import OpenJournal
 from sequencer.protocol.chain.genesis import Rollup
@@ -117,7 +121,7 @@ class EthereumService:
     def extend(self, handlers: Mapping[str, Handler[Any, Any]]) -> dict[str, Handler[Any, Any]]:
         """Return the handlers of the root endpoint with the methods for bundles, and with the ids of gateways.
 
-        `seq_getTransactionReceipt` stays as it is. Clients poll it, so it must not wait for another rollup's executors.
+        `seq_getTransactionReceipt` stays as it is. Every client needs it, so it must not depend on any executor.
         """
         extended = {**handlers, **self.handlers}
         for name in (methods.GET_BUNDLE_RECEIPT.name, methods.GET_PROOF.name):
@@ -169,11 +173,14 @@ class EthereumService:
         chain = EthChain(
             self._backend, lambda: node.amended_genesis, rollup, limits, pool, miner.open_pending if miner else None
         )
-        endpoint = EthEndpoint(node, source := LocalSource(node, chain))
+        source = LocalSource(node, chain)
+        endpoint = EthEndpoint(node, source, partial(self._wait_for_embedded_receipt, source))
         endpoint.add_chain(source, list_chain_methods(node))
         if chain.upstream is not None:
             forward_history(endpoint, chain, chain.upstream, [name for name, _, _ in list_chain_methods(node)])
-        endpoint.add_pool(chain.pool, partial(submission.send_transaction, self._submit, chain), limits)
+        send = partial(submission.send_transaction, self._submit, chain)
+        endpoint.add_pool(chain.pool, send, limits)
+        endpoint.add_waiting_methods(send, limits)
         send_conditional = partial(submission.send_conditional, self._submit, chain)
         endpoint.add("eth_sendRawTransactionConditional", api.ConditionalParams, send_conditional)
         if miner is not None:
@@ -200,15 +207,20 @@ class EthereumService:
             chain = EthChain(self._backend, lambda: node.amended_genesis, rollup, limits, gateway)
             local = LocalSource(node, chain)
             gateway.source = local
-            endpoint = EthEndpoint(node, local)
+            waiter = partial(gateway.wait_for_receipt, local.get_receipt, lambda height: node.wait_until_stored())
+            endpoint = EthEndpoint(node, local, waiter)
             endpoint.add_chain(local, list_chain_methods(node))
         else:
             client = geth.GethSource(
                 node=node, backend=self._backend, rollup=rollup, adapter=role.geth, pool=gateway, limits=limits
             )
             gateway.source = client
-            endpoint = EthEndpoint(node, client)
+            waiter = partial(gateway.wait_for_receipt, client.get_receipt, client.wait_for_commits)
+            endpoint = EthEndpoint(node, client, waiter)
             endpoint.add_forwarded(geth.READ_METHODS, client.read)
+        endpoint.add_waiting_methods(gateway.send_transaction, limits)
+        endpoint.add(relay.GET_RECEIPT, api.HeldReceiptParams, waiter)
+        if role.geth is not None:
             for name in ids.RECEIPT_METHODS:
                 endpoint.handlers[name] = ids.name_bundles(endpoint.handlers[name], gateway.find_bundles)
         endpoint.add_pool(gateway, gateway.send_transaction, limits)
@@ -219,7 +231,7 @@ class EthereumService:
         endpoint.add(relay.GET_ACCOUNT, api.AddressParams, partial(relay.serve_account, gateway.source))
         endpoint.add(relay.GET_ARRIVALS, api.ArrivalsParams, lambda params: gateway.source.list_arrivals(params.seen))
         endpoint.add(relay.FIND_HASHES, methods.PrefixParams, lambda params: gateway.find_hashes(params.prefix))
-        endpoint.add(relay.GET_BUNDLE, api.HashParams, lambda params: self._find_wrapper(params.hash))
+        endpoint.add(relay.GET_BUNDLE, api.HeldHashParams, partial(self._report_to_relay, gateway))
         return endpoint
 
     def _make_relayed(self, rollup: Rollup) -> EthEndpoint:
@@ -230,9 +242,10 @@ class EthereumService:
             router = Router(urls, max_bytes, rejections_to_believe=1, parse=relay.parse_response)
             self._routers.append(router)
         source = relay.RelaySource(rollup, router, self._backend.shared, self._node.amended_genesis.hash)
-        endpoint = EthEndpoint(self._node, source)
+        endpoint = EthEndpoint(self._node, source, source.wait_for_receipt)
         reads = [name for name, _, _ in list_chain_methods(self._node)]
         endpoint.add_forwarded((*POOL_METHODS, *(geth.READ_METHODS if rollup.is_geth else reads)), source.read)
+        endpoint.add_waiting_methods(source.send_transaction, self._config.limits)
         return endpoint
 
     def _find_source(self, chain_id: int | None, path: str) -> ChainSource:
@@ -320,6 +333,69 @@ class EthereumService:
         return await bundles.simulate_bundle(self._backend.slots, draft, params.bundle)
 
     async def _get_bundle(self, params: api.BundleQueryParams) -> api.BundleReport | None:
+        seconds = min((params.wait_ms or 0) / 1_000, HOLD_SHARE * self._config.limits.max_request_seconds)
+        deadline = trio.current_time() + seconds
+        report = await self._look_up_bundle(params)
+        if seconds and report is not None and report["status"] is BundleStatus.PENDING:
+            with hold_call(deadline - trio.current_time()) as scope:
+                await self._wait_for_bundle(params, report)
+            if not scope.cancelled_caught:
+                report = await self._look_up_bundle(params)
+        if report is None or "wrapperId" not in report:
+            return report
+        fetch_receipt = partial(self._fetch_leg_receipt, report)
+        return await reports.complete_report(report, fetch_receipt, deadline - trio.current_time())
+
+    async def _wait_for_bundle(self, params: api.BundleQueryParams, report: api.BundleReport) -> None:
+        """Wait until a bundle with a pending `report` has an outcome at the node that has accepted it."""
+        item_id = report.get("wrapperId", report["bundleHash"])
+        is_embedded = "wrapperId" not in report and bool(report["legs"])
+        if self._gateway is not None and self._gateway.is_pending(params.hash):
+            await self._gateway.wait_while_pending(params.hash)
+        elif is_embedded or self._backend.is_undecided(params.hash):
+            await self._wait_until_decided(item_id)
+        else:
+            await _wait_for_executors(self._list_relays(params.chain_ids), params.hash)
+            await self._wait_until_decided(item_id)
+
+    async def _wait_until_decided(self, digest: Digest) -> None:
+        """Wait until an item or an embedded rollup's transaction is not pending here, and its block is stored."""
+        backend = self._backend
+        updates = 0
+        while self._miner is not None and self._miner.waiting.find(digest):
+            updates = await self._node.wait_for_update(updates)
+        await self._node.wait_until(
+            lambda: not (backend.is_undecided(digest) or backend.get_pending_transaction(digest))
+        )
+        await backend.wait_until_stored()
+
+    async def _wait_for_embedded_receipt(self, source: LocalSource, params: api.HeldReceiptParams) -> Json | None:
+        with hold_call(params.wait_ms / 1_000):
+            await self._wait_until_decided(params.hash)
+        return await source.get_receipt(params.hash)
+
+    async def _report_to_relay(self, gateway: Gateway, params: api.HeldHashParams) -> api.BundleReport | None:
+        if params.wait_ms:
+            with hold_call(params.wait_ms / 1_000):
+                await gateway.wait_while_pending(params.hash)
+                await self._wait_until_decided(params.hash)
+        return await self._find_wrapper(params.hash)
+
+    async def _fetch_leg_receipt(self, report: api.BundleReport, leg: api.LegReport) -> Json | None:
+        """Return the receipt of a committed wrapper's leg once its chain has it. The caller limits the time."""
+        endpoint = self._get_endpoint(self._find_source(int(leg["chainId"], 16), "$").rollup)
+        params = api.HeldReceiptParams(leg["hash"], MAX_WAIT_MS)
+        if (receipt := await endpoint.wait_for_receipt(params)) is not None:
+            return receipt
+        # The leg's executor may be behind the node that has reported the commit, and then does not know the hash.
+        ordered_height = api.read_quantity(report["height"] or "0x0", "result.height")
+        await self._node.wait_until(lambda: self._node.stored_height >= ordered_height)
+        await self._wait_until_decided(report["wrapperId"])
+        with use_min_height(self._node.stored_height):
+            return await endpoint.wait_for_receipt(params)
+
+    async def _look_up_bundle(self, params: api.BundleQueryParams) -> api.BundleReport | None:
+        """Return the current report on a bundle. That of a wrapper lacks the results of its legs."""
         waiting = self._miner.waiting.find(params.hash) if self._miner else None
         if waiting:
             trace = BundleTrace(waiting.id, evm_bundle=waiting)
@@ -333,8 +409,7 @@ class EthereumService:
             return await submission.describe_bundle(self._get_embedded_chain(), trace)
         if trace.bundle is not None and not trace.bundle.ethereum_gas:
             return None
-        report = await self._find_report(params.hash, params.chain_ids)
-        return report and await reports.complete_report(report, self._find_source)
+        return await self._find_report(params.hash, params.chain_ids)
 
     async def _find_wrapper_id(self, digest: Digest) -> Digest | None:
         report = await self._find_report(digest)
@@ -461,6 +536,20 @@ async def _ask_executors(
             for source in sources:
                 nursery.start_soon(ask, source)
     return answers
+
+
+async def _wait_for_executors(sources: Collection[relay.RelaySource], digest: Digest) -> None:
+    """Wait until an executor that knows a hash has stopped holding a call about it, or until all have answered."""
+    wait_ms = to_wait_ms(trio.current_effective_deadline() - trio.current_time())
+
+    async def wait(source: relay.RelaySource) -> None:
+        with suppress(RpcError, DecodeError, LocalError):
+            if await source.call_held(relay.GET_BUNDLE, [digest, wait_ms]) is not None:
+                nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for source in sources:
+            nursery.start_soon(wait, source)
 
 
 def _may_know_better(rollup: Rollup, report: api.BundleReport) -> bool:

@@ -1,12 +1,13 @@
 """JSON-RPC on a WebSocket, which adds `eth_subscribe` and `eth_unsubscribe` to the methods of an endpoint.
 
-Calls are answered in order. Notifications are read from the chain at the client's pace, so nothing queues up for a slow
-reader.
+Calls run in order, but one that waits for an outcome lets the later ones pass. Notifications are read from the chain at
+the client's pace, so nothing queues up for a slow reader.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import trio
@@ -15,26 +16,57 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.websocket import WebSocket
 from sequencer.node.http.connections import HttpConnection
-from sequencer.node.http.cpu_budget import as_subscription, cpu_checkpoint, run_metered
-from sequencer.node.http.jsonrpc import JsonRpc, encode_result
-from sequencer.node.http.limits import MESSAGE_UNITS, Throttle
+from sequencer.node.http.cpu_budget import CURRENT_METER, as_subscription, cpu_checkpoint, run_metered
+from sequencer.node.http.jsonrpc import Invoke, JsonRpc, Params, encode_result
+from sequencer.node.http.limits import MESSAGE_UNITS, FairPool, Throttle
 from sequencer.node.rpc.backend import check_alarm
 from sequencer.node.rpc.dispatch import RpcDispatcher
 from sequencer.node.rpc.eth.endpoint import EthEndpoint
 from sequencer.node.rpc.eth.filters import BlockCursor, EventCursor, Filter, LogCursor, PendingCursor, make_filter_id
 from sequencer.node.rpc.eth.sources.interface import ChainSource
+from sequencer.node.rpc.eth.waiting import may_hold
 from sequencer.protocol.errors import DecodeError
 
 MAX_SUBSCRIPTIONS = 128
 """The limit for one connection."""
+MAX_HELD_MESSAGES = 128
+"""The messages of one connection that wait for outcomes. Together they may have `max_body_bytes`."""
+MAX_HELD_BATCHES = 1
+"""How many of those may be batches, which keep their earlier results and do other work after their wait."""
+
+
+@dataclass(eq=False)
+class _Message:
+    """A call or a batch that has not been answered. Implements `Holder`."""
+
+    connection: HttpConnection
+    text: bytes
+    is_batch: bool
+    has_yielded: trio.Event = field(default_factory=trio.Event)
+    """Set once the next message may run."""
+
+    @property
+    def client(self) -> str:
+        return self.connection.client
+
+    def abort(self) -> None:
+        self.connection.abort()
 
 
 class WebSocketSession:
     """One client's WebSocket and its subscriptions."""
 
     def __init__(
-        self, endpoint: EthEndpoint, connection: HttpConnection, socket: WebSocket, throttle: Throttle
+        self,
+        endpoint: EthEndpoint,
+        connection: HttpConnection,
+        socket: WebSocket,
+        throttle: Throttle,
+        waiting: FairPool,
     ) -> None:
+        """Create a session whose held messages count towards `waiting`, the server's pool of waiting requests."""
+        self._waiting = waiting
+        self._held: set[_Message] = set()
         self._endpoint = endpoint
         self._connection = connection
         self._socket = socket
@@ -56,15 +88,52 @@ class WebSocketSession:
                 with as_subscription():
                     nursery.start_soon(run_metered, self._push)
                 while True:
-                    message = await self._socket.receive(is_text_allowed=True)
-                    self._throttle.charge(MESSAGE_UNITS + len(message) // 1024)
+                    text = await self._socket.receive(is_text_allowed=True)
+                    self._throttle.charge(MESSAGE_UNITS + len(text) // 1024)
                     await self._throttle.wait()
-                    if (response := await jsonrpc.respond(message, invoke)) is not None:
-                        await self._socket.send(response)
-                    self._announced = set(self._subscriptions)
+                    message = _Message(self._connection, text, is_batch=not text.lstrip().startswith(b"{"))
+                    nursery.start_soon(run_metered, self._answer, jsonrpc, invoke, message)
+                    await message.has_yielded.wait()
         finally:
             for subscription in self._subscriptions.values():
                 endpoint.filters.pool.release(subscription)
+
+    async def _answer(self, jsonrpc: JsonRpc, invoke: Invoke, message: _Message) -> None:
+        subscribed: set[int] = set()
+
+        async def run_call(method: str, params: Params) -> object:
+            result = await invoke(method, params)
+            if method == "eth_subscribe":
+                subscribed.add(int(str(result), 16))
+            return result
+
+        meter = CURRENT_METER.get()
+        CURRENT_METER.set(meter and replace(meter))  # A meter names one method, and messages can overlap.
+        may_hold.set(partial(self._try_hold, message, jsonrpc.limits.max_body_bytes))
+        try:
+            if (response := await jsonrpc.respond(message.text, run_call)) is not None:
+                await self._socket.send(response)
+        finally:
+            self._held.discard(message)
+            self._waiting.release(message)
+        self._announced = (self._announced | subscribed) & self._subscriptions.keys()
+        message.has_yielded.set()
+
+    def _try_hold(self, message: _Message, max_bytes: int) -> bool:
+        """Count a message as waiting and let the next one run, or return False if there is no room for it."""
+        if message in self._held:
+            return True
+        held = [*self._held, message]
+        has_room = (
+            len(held) <= MAX_HELD_MESSAGES
+            and sum(other.is_batch for other in held) <= MAX_HELD_BATCHES
+            and sum(len(other.text) for other in held) <= max_bytes
+        )
+        if not (has_room and self._waiting.try_hold(message)):
+            return False
+        self._held.add(message)
+        message.has_yielded.set()
+        return True
 
     async def _subscribe(self, source: ChainSource, params: api.EthSubscribeParams) -> str:
         if len(self._subscriptions) >= MAX_SUBSCRIPTIONS:

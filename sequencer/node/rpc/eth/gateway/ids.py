@@ -14,9 +14,10 @@ from msgspec import Raw, json, structs
 from sequencer.api import methods
 from sequencer.api.ethereum import read_data
 from sequencer.node.rpc.dispatch import CallContext, Handler
+from sequencer.node.rpc.eth.sources.relay import GET_RECEIPT
 from sequencer.protocol.primitives import Digest
 
-RECEIPT_METHODS = ("eth_getTransactionReceipt", "eth_getBlockReceipts")
+RECEIPT_METHODS = ("eth_getTransactionReceipt", "eth_getBlockReceipts", GET_RECEIPT)
 _ITEM_PARAMS = (methods.IdParams, methods.OutcomeProofParams, methods.InclusionProofParams, methods.VerdictProofParams)
 _Handler: TypeAlias = Handler[Any, Any]
 

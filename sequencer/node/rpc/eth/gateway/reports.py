@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 import trio
@@ -10,7 +11,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import RpcError, describe_code
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.bundle_trace import BundleTrace
-from sequencer.node.rpc.eth.simulation.external import SourceFinder
+from sequencer.node.rpc.eth.objects import Json
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError
@@ -21,8 +22,7 @@ from sequencer.protocol.primitives import Digest
 from sequencer.vm.evm.legs import read_custom_error
 
 RECEIPT_SECONDS = 2.0
-"""How long a report waits for the blocks of a committed wrapper, whose state the client may read next."""
-RECEIPT_POLL_SECONDS = 0.1
+"""The least time that a report waits for the blocks of a committed wrapper, whose state the client may read next."""
 
 
 def describe_wrapper(digest: Digest, trace: BundleTrace, rules: ItemRules) -> api.BundleReport:
@@ -74,18 +74,21 @@ def _describe_leg(leg: EthereumLeg, trace: BundleTrace) -> api.LegReport:
     return report
 
 
-async def complete_report(report: api.BundleReport, find_source: SourceFinder) -> api.BundleReport:
-    """Add the results of committed legs, and explain a failure whose details no node has."""
+async def complete_report(
+    report: api.BundleReport, fetch_receipt: Callable[[api.LegReport], Awaitable[Json | None]], seconds: float
+) -> api.BundleReport:
+    """Add the results of committed legs within `seconds`, and explain a failure whose details no node has."""
     legs = report["legs"]
     for leg in legs:
         if leg["status"] == "failed":
             leg.setdefault("error", describe_code(report["reason"].partition("@")[0].rpartition(":")[2]))
     if report["status"] is not BundleStatus.COMMITTED or len(legs) > MAX_LEGS:
         return report
-    with trio.move_on_after(RECEIPT_SECONDS):
+    with trio.move_on_after(max(seconds, RECEIPT_SECONDS)):
         for leg in legs:
             with suppress(RpcError, LocalError):
-                await _add_receipt(leg, find_source)
+                if (receipt := await fetch_receipt(leg)) is not None:
+                    _add_receipt(leg, receipt)
     if legs and legs[0]["hash"] == report["bundleHash"]:  # The wrapper of a plain transaction commits in any case.
         if legs[0]["status"] is None:
             report["status"] = BundleStatus.PENDING
@@ -94,10 +97,7 @@ async def complete_report(report: api.BundleReport, find_source: SourceFinder) -
     return report
 
 
-async def _add_receipt(leg: api.LegReport, find_source: SourceFinder) -> None:
-    source = find_source(int(leg["chainId"], 16), "$")
-    while (receipt := await source.get_receipt(leg["hash"])) is None:  # noqa: ASYNC110 # Another server has the block.
-        await trio.sleep(RECEIPT_POLL_SECONDS)
+def _add_receipt(leg: api.LegReport, receipt: Json) -> None:
     leg["blockNumber"] = str(receipt["blockNumber"])
     leg["gasUsed"] = str(receipt["gasUsed"])
     leg["status"] = "succeeded" if receipt["status"] == "0x1" else "failed"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 import trio
@@ -16,7 +16,7 @@ from sequencer.node.rpc.backend import NOT_WRITTEN_MESSAGE, RpcBackend, Unavaila
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.gateway.bundles import BundleTable
-from sequencer.node.rpc.eth.gateway.index import WrapperIndex
+from sequencer.node.rpc.eth.gateway.index import IndexedWrapper, WrapperIndex
 from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer, UnfundedError
 from sequencer.node.rpc.eth.gateway.transactions import (
     ENTRY_HEADER_BYTES,
@@ -24,10 +24,13 @@ from sequencer.node.rpc.eth.gateway.transactions import (
     PooledTransaction,
     TransactionPool,
 )
+from sequencer.node.rpc.eth.objects import Json
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.simulation.external import SourceFinder
 from sequencer.node.rpc.eth.sources.interface import ChainSource
+from sequencer.node.rpc.eth.waiting import hold_call
 from sequencer.node.runtime.transaction_journal import OpenJournal
+from sequencer.node.runtime.waiters import Waiters
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import DecodeError, LocalError, StoreError
@@ -39,7 +42,7 @@ from sequencer.protocol.ethereum.transaction import (
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, check_transaction_rules, decode_entry, make_plain_leg
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.primitives import Digest, Height
 from sequencer.vm.steps.function import INVALID_TRANSACTION
 
 MAX_PLAIN_WRAPPERS = 8
@@ -80,7 +83,9 @@ class Gateway:
         self._slots = backend.slots
         self._pays_for_bundles = pays_for_bundles
         self._payer = Payer(node, backend, signer, {rollup.id: min_tip_wei})
-        self._bundles = BundleTable(node, self._payer, find_source)
+        self._waiters = Waiters()
+        """The calls that wait for this gateway's tables, which change only after the node has announced a block."""
+        self._bundles = BundleTable(node, self._payer, find_source, self._waiters.notify)
         self._pool = TransactionPool()
         self._journal = open_journal(self._add_again, self._list_waiting)
         self._index = WrapperIndex(node, rollup.id)
@@ -261,8 +266,52 @@ class Gateway:
         """Wait a short while until `find` knows the wrappers that have been decided so far."""
         height = self._node.get_executed_state().height
         with trio.move_on_after(INDEX_WAIT_SECONDS):
-            while self._index.height < height:  # noqa: ASYNC110 # The wait is rare and short.
-                await trio.sleep(0.01)
+            await self._waiters.wait_until(lambda: self._index.height >= height)
+
+    def is_pending(self, digest: Digest) -> bool:
+        """Return whether this gateway has accepted a bundle or transaction that has neither committed nor failed."""
+        return self.find(digest)[1] is BundleStatus.PENDING
+
+    async def wait_while_pending(self, digest: Digest) -> None:
+        """Wait until a bundle or transaction is no longer pending at this gateway."""
+        await self._waiters.wait_until(lambda: not self.is_pending(digest))
+
+    async def wait_for_receipt(
+        self,
+        read: Callable[[Digest], Awaitable[Json | None]],
+        wait_for_blocks: Callable[[Height], Awaitable[None]],
+        params: api.HeldReceiptParams,
+    ) -> Json | None:
+        """Return a receipt or None, and first wait if the transaction is about to be included.
+
+        `wait_for_blocks` waits until `read` finds the committed transactions that were ordered up to a height.
+        """
+        digest = params.hash
+        if params.wait_ms == 0 or (self._pool.is_behind_gap(digest) and not params.awaits_gap):
+            return await read(digest)
+        if not self.is_pending(digest):
+            receipt = await read(digest)
+            if receipt is not None or await self._find_committed(digest) is None:
+                return receipt
+        deadline = trio.current_time() + params.wait_ms / 1_000
+        with hold_call(deadline - trio.current_time()):
+            await self.wait_while_pending(digest)
+            if (wrapper := await self._find_committed(digest)) is not None:
+                await wait_for_blocks(wrapper.ordered_height)
+        receipt = await read(digest)
+        if receipt is None and digest in self._pool.entries:
+            # The executors can skip a transaction of a committed wrapper, which is then wrapped again.
+            with hold_call(deadline - trio.current_time()) as scope:
+                await self._waiters.wait_until(lambda: digest not in self._pool.entries)
+                await wait_for_blocks(self._node.get_executed_state().height)
+            if not scope.cancelled_caught:
+                return await read(digest)
+        return receipt
+
+    async def _find_committed(self, digest: Digest) -> IndexedWrapper | None:
+        await self.wait_for_index()
+        wrapper = self._index.wrappers.get(digest)
+        return wrapper if wrapper is not None and wrapper.status is Status.COMMIT else None
 
     async def run(self) -> None:
         """Wrap the accepted transactions and follow the outcomes of the wrappers, until cancelled."""
@@ -285,6 +334,7 @@ class Gateway:
         while True:
             with suppress(*_FAILURES):
                 await self._index.catch_up()
+            self._waiters.notify()
             updates = await self._node.wait_for_update(updates)
 
     async def _follow_nonces(self) -> None:
@@ -300,6 +350,7 @@ class Gateway:
                     self._pool.update(sender, account.nonce, base_fee, trio.current_time(), surcharge)
                     self._wakeup.set()
                     await trio.lowlevel.checkpoint()
+            self._waiters.notify()
 
     async def _pack(self) -> None:
         """Wrap the waiting transactions at once if no wrapper is in flight, and otherwise once per height."""

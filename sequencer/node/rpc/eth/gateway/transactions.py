@@ -125,6 +125,13 @@ class TransactionPool:
         queue = self._queues.get(sender)
         return set(queue.entries) if queue else set()
 
+    def is_behind_gap(self, digest: Digest) -> bool:
+        """Return whether a transaction is in the pool, and a lower nonce of its sender is missing."""
+        entry = self.entries.get(digest)
+        if entry is None or entry.is_wrapped:
+            return False
+        return all(other is not entry for other in self._queues[entry.transaction.sender].list_executable())
+
     def list_transactions(self) -> list[tuple[Transaction, bool]]:
         """Return each transaction, and whether no lower nonce of its sender is missing."""
         ready = {entry.transaction.hash for queue in self._queues.values() for entry in queue.list_executable()}

@@ -20,7 +20,6 @@ from sequencer.node.rpc.eth.objects import Json
 from sequencer.node.rpc.min_height import get_min_height
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
-from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ResponseError
 
 MAX_BLOCKS_PER_POLL = 32
@@ -128,10 +127,6 @@ class ForwardedSource(ABC):
         if isinstance(logs, Raw):
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, "the filter matches too many logs; narrow it or use eth_getLogs")
         return list(logs)
-
-    async def get_receipt(self, digest: Digest) -> Json | None:
-        receipt: Json | None = await self.call("eth_getTransactionReceipt", [digest])
-        return receipt
 
 
 def format_call(call: api.CallObject) -> Json:

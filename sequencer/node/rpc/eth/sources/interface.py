@@ -29,8 +29,6 @@ class ChainSource(Protocol):
     async def get_logs(self, criteria: api.LogCriteria) -> list[Json]:
         """Return the result of `eth_getLogs`."""
 
-    async def get_receipt(self, digest: Digest) -> Json | None: ...
-
     async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         """Return the transactions that entered the pool since a position, and the current position."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Hashable, Sequence
 from typing import Any
 
@@ -13,12 +14,15 @@ from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.genesis_condition import SUBMITTING_METHODS, add_genesis_condition
 from sequencer.api.min_height import BEHIND_REASON, add_min_height
+from sequencer.api.waiting import to_wait_ms
 from sequencer.node.http.cpu_budget import run_metered
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.rpc.backend import NotExecutedError, UnavailableError
+from sequencer.node.rpc.eth.objects import Json
 from sequencer.node.rpc.eth.sources.batching import Batcher
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
 from sequencer.node.rpc.eth.sources.interface import ChainSource
+from sequencer.node.rpc.eth.waiting import hold_call
 from sequencer.node.rpc.min_height import get_min_height, use_min_height
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
@@ -27,12 +31,13 @@ from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.routing import Router
-from sequencer.sdk.transport import use_connections_for
+from sequencer.sdk.transport import MAX_WAITING_CONNECTIONS, use_connections_for
 
 # Only executors serve these methods, which never cause a further relay.
 SIMULATE_LEGS = "executor_simulateLegs"
 GET_ACCOUNT = "executor_getAccount"
 GET_BUNDLE = "executor_getBundle"
+GET_RECEIPT = "executor_getReceipt"
 FIND_HASHES = "executor_findHashes"
 GET_ARRIVALS = "executor_getArrivals"
 
@@ -40,6 +45,8 @@ MAX_PARSED_BYTES = 8 << 20
 MAX_PARSED_ELEMENTS = 300_000
 """These limits on the responses that a relay parses leave room for about 10,000 logs."""
 _LOG_BYTES = 400
+MAX_HELD_CALLS = 3 * MAX_WAITING_CONNECTIONS // 4
+"""The calls that one rollup's executors may hold. The other connections stay free for outcomes that exist."""
 
 
 class _UnparsedResponse(msgspec.Struct):
@@ -76,6 +83,7 @@ class RelaySource(ForwardedSource):
         self._genesis_hash = genesis_hash
         self._router = router
         self._simulations = Batcher(self._simulate_bundles)
+        self._held_calls = trio.Semaphore(MAX_HELD_CALLS)
 
     def identify_server(self) -> Hashable:
         return self if self._router is None else self._router.list_nodes(self.rollup.name)[0]
@@ -103,6 +111,29 @@ class RelaySource(ForwardedSource):
             else:
                 raise convert_error(error) from None
         raise UnavailableError(f"no executor of {self.rollup.name} is available: {problem}")
+
+    async def send_transaction(self, params: api.DataParams) -> bytes:
+        """Pass a signed transaction to a gateway and return its hash."""
+        return api.read_data(await self.call("eth_sendRawTransaction", [params.data]), "result", 32, 32)
+
+    async def call_held(self, method: str, params: list[Any]) -> Any:
+        """Make a call that the executor may hold, as soon as it holds fewer than `MAX_HELD_CALLS`."""
+        async with self._held_calls:
+            return await self.call(method, params)
+
+    async def wait_for_receipt(self, params: api.HeldReceiptParams) -> Json | None:
+        """Return a receipt or None. The executor holds the call if the transaction is about to be included."""
+        receipt: Json | None
+        # Most receipts exist already, so a plain read does not queue behind the held calls.
+        may_wait = params.awaits_gap or self._held_calls.value > 0
+        with hold_call(params.wait_ms / 1_000 if may_wait else 0) as scope:
+            async with self._held_calls:
+                wait_ms = to_wait_ms(scope.deadline - trio.current_time())
+                scope.deadline = math.inf  # The executor ends the wait, so that a slow answer is not requested again.
+                receipt = await self.call(GET_RECEIPT, [params.hash, wait_ms, params.awaits_gap])
+        if scope.cancelled_caught:
+            receipt = await self.call(GET_RECEIPT, [params.hash])
+        return receipt
 
     async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         hashes, position = from_json(await self.call(GET_ARRIVALS, [seen]), tuple[list[api.Hash], int], "result")

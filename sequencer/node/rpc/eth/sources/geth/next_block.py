@@ -23,10 +23,11 @@ from sequencer.node.executor.geth.open_block import GethOpenBlock
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.chain import make_error
 from sequencer.node.rpc.eth.sources.geth.port import GethPort, convert_errors
-from sequencer.node.rpc.min_height import get_min_height, limit_catch_up, wait_for_covering_block
+from sequencer.node.rpc.min_height import get_min_height, limit_catch_up, use_min_height, wait_for_covering_block
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.client import blocks
 
@@ -150,10 +151,15 @@ class NextBlocks:
         if get_min_height() == 0:
             return
         async with limit_catch_up(f"the execution client of {self._rollup.name}"):
+            await self.wait_for_commits(get_min_height(), may_be_open=may_be_open)
+
+    async def wait_for_commits(self, height: Height, *, may_be_open: bool = False) -> None:
+        """Wait as `wait_for_min_height` does, but for this height and without a time limit."""
+        with use_min_height(height):
             number = await wait_for_covering_block(self._node, self._rollup.id)
-            next_number = number if may_be_open else number + 1
-            while (opened := self._adapter.open_block) is None or opened.number < next_number:
-                await self._adapter.wait_for_block()
+        next_number = number if may_be_open else number + 1
+        while (opened := self._adapter.open_block) is None or opened.number < next_number:
+            await self._adapter.wait_for_block()
 
     async def open(self) -> NextBlock:
         """Return the next block, which sees every transaction that has committed so far."""

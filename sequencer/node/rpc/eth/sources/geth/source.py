@@ -38,7 +38,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.vault import VAULT_ADDRESS, can_advance, read_advance
 from sequencer.protocol.items.courier import ADVANCE_GAS
 from sequencer.protocol.items.wrapper import COURIER, MAX_WRAPPER_GAS
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.abi import encode_call
 from sequencer.vm.evm.legs import describe_output
 
@@ -81,7 +81,6 @@ READ_METHODS = (
     "eth_getTransactionByBlockHashAndIndex",
     "eth_getTransactionByHash",
     "eth_getRawTransactionByHash",
-    "eth_getTransactionReceipt",
 )
 _NEXT_BLOCK_METHODS = ("eth_call", "eth_estimateGas", "eth_fillTransaction", "eth_baseFee")
 """These methods see committed transactions before geth has imported them."""
@@ -140,8 +139,6 @@ class GethSource(ForwardedSource):
     async def read(self, method: str, params: list[Any]) -> Any:
         """Answer one of `READ_METHODS` for a user."""
         self._check_not_frozen()
-        if method == "eth_getTransactionReceipt" and get_min_height() and (receipt := await self.call(method, params)):
-            return receipt  # Later blocks cannot change it.
         if method not in _NEXT_BLOCK_METHODS and (method, params[1:]) != ("eth_getTransactionCount", ["pending"]):
             await self._next_blocks.wait_for_min_height()
         if method in self._own_methods:
@@ -169,6 +166,18 @@ class GethSource(ForwardedSource):
             if block.committed and block.committed.transactions:
                 await self._next_blocks.wait_for_import(block)
         return await super().read(method, list(map(_replace_tag, params)))
+
+    async def get_receipt(self, digest: Digest) -> Json | None:
+        """Return geth's receipt of a transaction, or None if there is none up to the request's minimum height."""
+        receipt: Json | None = await self.call("eth_getTransactionReceipt", [digest])
+        if receipt is None and get_min_height():
+            await self._next_blocks.wait_for_min_height()
+            receipt = await self.call("eth_getTransactionReceipt", [digest])
+        return receipt
+
+    async def wait_for_commits(self, height: Height) -> None:
+        """Wait until geth has imported the committed transactions that were ordered up to a height."""
+        await self._next_blocks.wait_for_commits(height)
 
     async def _read_encoding(self, method: str, params: api.EthBlockParams) -> Any:
         """Return a part of a block in RLP, or None for an unknown block, of which geth would report an error."""
