@@ -13,7 +13,7 @@ const MAX_BACKOFF_MS = 2000;
 export const DROPPED_STATUSES = ["replaced", "expired", "evicted", "inadmissible"];
 const REQUEST_TIMEOUT_MS = 15_000;
 const STATUS_TIMEOUT_MS = 1000;
-const MAX_WAIT_MS = 5000;
+const MAX_WAIT_MS = 9000;
 /** A browser has six connections to a host, so half of them stay free for other calls. */
 const MAX_HELD_CALLS_IN_BROWSER = 3;
 const MAX_HELD_CALLS = 128;

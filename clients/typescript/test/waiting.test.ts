@@ -1,6 +1,6 @@
 /** Runs `sendAndWait` against scripted responses, for the failures that a healthy devnet does not produce. */
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
@@ -56,6 +56,42 @@ test("a timeout names the node's problems", (t) =>
 
 test("the wait survives a broken connection", (t) =>
   assert.rejects(sendTo(t, [accepted], [LOST, status("expired")]), { name: "DroppedError" }));
+
+test("waits in a browser are held on three connections, which they give back", async (t) => {
+  Object.assign(globalThis, { location: { href: "http://page.invalid/" } });
+  t.after(() => Reflect.deleteProperty(globalThis, "location"));
+  const bundleCount = 8;
+  let waits: number[] = [];
+  const node = new EventEmitter();
+  t.mock.method(globalThis, "fetch", async (_: string, { body }: { body: string }) => {
+    const { method, params } = JSON.parse(body);
+    if (method !== "seq_getTransactionReceipt") return Response.json(accepted);
+    waits.push(params.wait_ms);
+    if (waits.length < bundleCount) await once(node, "outcome");
+    else node.emit("outcome");
+    return Response.json(status("expired"));
+  });
+  const client = new Client("/rpc", {} as Genesis);
+  const send = () =>
+    assert.rejects(client.sendAndWait({ id: zeroHash, kind: 1, legs: [], item: "0x" }), { name: "DroppedError" });
+  for (let round = 0; round < 2; round++) {
+    waits = [];
+    await Promise.all(Array.from({ length: bundleCount }, send));
+    assert.deepEqual(waits, [9000, 9000, 9000, 0, 0, 0, 0, 0]);
+  }
+});
+
+test("a node that holds no call is asked at growing intervals", async (t) => {
+  const statuses = [...Array(7).fill(status("pending")), status("expired")];
+  await assert.rejects(sendTo(t, [accepted], statuses, 1200), { name: "NotFinalError" });
+});
+
+for (const code of [-32002, -32005]) {
+  test(`the time to retry in error ${code} is respected`, (t) => {
+    const busy = { error: { code, message: "busy", data: { retry_after_ms: 60_000 } } };
+    return assert.rejects(sendTo(t, [accepted], [busy, busy, busy, status("expired")], 1600), { name: "NotFinalError" });
+  });
+}
 
 test("a node that has upgraded unnoticed takes nothing from a pinned client", async (t) => {
   let nodeHash = "0x01";

@@ -27,5 +27,5 @@ class Waiters:
     def notify(self) -> None:
         """Wake the tasks whose conditions hold."""
         for has_held, condition in self._conditions.items():
-            if condition():
+            if not has_held.is_set() and condition():
                 has_held.set()

@@ -506,8 +506,7 @@ class EvmClient(AsyncResource):
         """
         report = None
         pacer = WaitPacer()
-        # Between two calls, the router can leave a node that is cut off. A timeout should also have a report to quote.
-        find = partial(self.find_report, item, wait_seconds=min(self.client.failover_seconds, seconds / 2))
+        find = partial(self.find_report, item, wait_seconds=seconds / 2)  # A timeout then has a report to quote.
         with anyio.move_on_after(seconds):
             while True:
                 report = await retry_during_restart(self.client.router, find)

@@ -6,12 +6,14 @@ import json
 from typing import Any
 from urllib.parse import urlsplit
 
+import pytest
 import trio
 from wsproto import ConnectionType, WSConnection, events
 
 from sequencer.api.encoding import encode_json
 from sequencer.api.websocket import WebSocket
 from tests.integration.eth.conftest import LOGGER, EthNode
+from tests.support.core.evm import sign
 
 
 class Subscriber:
@@ -59,3 +61,31 @@ async def test_subscriptions_report_each_event_once_and_in_order(node: EthNode) 
     assert seen[pending] == [receipt["transactionHash"] for receipt in receipts]
     assert [head["parentHash"] for head in seen[heads][1:]] == [head["hash"] for head in seen[heads][:-1]]
     assert (await node.fail("eth_subscribe", "newHeads"))[0] == -32601
+
+
+@pytest.mark.parametrize(("is_batch", "limit"), [(False, 2), (True, 1)])
+async def test_held_calls_let_later_ones_pass_and_are_bounded(
+    node: EthNode, monkeypatch: pytest.MonkeyPatch, is_batch: bool, limit: int
+) -> None:
+    monkeypatch.setattr("sequencer.node.rpc.eth.websocket.MAX_HELD_MESSAGES", 2)
+    first = sign(node.wallet.make())
+    second = sign(node.wallet.make())
+    async with await trio.open_tcp_stream("127.0.0.1", urlsplit(node.url).port or 0) as stream:
+        client = Subscriber(stream)
+        await client.socket.send_event(events.Request("localhost", "/evm/evm-a"))
+        await client.socket.receive_event()
+        await client.call("eth_sendRawTransaction", second.raw)
+
+        async def receive_status() -> tuple[int, str]:
+            message = await client.receive()
+            response = message[0] if is_batch else message
+            return response["id"], response["result"]["status"]
+
+        for number in range(limit + 1):
+            call = {"jsonrpc": "2.0", "id": number, "method": "seq_getRawBundle", "params": [second.hash, None, 5_000]}
+            await client.socket.send(encode_json([call] if is_batch else call))
+        assert await receive_status() == (limit, "pending")
+        assert await client.call("eth_chainId") == hex(901)
+        await node.call("eth_sendRawTransaction", first.raw)
+        statuses = dict([await receive_status() for _ in range(limit)])
+        assert statuses == dict.fromkeys(range(limit), "committed")

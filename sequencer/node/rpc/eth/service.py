@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -333,14 +334,14 @@ class EthereumService:
         return await bundles.simulate_bundle(self._backend.slots, draft, params.bundle)
 
     async def _get_bundle(self, params: api.BundleQueryParams) -> api.BundleReport | None:
-        seconds = min((params.wait_ms or 0) / 1_000, HOLD_SHARE * self._config.limits.max_request_seconds)
-        deadline = trio.current_time() + seconds
-        report = await self._look_up_bundle(params)
-        if seconds and report is not None and report["status"] is BundleStatus.PENDING:
-            with hold_call(deadline - trio.current_time()) as scope:
+        deadline = trio.current_time() + (params.wait_ms or 0) / 1_000
+        hold_until = min(deadline, trio.current_time() + HOLD_SHARE * self._config.limits.max_request_seconds)
+        report = await self._look_up_bundle(params, deadline)
+        if params.wait_ms and report is not None and report["status"] is BundleStatus.PENDING:
+            with hold_call(hold_until - trio.current_time()) as scope:
                 await self._wait_for_bundle(params, report)
             if not scope.cancelled_caught:
-                report = await self._look_up_bundle(params)
+                report = await self._look_up_bundle(params, deadline)
         if report is None or "wrapperId" not in report:
             return report
         fetch_receipt = partial(self._fetch_leg_receipt, report)
@@ -394,7 +395,7 @@ class EthereumService:
         with use_min_height(self._node.stored_height):
             return await endpoint.wait_for_receipt(params)
 
-    async def _look_up_bundle(self, params: api.BundleQueryParams) -> api.BundleReport | None:
+    async def _look_up_bundle(self, params: api.BundleQueryParams, deadline: float) -> api.BundleReport | None:
         """Return the current report on a bundle. That of a wrapper lacks the results of its legs."""
         waiting = self._miner.waiting.find(params.hash) if self._miner else None
         if waiting:
@@ -409,7 +410,7 @@ class EthereumService:
             return await submission.describe_bundle(self._get_embedded_chain(), trace)
         if trace.bundle is not None and not trace.bundle.ethereum_gas:
             return None
-        return await self._find_report(params.hash, params.chain_ids)
+        return await self._find_report(params.hash, params.chain_ids, deadline)
 
     async def _find_wrapper_id(self, digest: Digest) -> Digest | None:
         report = await self._find_report(digest)
@@ -421,10 +422,13 @@ class EthereumService:
             hashes += answer
         return hashes
 
-    async def _find_report(self, digest: Digest, chain_ids: Collection[int] | None = None) -> api.BundleReport | None:
+    async def _find_report(
+        self, digest: Digest, chain_ids: Collection[int] | None = None, deadline: float = -math.inf
+    ) -> api.BundleReport | None:
         """Return the most relevant report on a wrapper from this node and the executors, without its receipts.
 
-        With `chain_ids`, only the executors of those chains are asked. Return None if nobody knows the hash.
+        With `chain_ids`, only the executors of those chains are asked, and the first report may take until `deadline`.
+        Return None if nobody knows the hash.
         """
         found = []
         if (own := await self._find_wrapper(digest)) is not None:
@@ -434,7 +438,14 @@ class EthereumService:
         sources = self._list_relays(chain_ids)
         if own is not None:
             sources = [source for source in sources if _may_know_better(source.rollup, own)]
-        found += await _ask_executors(sources, relay.GET_BUNDLE, digest, api.BundleReport, is_needed=_may_know_better)
+        found += await _ask_executors(
+            sources,
+            relay.GET_BUNDLE,
+            digest,
+            api.BundleReport,
+            is_needed=_may_know_better,
+            first_answer_by=-math.inf if found else deadline,
+        )
         return min(found, key=_rank, default=None)
 
     async def _search_all_rollups(self, digest: Digest) -> api.BundleReport | None:
@@ -508,14 +519,17 @@ async def _ask_executors(
     *,
     is_needed: Callable[[Rollup, _Answer], bool] = lambda rollup, answer: True,
     is_enough: Callable[[_Answer], Awaitable[bool]] | None = None,
+    first_answer_by: float = -math.inf,
 ) -> list[_Answer]:
     """Call a method on all sources at once, and return the answers that arrive in time and are not null.
 
     `is_needed` tells whether a rollup is still worth waiting for after another one's answer, and `is_enough` whether
-    an answer ends the search.
+    an answer ends the search. The search takes at most `REPORT_SECONDS`, or lasts until `first_answer_by` while it has
+    no answer, because a client that waits would only ask again.
     """
     answers: list[_Answer] = []
     awaited = set(sources)
+    deadline = trio.current_time() + REPORT_SECONDS
 
     async def ask(source: relay.RelaySource) -> None:
         nonlocal awaited
@@ -523,6 +537,7 @@ async def _ask_executors(
             if (result := await source.call(method, [parameter])) is not None:
                 answer = from_json(result, kind, "result")
                 answers.append(answer)
+                scope.deadline = deadline
                 awaited = {other for other in awaited if is_needed(other.rollup, answer)}
                 if is_enough is not None and await is_enough(answer):
                     awaited.clear()
@@ -531,7 +546,7 @@ async def _ask_executors(
             nursery.cancel_scope.cancel()
 
     add_needed_rollups(source.rollup.name for source in sources)
-    with trio.move_on_after(REPORT_SECONDS):
+    with trio.move_on_at(max(deadline, first_answer_by)) as scope:
         async with trio.open_nursery() as nursery:
             for source in sources:
                 nursery.start_soon(ask, source)

@@ -68,6 +68,29 @@ async def test_cancelled_sender_does_not_fail_its_batch(mock_clock: MockClock) -
     assert server.results == {1: 2, 3: 6}
 
 
+async def test_batch_that_outlasts_its_deadline_is_not_repeated_by_callers_without_time(
+    autojump_clock: MockClock,
+) -> None:
+    sizes = []
+
+    async def send(numbers: Sequence[int]) -> Sequence[int]:
+        sizes.append(len(numbers))
+        await trio.Event().wait()
+        return numbers
+
+    batcher = Batcher(send)
+
+    async def call(number: int) -> None:
+        with suppress(LocalError), trio.move_on_after(10 + number / 100):
+            await batcher.call(number)
+
+    async with trio.open_nursery() as nursery:
+        for number in range(9):
+            nursery.start_soon(call, number)
+            await wait_all_tasks_blocked()
+    assert sizes == [1, 8]
+
+
 async def test_executor_returns_large_results_only_one_at_a_time() -> None:
     result = api.LegCallResult(output=bytes(100))
     source = Mock(simulate_legs=AsyncMock(return_value=result))

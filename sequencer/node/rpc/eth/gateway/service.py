@@ -241,10 +241,11 @@ class Gateway:
 
         Either may be None. For example, a transaction whose wrapper has aborted is pending while it waits for another.
         """
-        wrapper_id, status, _ = self._index.wrappers.get(digest) or (None, None, None)
+        wrapper = self._index.wrappers.get(digest)
+        wrapper_id = None if wrapper is None else wrapper.id
         if digest in self._pool.dropped:
             return wrapper_id, self._pool.dropped[digest]
-        if status is Status.COMMIT:
+        if wrapper is not None and wrapper.status is Status.COMMIT:
             return wrapper_id, None
         if (submission := self._bundles.find(digest)) is not None:
             return submission.wrapper_id or None, BundleStatus.PENDING if submission.committed_at is None else None

@@ -10,6 +10,7 @@ from typing import Generic, TypeVar
 import trio
 
 from sequencer.api.ethereum import MAX_SIMULATED_BUNDLES
+from sequencer.node.rpc.backend import UnavailableError
 from sequencer.protocol.errors import SequencerError
 
 MAX_GATHER_SECONDS = 0.05
@@ -23,6 +24,8 @@ class _Batch(Generic[_Request, _Result]):
     requests: list[_Request]
     is_open: bool = True
     results: Sequence[_Result] | None = None
+    abandoned_after: float = 0.0
+    """The seconds for which the batch was unanswered when its sender was cancelled."""
     done: trio.Event = field(default_factory=trio.Event)
 
 
@@ -30,7 +33,8 @@ class Batcher(Generic[_Request, _Result]):
     """Sends a request at once if none is under way, and otherwise together with those that arrive meanwhile.
 
     The first caller of a batch sends it. If that fails or is cancelled, each caller sends its request alone, so that
-    no client gets another one's error. Requests must therefore be safe to repeat.
+    no client gets another one's error. Requests must therefore be safe to repeat. A caller that has less time left
+    than a cancelled batch has taken gets `UnavailableError`, because its request would only slow the server further.
     """
 
     def __init__(self, send: Callable[[Sequence[_Request]], Awaitable[Sequence[_Result]]]) -> None:
@@ -51,10 +55,13 @@ class Batcher(Generic[_Request, _Result]):
             await self._gather_and_send(batch)
         if batch.results is not None:
             return batch.results[index]
+        if trio.current_effective_deadline() - trio.current_time() < batch.abandoned_after:
+            raise UnavailableError("the rollup's executor or execution client is too slow; retry later")
         (result,) = await self._send([request])
         return result
 
     async def _gather_and_send(self, batch: _Batch[_Request, _Result]) -> None:
+        started_at = trio.current_time()
         previous = self._latest
         self._latest = batch
         try:
@@ -70,6 +77,9 @@ class Batcher(Generic[_Request, _Result]):
             else:
                 with suppress(SequencerError):
                     batch.results = await self._send(batch.requests)
+        except trio.Cancelled:
+            batch.abandoned_after = trio.current_time() - started_at
+            raise
         finally:
             batch.done.set()
             if self._latest is batch:
