@@ -8,7 +8,7 @@ import anyio
 
 from sequencer.api import methods
 from sequencer.api.results.submissions import ReceiptResponse
-from sequencer.api.waiting import MAX_WAIT_MS
+from sequencer.api.waiting import to_wait_ms
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Backoff, RpcCaller
@@ -73,8 +73,7 @@ async def wait_for_receipt(
     """
     receipt = None
     while True:
-        remaining_ms = max(0, 1_000 * (deadline - anyio.current_time()))
-        parameters = methods.ReceiptParams(bundle_id, wait_ms=math.ceil(min(remaining_ms, MAX_WAIT_MS)))
+        parameters = methods.ReceiptParams(bundle_id, to_wait_ms(deadline - anyio.current_time()))
         hint_ms = 0
         try:
             receipt = await node.request(methods.GET_TRANSACTION_RECEIPT, parameters)
