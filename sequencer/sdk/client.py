@@ -862,7 +862,8 @@ class Client(RpcCaller):
         Raises:
             DecryptionError: The encrypted bundle aborted.
             RejectedError: No node took the transaction during this call, according to their unproven reports. The
-                reason is `DEADLINE` if none had capacity in `seconds`.
+                reason is `DEADLINE` if none had capacity in `seconds`, or if it was still queued behind this client's
+                other transactions after half of that time.
             UnreachableError: No node accepted a connection.
             DroppedError: Every reachable node reports it as replaced, expired, inadmissible or evicted.
             NotFinalError: The transaction is not final after `seconds`, but a node may have it. Or its sequence number

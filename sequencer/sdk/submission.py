@@ -110,6 +110,7 @@ class Submission:
         self._signed = item.signed if isinstance(item, EncryptedItem) else item
         self._seconds = seconds
         self._deadline = anyio.current_time() + seconds
+        self._queue_deadline = anyio.current_time() + seconds / 2
         self._router = client.router
         self._endpoint = self._first = self._router.list_nodes()[0]
         self._tried: set[Endpoint] = set()
@@ -137,7 +138,7 @@ class Submission:
         if not self.is_exposed:
             if self._outage is not None:
                 raise self._outage
-            message = f"no node had capacity for 0x{self._signed.id.hex()} in {self._seconds:g} s; send it again later"
+            message = f"no node had capacity for 0x{self._signed.id.hex()} in time; send it again later"
             message = "; ".join([message, *await self._router.describe_problems()])
             raise RejectedError(ErrorCode.LIMIT_EXCEEDED, message, {"reason": DEADLINE})
 
@@ -220,13 +221,20 @@ class Submission:
         from_json(result, methods.SEND_TRANSACTION.result)  # A malformed result is a failure of the node.
 
     async def submit(self) -> None:
-        """Send the transaction until a node has it or may have it."""
+        """Send the transaction until a node has it or may have it, or until it has queued for too long."""
         attempts = _Attempts(failover_at=anyio.current_time() + self._client.failover_seconds)
         while True:
             slots = self._router.get_submission_slots(self._endpoint, self._signed.bundle.rollups)
-            with self._turns.limit_calls() as scope:
+            # Under a lasting overload, each call would otherwise get its slot too late to learn its outcome.
+            may_give_up = slots.value == 0 and not self.is_exposed and self._outage is None
+            with (
+                anyio.CancelScope(deadline=self._queue_deadline if may_give_up else math.inf) as queueing,
+                self._turns.limit_calls() as turn,
+            ):
                 await slots.acquire()
-            if scope.cancelled_caught:
+            if queueing.cancelled_caught:
+                return
+            if turn.cancelled_caught:
                 self._fail_over()
                 continue
             try:
@@ -238,7 +246,6 @@ class Submission:
 
     async def _attempt(self, attempts: _Attempts) -> bool:
         """Send the transaction once, and return whether a node may have it now. After a failure, pause first."""
-        await anyio.lowlevel.checkpoint_if_cancelled()  # A deadline that has passed must not leave the outcome open.
         hint_ms = 0
         self._outage = None
         was_exposed = self.is_exposed

@@ -246,7 +246,8 @@ async def test_O8_client_is_charged_for_a_check_only_if_the_item_may_not_pay(
     CURRENT_METER.set(meter := Mock())
     with patch("sequencer.node.http.cpu_budget.Stopwatch.read", return_value=2):
         await driver.submit([b"item"])
-    meter.charge.assert_called_once_with(3 * 2 if rejection or is_unpaid else 0)  # A chunk has three steps.
+    seconds = 3 * 2 if rejection or is_unpaid else 0  # A chunk has three steps.
+    meter.budget.charge.assert_called_once_with(meter, seconds)
 
 
 async def test_large_submission_reaches_the_replica_in_parts_and_gets_one_result(nursery: trio.Nursery) -> None:
