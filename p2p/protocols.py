@@ -18,6 +18,8 @@ MIN_GENESIS_HASH_BYTES: Final = 8
 """The length of the genesis hash prefix that appears in protocol ids."""
 PARTIAL_MESSAGE_SECONDS: Final = 20.0
 """The time allowed between the first and last byte of a message, which stops slowloris attacks."""
+PARTIAL_MESSAGE_BYTES_PER_SECOND: Final = 64 << 10
+"""A message on a stream gets one more second for this many received bytes, so that a slow link can carry any size."""
 HEARTBEAT_SECONDS: Final = 1.0
 SILENCE_SECONDS: Final = 4.0
 """A connection is closed after it has received nothing for this long."""

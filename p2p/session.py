@@ -25,6 +25,7 @@ from p2p.network import EventHandler, MessageArrived
 from p2p.protocols import (
     LIMITS,
     MAX_FOLLOWER_MESSAGE_BYTES,
+    PARTIAL_MESSAGE_BYTES_PER_SECOND,
     PARTIAL_MESSAGE_SECONDS,
     SESSION_BURST_SECONDS,
     StreamName,
@@ -35,6 +36,10 @@ from p2p.yamux import Stream
 STREAM_SECONDS: Final = 10.0
 """The timeout for opening both yamux streams."""
 LENGTH: Final = struct.Struct("!I")
+MIN_PROGRESS_BYTES: Final = 16 << 10
+"""The handler learns of a message's progress in steps of at least this size."""
+PREFIX_BYTES: Final = 8
+"""The handler sees this much of an incomplete message, which suffices to tell its type."""
 
 
 class Session:
@@ -65,6 +70,8 @@ class Session:
         self._limits = LIMITS[stream]
         self._bucket = TokenBucket(1, SESSION_BURST_SECONDS)  # One token is one second at the stream's full rate.
         self._partial_seconds = 0.0
+        self._reported_bytes = 0
+        """How much of the next message has been reported to the handler as progress."""
 
     @property
     def is_usable(self) -> bool:
@@ -146,10 +153,13 @@ class Session:
                     paused.set()
                     return
                 self._bucket.charge(self._limits.get_cost_seconds(size), now)
+                self._report_progress(name, handler, size)
+                self._reported_bytes = 0
                 self._partial_seconds = 0.0
                 self.connection.last_active = now
                 payload = self._incoming.consume(LENGTH.size + size, skip=LENGTH.size)
                 handler.on_event(MessageArrived(name, self.stream, payload))
+            self._report_progress(name, handler, len(self._incoming.unread) - LENGTH.size)
 
         while True:
             paused = trio.Event()
@@ -164,6 +174,14 @@ class Session:
                 self._counters[f"{self.stream}_throttled"] += 1
                 await trio.sleep(delay)
             await handler.wait_for_capacity(self.stream)
+
+    def _report_progress(self, name: str, handler: EventHandler, received: int) -> None:
+        """Tell the handler how many of the `received` bytes of the next message are new, unless they are few."""
+        size = received - self._reported_bytes
+        if size >= MIN_PROGRESS_BYTES and handler.has_capacity(self.stream):
+            self._reported_bytes = received
+            prefix = bytes(self._incoming.unread[LENGTH.size : LENGTH.size + PREFIX_BYTES])
+            handler.on_progress(name, prefix, size)
 
     def _peek_size(self) -> int | None:
         """Return the size of the next message if it is complete. An oversized one closes the connection."""
@@ -180,5 +198,6 @@ class Session:
         """Close the connection if the next message stays incomplete for too long."""
         if self._incoming.unread and self._peek_size() is None:
             self._partial_seconds += seconds
-            if self._partial_seconds > PARTIAL_MESSAGE_SECONDS:
+            earned_seconds = len(self._incoming.unread) / PARTIAL_MESSAGE_BYTES_PER_SECOND
+            if self._partial_seconds > PARTIAL_MESSAGE_SECONDS + earned_seconds:
                 self.connection.abort("violation")

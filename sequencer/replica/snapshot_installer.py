@@ -24,6 +24,7 @@ from sequencer.protocol.host.events import (
     LoadMeasured,
     MessageReceived,
     PeerDisconnected,
+    ResponseArriving,
     TimerFired,
     count_queued_bytes,
 )
@@ -122,7 +123,7 @@ class SnapshotInstaller:
         Periodic events are discarded, and network messages are dropped beyond the limit. Other local events and the
         first HELLO of each connection are always queued.
         """
-        if isinstance(event, TimerFired | LoadMeasured):
+        if isinstance(event, TimerFired | LoadMeasured | ResponseArriving):
             return
         if isinstance(event, PeerDisconnected):
             self._hello_peers.discard(event.peer)

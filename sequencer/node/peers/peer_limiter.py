@@ -62,6 +62,10 @@ class PeerLimiter:
             case Response():
                 self._budgets[row.stream].charge(size, now)
 
+    def is_expected(self, kind: type) -> bool:
+        """Return whether the peer owes this node a response of type `kind`."""
+        return self._outstanding[kind] > 0
+
     def admit(self, kind: type | None, now: float) -> bool:
         """Return whether an incoming message of type `kind` should be decoded, and charge for it if it is a request."""
         if kind is None:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_BATCHES_PER_RESPONSE, GetBatches
+from sequencer.protocol.host.response_timer import postpone
 from sequencer.protocol.primitives import Epoch, Position, Tip, ValidatorIndex
 
 MAX_BATCH_FETCHES = 64
@@ -23,6 +24,8 @@ MAX_DELIVERY_ATTEMPTS = 64
 """Attempts before a fetch for delivery ends. They suffice to try every peer of the largest committee."""
 MAX_VOTE_ATTEMPTS = 8
 """Attempts before a fetch for a vote ends. The limit is low because the leader may have invented the batch."""
+MAX_ATTEMPT_FACTOR = 8
+"""While responses are arriving, an attempt lasts up to this many retry intervals."""
 
 FindMissing = Callable[[ValidatorIndex, Tip, Position], Tip | None]
 
@@ -41,6 +44,8 @@ class _BatchFetch:
     """The highest batch that was missing at the last attempt."""
     peers: tuple[ValidatorIndex, ...] = ()
     """The recipients of the last attempt."""
+    sent_ms: int = 0
+    """The time of the last attempt."""
     needs_recheck: bool = False
     """Whether batches of this lane have arrived since the last poll."""
     is_postponed: bool = False
@@ -73,6 +78,7 @@ class BatchFetcher:
         self._fetches: OrderedDict[tuple[ValidatorIndex, Tip], _BatchFetch] = OrderedDict()
         self._last_responsive: dict[ValidatorIndex, tuple[ValidatorIndex, ...]] = {}
         """Per lane, the peers that completed the last fetch for delivery. The next one tries them first."""
+        self._is_delivery_paused = False
         self.rejected = 0
         """The number of fetches rejected or evicted because the table was full."""
         self.postponed = 0
@@ -155,7 +161,11 @@ class BatchFetcher:
 
     def _poll_due(self, find_missing: FindMissing, now_ms: int) -> list[Send]:
         sends: list[Send] = []
-        due = [key for key, fetch in self._fetches.items() if fetch.due_ms <= now_ms or fetch.needs_recheck]
+        due = [
+            key
+            for key, fetch in self._fetches.items()
+            if fetch.needs_recheck or (fetch.due_ms <= now_ms and not self._is_paused(fetch))
+        ]
         load = self.count_requests(now_ms) if due else Counter()
         for key in due:
             lane, _ = key
@@ -165,10 +175,33 @@ class BatchFetcher:
                 if missing is None and fetch.is_delivery and fetch.peers:
                     self._last_responsive[lane] = fetch.peers
                 del self._fetches[key]
-            elif fetch.is_due(missing, now_ms) and not self._coalesce(lane, fetch, missing, now_ms):
+            elif (
+                not self._is_paused(fetch)
+                and fetch.is_due(missing, now_ms)
+                and not self._coalesce(lane, fetch, missing, now_ms)
+            ):
                 sends.extend(self._send_requests(lane, fetch, missing, load, now_ms))
             fetch.needs_recheck = False
         return sends
+
+    def _is_paused(self, fetch: _BatchFetch) -> bool:
+        return fetch.is_delivery and self._is_delivery_paused
+
+    def set_delivery_paused(self, is_paused: bool, now_ms: int) -> None:
+        """Stop or resume sending requests for delivery."""
+        if self._is_delivery_paused and not is_paused:
+            for fetch in self._fetches.values():
+                if fetch.is_delivery and fetch.due_ms <= now_ms:
+                    fetch.due_ms = now_ms + 1  # A timer must lie in the future.
+                    fetch.peers = ()
+        self._is_delivery_paused = is_paused
+
+    def on_bytes(self, peer: ValidatorIndex, size: int, now_ms: int) -> None:
+        """Postpone the retries of all requests to a peer, whose responses arrive one after the other."""
+        for fetch in self._fetches.values():
+            if peer in fetch.peers and fetch.due_ms > now_ms:
+                limit_ms = fetch.sent_ms + MAX_ATTEMPT_FACTOR * self._retry_ms
+                fetch.due_ms = postpone(fetch.due_ms, size, now_ms=now_ms, timeout_ms=self._retry_ms, limit_ms=limit_ms)
 
     def on_view_entered(self) -> None:
         """Let new fetches displace those for earlier votes, so that invented batches cannot block the next view."""
@@ -184,7 +217,7 @@ class BatchFetcher:
         """Return the monotonic time in ms of the next attempt, or None."""
         if not self._fetches:
             return None
-        return min([fetch.due_ms for fetch in self._fetches.values()])
+        return min([fetch.due_ms for fetch in self._fetches.values() if not self._is_paused(fetch)], default=None)
 
     def _evict(self, is_delivery: bool) -> None:
         votes = ((key, fetch) for key, fetch in self._fetches.items() if not fetch.is_delivery)
@@ -215,6 +248,7 @@ class BatchFetcher:
         fetch.peers = tuple(peer for peer in sorted(candidates) if load[peer] < MAX_REQUESTS_PER_PEER)
         fetch.is_postponed = not fetch.peers
         fetch.attempts += 1
+        fetch.sent_ms = now_ms
         fetch.due_ms = now_ms + self._retry_ms
         self.postponed += len(candidates) - len(fetch.peers)
         load.update(fetch.peers)

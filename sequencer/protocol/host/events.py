@@ -52,6 +52,15 @@ class MessageReceived:
 
 
 @dataclass(frozen=True, slots=True)
+class ResponseArriving:
+    """More bytes of a peer's large response have arrived. `MessageReceived` follows once it is complete (R2)."""
+
+    peer: ValidatorId
+    size: int
+    """The number of bytes since the previous such event for this response."""
+
+
+@dataclass(frozen=True, slots=True)
 class ItemsSubmitted:
     """A client submitted encoded items. The response is the effect `RespondToSubmission`."""
 
@@ -186,6 +195,7 @@ Event: TypeAlias = (
     PeerConnected
     | PeerDisconnected
     | MessageReceived
+    | ResponseArriving
     | ItemsSubmitted
     | ItemsGossiped
     | ItemsChecked
@@ -224,6 +234,7 @@ def estimate_bulk_bytes(event: Event) -> int:
         case (
             PeerConnected()
             | PeerDisconnected()
+            | ResponseArriving()
             | ItemsChecked()
             | LoadedForPeer()
             | KeysAdded()

@@ -12,10 +12,13 @@ from __future__ import annotations
 
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import GetEpochChanges
+from sequencer.protocol.host.response_timer import postpone
 from sequencer.protocol.primitives import Epoch, Instant, ValidatorId
 from sequencer.replica.sync.source_selection import choose_next_peer
 
 RESPONSE_TIMEOUT_MS = 500
+MAX_RESPONSE_MS = 4_000
+"""The longest wait for a response whose bytes keep arriving."""
 POLL_INTERVAL_MS = 100
 """The time between requests for the end of the current epoch, which no peer may have yet."""
 
@@ -31,6 +34,8 @@ class EpochSync:
         """What the peer of the pending request had claimed when it was sent."""
         self._last_peer: ValidatorId = -1
         self._next_ms = 0
+        self._limit_ms = 0
+        """The time up to which arriving bytes can postpone the next request."""
         self._is_needed = False
         self._highest_claim: Epoch = 0
 
@@ -48,6 +53,13 @@ class EpochSync:
         if peer in self._claims:
             self._claims[peer] = max(epoch, self._claims[peer])
             self._highest_claim = max(epoch, self._highest_claim)
+
+    def on_bytes(self, peer: ValidatorId, size: int, now: Instant) -> None:
+        """Postpone the timeout if `size` more bytes have arrived from the peer that was asked."""
+        if peer == self._pending:
+            self._next_ms = postpone(
+                self._next_ms, size, now_ms=now.mono_ms, timeout_ms=RESPONSE_TIMEOUT_MS, limit_ms=self._limit_ms
+            )
 
     def on_response(self, peer: ValidatorId, is_useful: bool, now: Instant) -> None:
         """Note a peer's response, and allow the next request at once if the response had a needed proof.
@@ -82,6 +94,8 @@ class EpochSync:
         self._pending = self._last_peer
         self._pending_claim = self._claims[self._pending]
         self._next_ms = now.mono_ms + RESPONSE_TIMEOUT_MS
+        # An awaited proof is a single one, and a faulty peer must not delay the start of the next epoch.
+        self._limit_ms = now.mono_ms + MAX_RESPONSE_MS if awaited is None else self._next_ms
         return Send(self._pending, GetEpochChanges(first))
 
     def get_timer(self) -> int | None:

@@ -16,11 +16,14 @@ from sequencer.protocol.chain.snapshot import SnapshotManifest, compute_chunk_di
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import GetSnapshotChunk, GetStateNodes, SnapshotChunk
+from sequencer.protocol.host.response_timer import postpone
 from sequencer.protocol.primitives import ValidatorId
 
 MAX_OPEN_REQUESTS = 8
 """The limit on concurrent chunk requests. Each provider gets at most one."""
 CHUNK_TIMEOUT_MS = 2_000
+MAX_CHUNK_MS = 6_000
+"""The longest wait for a chunk whose bytes keep arriving. It leaves time to ask another provider."""
 MAX_CHUNK_TIMEOUTS = 3
 """A provider is dropped after this many consecutive timeouts."""
 DOWNLOAD_BASE_MS = 10_000
@@ -33,6 +36,7 @@ _R = TypeVar("_R", bound=GetSnapshotChunk | GetStateNodes)
 @dataclass(slots=True)
 class _OpenRequest(Generic[_R]):
     request: _R
+    sent_ms: int
     until_ms: int
 
 
@@ -65,9 +69,9 @@ class Download(ABC, Generic[_R]):
         return self.started_ms + self._timeout_factor * allowance_ms
 
     @property
-    def has_peers(self) -> bool:
-        """Whether any provider remains."""
-        return bool(self._timeouts)
+    def remaining_providers(self) -> tuple[ValidatorId, ...]:
+        """The providers that have not been dropped."""
+        return tuple(self._timeouts)
 
     def drop(self, peer: ValidatorId) -> None:
         """Stop using a provider and requeue its outstanding chunk."""
@@ -77,6 +81,19 @@ class Download(ABC, Generic[_R]):
         request = self._open.pop(peer, None)
         if request is not None:
             self._requeue(request.request)
+
+    def on_bytes(self, peer: ValidatorId, size: int, now_ms: int) -> None:
+        """Postpone the timeout of the request to a provider from which `size` more bytes have arrived."""
+        request = self._open.get(peer)
+        if request is None:
+            return
+        request.until_ms = postpone(
+            request.until_ms,
+            size,
+            now_ms=now_ms,
+            timeout_ms=CHUNK_TIMEOUT_MS * self._timeout_factor,
+            limit_ms=request.sent_ms + MAX_CHUNK_MS * self._timeout_factor,
+        )
 
     def poll(self, now_ms: int) -> list[Send]:
         """Expire overdue requests and assign missing chunks to idle providers."""
@@ -89,7 +106,7 @@ class Download(ABC, Generic[_R]):
             if request is None:
                 break
             peer = self._idle.popleft()
-            self._open[peer] = _OpenRequest(request, now_ms + CHUNK_TIMEOUT_MS * self._timeout_factor)
+            self._open[peer] = _OpenRequest(request, now_ms, now_ms + CHUNK_TIMEOUT_MS * self._timeout_factor)
             sends.append(Send(peer, request))
         return sends
 

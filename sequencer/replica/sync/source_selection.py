@@ -7,6 +7,9 @@ only until the next comparison.
 
 For example, a full node's source is 300 ms away, and another validator is in the same building. At a comparison, both
 get the request for block 40. The near one's response arrives first, so the request for block 41 goes to it.
+
+Copies of large responses would fill the link of a node that is catching up. When a comparison is due, such a node
+turns to the next peer instead, and it copies a request only if the response arrives too slowly.
 """
 
 from __future__ import annotations
@@ -57,6 +60,11 @@ class SourceSelector:
             compared.append(self._last_compared)
         return compared
 
+    def rotate_if_due(self, now_ms: int) -> None:
+        """Move on to the next candidate in place of a comparison, if one is due."""
+        if self.comparison_ms is not None and now_ms >= self.comparison_ms:
+            self.reset()
+
     def on_first_response(self, peer: ValidatorId) -> None:
         """Continue with a peer that has supplied a block before the source."""
         self.source = peer
@@ -68,6 +76,6 @@ class SourceSelector:
             self.source = None
 
     def reset(self) -> None:
-        """Forget the source and the next comparison, because the node needs no more blocks for now."""
+        """Forget the source and the next comparison."""
         self.source = None
         self.comparison_ms = None

@@ -261,6 +261,11 @@ class StateSync:
             raise
         state.manifest = manifest
 
+    def on_bytes(self, peer: ValidatorId, size: int, now: Instant) -> None:
+        """Tell the current download that `size` more bytes of a response have arrived."""
+        if self._download is not None:
+            self._download.on_bytes(peer, size, now.mono_ms)
+
     def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk | StateNodes, now: Instant) -> None:
         """Pass a chunk to the current download.
 
@@ -377,7 +382,9 @@ class StateSync:
             return self._deadline_ms
         download = self._download
         if self._phase is StateSyncPhase.CHUNKS and download is not None:
-            timer_ms = min(download.deadline_ms, download.get_timer())
+            timer_ms = download.get_timer()
+            if self._has_deadline(download):
+                timer_ms = min(timer_ms, download.deadline_ms)
             pause_ms = MAX_BLOCK_SYNC_PAUSE_MS - self._earlier_ms  # Block sync may resume then.
             if download.age_ms < pause_ms:
                 return min(timer_ms, download.started_ms + pause_ms)
@@ -442,7 +449,7 @@ class StateSync:
         return manifests[best], groups[best]
 
     def _fetch(self, download: SnapshotDownload | TreeDownload, now: Instant) -> list[Send]:
-        if now.mono_ms >= download.deadline_ms:
+        if now.mono_ms >= download.deadline_ms and self._has_deadline(download):
             self._record_slow(download.providers, now)
             self._increase_timeouts()
             self._fail(f"abandoned the snapshot of height {download.manifest.height}: too slow", now)
@@ -454,11 +461,19 @@ class StateSync:
             assert self._fetched is not None
             self.output.fetched.append(self._fetched)
             self._phase = StateSyncPhase.INSTALLING
-        elif not download.has_peers:
+        elif not download.remaining_providers:
             self._record_slow(download.providers, now)  # Otherwise an offer that is never served could win every round.
             self._increase_timeouts()
             self._fail(f"abandoned the snapshot of height {download.manifest.height}: no provider remains", now)
         return sends
+
+    def _has_deadline(self, download: SnapshotDownload | TreeDownload) -> bool:
+        """Return whether a download is abandoned if it is slow.
+
+        While a correct validator serves a snapshot, another round would only fetch the same chunks again. Tree nodes
+        are stored as they arrive, so abandoning their download loses nothing.
+        """
+        return isinstance(download, TreeDownload) or not self._is_weak_quorum(download.remaining_providers)
 
     def _fail(self, reason: str | None, now: Instant) -> None:
         """End an unsuccessful round and double the pause before the next one."""

@@ -1,4 +1,7 @@
-"""Request and verify finalized blocks (R2, E6, H10, and p2p.md, "Requesting blocks")."""
+"""Request and verify finalized blocks (R2, E6, H10, and p2p.md, "Requesting blocks").
+
+Messages arrive whole in this model, so no timer is postponed by a part of a response.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +24,8 @@ REQUEST_INTERVAL_MS = 10
 TIMEOUT_MS = 2_000
 COMPARISON_INTERVAL_MS = 1_000
 MAX_COMPARED_PEERS = 3
-LONG_RESPONSE_MS = 4_000
-"""After a response whose blocks span this much time, the next request is not compared."""
+LARGE_RESPONSE_BYTES = 512 << 10
+LARGE_RESPONSE_BLOCKS = 16
 DATA_WAIT_MS = 1_000
 """Once a block has lacked data for this long, the node asks all peers for it."""
 DATA_RETRY_MS = 250
@@ -54,6 +57,8 @@ def request_from_source(node: Node) -> None:
     if not peers and not node.is_following:
         sync.has_source = False
         sync.comparison_ms = None
+        if not node.waiting:
+            sync.was_response_large = False
     if not peers or not node.has_passed(sync.next_ms):
         return
 
@@ -71,9 +76,9 @@ def request_from_source(node: Node) -> None:
 def compare_sources(node: Node) -> None:
     """Once per second, send the open request to a third of the other peers that may have the block (R2)."""
     sync = node.block_sync
-    if sync.deadline_ms is None or sync.comparison_ms is None or not sync.may_compare:
+    if sync.deadline_ms is None or sync.comparison_ms is None:
         return
-    if not node.has_passed(sync.comparison_ms):
+    if not node.has_passed(max(sync.comparison_ms, sync.earliest_copy_ms)):
         return
 
     sync.comparison_ms = node.now_ms + COMPARISON_INTERVAL_MS
@@ -119,7 +124,8 @@ def list_sources(node: Node, is_blocked: bool) -> set[int]:
         return set(node.heights)
 
     is_behind = max(node.heights.values(), default=0) >= node.newest_header.height + BEHIND_HEIGHTS
-    has_backlog = len(node.waiting) >= BEHIND_HEIGHTS and node.decryption is None
+    min_waiting = 1 if node.block_sync.was_response_large else BEHIND_HEIGHTS
+    has_backlog = len(node.waiting) >= min_waiting and node.decryption is None
     has_requested_next = node.block_sync.start == node.head.height + 1
     if is_behind or (has_backlog and not has_requested_next):
         return list_peers_ahead(node)
@@ -134,9 +140,13 @@ def list_peers_ahead(node: Node) -> set[int]:
 def choose_peer(node: Node, peers: set[int], is_blocked: bool) -> None:
     """Keep the source, or else turn to the next peer. Skip those that have pruned the block while others remain (R2).
 
-    A node that lacks shares asks every peer in turn, and so does a member that lacks any data.
+    A node that lacks shares asks every peer in turn, and so does a member that lacks any data. After a large
+    response, turning to the next peer replaces a comparison that is due.
     """
     sync = node.block_sync
+    if sync.was_response_large and sync.comparison_ms is not None and node.has_passed(sync.comparison_ms):
+        sync.has_source = False
+        sync.comparison_ms = None
     if sync.comparison_ms is None:
         sync.comparison_ms = node.now_ms + COMPARISON_INTERVAL_MS
 
@@ -154,8 +164,8 @@ def send_request(node: Node) -> None:
     lowest_proven = min(sync.proven, default=0)
     sync.start = max(node.head.height, lowest_proven - MAX_HEADERS) + 1
 
-    sync.may_compare = not sync.was_response_long
-    sync.was_response_long = False
+    sync.earliest_copy_ms = node.now_ms + (COMPARISON_INTERVAL_MS if sync.was_response_large else 0)
+    sync.was_response_large = False
     sync.deadline_ms = node.now_ms + TIMEOUT_MS
     node.deadlines.add(sync.deadline_ms)
     node.send(sync.last, SyncRequest(sync.start, MAX_BLOCKS))
@@ -204,10 +214,11 @@ def follow_first_supplier(node: Node, peer: int, blocks: list[FinalizedBlock], p
         return
 
     sync.supplied = last.height
-    sync.was_response_long = last.time_ms - blocks[0].header.time_ms >= LONG_RESPONSE_MS
+    size = sum(len(batch.payload) for block in blocks for batch in block.batches)
+    sync.was_response_large = size >= LARGE_RESPONSE_BYTES or len(blocks) >= LARGE_RESPONSE_BLOCKS
     if sync.deadline_ms is not None and peer != sync.last:
         sync.deadline_ms = None
-        sync.late.add(sync.last)
+        sync.late.discard(sync.last)
     sync.last = peer
     sync.has_source = True
 

@@ -75,9 +75,9 @@ class BlockSync(Rotation):
     comparison_ms: int | None = None
     """When the open request next goes to other peers as well."""
     comparison: Rotation = field(default_factory=Rotation)
-    may_compare: bool = True
-    """Whether the open request may be compared."""
-    was_response_long: bool = False
+    earliest_copy_ms: int = 0
+    """The open request is not compared before this time."""
+    was_response_large: bool = False
     supplied: Height = 0
     """The highest block that a response has brought together with its batches."""
     next_ms: int = 0

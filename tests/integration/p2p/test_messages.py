@@ -10,7 +10,7 @@ import trio
 from p2p import session
 from p2p.errors import ConfigurationError
 from p2p.network import MessageArrived, PeerDown, PeerUp
-from p2p.protocols import LIMITS, PARTIAL_MESSAGE_SECONDS
+from p2p.protocols import LIMITS, PARTIAL_MESSAGE_BYTES_PER_SECOND, PARTIAL_MESSAGE_SECONDS
 from p2p.yamux import INITIAL_WINDOW_BYTES, MAX_BODY_BYTES
 from tests.support.p2p_cluster import TIMEOUT_SECONDS, run_cluster
 from tests.support.waiting import wait_until
@@ -104,6 +104,22 @@ async def test_message_stalled_by_backpressure_is_not_a_violation() -> None:
         stalled.connection.on_heartbeat(2 * PARTIAL_MESSAGE_SECONDS)
         second.resume()
         assert await second.wait_for_messages(len(sent)) == sent
+
+
+async def test_incomplete_message_gets_more_time_for_the_bytes_that_have_arrived() -> None:
+    async with run_cluster(2) as (first, second):
+        sender = first.network._links["node1"]["data"].peer.get_session("data")
+        receiver = second.network._links["node0"]["data"].peer.get_session("data")
+        assert sender is not None
+        assert receiver is not None
+        size = 30 * PARTIAL_MESSAGE_BYTES_PER_SECOND
+        sender._outgoing.enqueue(session.LENGTH.pack(size + 1) + bytes(size))
+        sender.flush()
+        await wait_until(lambda: len(receiver._incoming.unread) > size)
+        receiver.connection.on_heartbeat(PARTIAL_MESSAGE_SECONDS + 1)
+        assert receiver.is_usable
+        receiver.connection.on_heartbeat(30)
+        assert receiver.connection.is_closed
 
 
 async def test_sending_an_oversized_message_raises() -> None:

@@ -153,6 +153,9 @@ class InterceptedNetwork(Libp2pNetwork, EventHandler):
         if not isinstance(event, MessageArrived) or self._arrives(event):
             self._node.on_event(event)
 
+    def on_progress(self, name: str, prefix: bytes, size: int) -> None:
+        self._node.on_progress(name, prefix, size)
+
     async def on_gossip(self, event: GossipArrived) -> Validation:
         if self._arrives(event):
             return await self._node.on_gossip(event)

@@ -44,5 +44,6 @@ def _count_inputs(event: events.Event) -> int:
             | events.L1EntriesFinalized()
             | events.L1FinalityViolated()
             | events.LoadMeasured()
+            | events.ResponseArriving()
         ):
             return 1

@@ -130,10 +130,22 @@ def _add_unreliable_peers(suite: Suite) -> None:
     scenario.expect(height=1)
     scenario.respond(0, blocks[1])
     scenario.expect(height=1)
-    scenario.respond(1, *blocks[:2])
+    scenario.respond(2, *blocks[:2])
     scenario.expect(height=2)
-    scenario.respond(1, blocks[2])
+    scenario.respond(2, blocks[2])
     scenario.expect(height=2)
+
+    name = "After a large response, the node turns to the next peer instead of copying its request"
+    scenario = suite.case(name, "R2", start_follower(network))
+    count = block_sync.LARGE_RESPONSE_BLOCKS
+    scenario.wait(block_sync.COMPARISON_INTERVAL_MS // 2)
+    scenario.respond(0, *prove_by_last(blocks[:count]))
+    scenario.expect(f"sync_request {count + 1} to 0")
+    scenario.wait(block_sync.COMPARISON_INTERVAL_MS - 1)
+    scenario.expect_silence()
+    scenario.respond(0, *prove_by_last(blocks[count : 2 * count]))
+    scenario.expect(f"sync_request {2 * count + 1} to 1")
+    scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, f"sync_request {2 * count + 1} to 0")
 
     name = "A full node skips the peers that have left or have pruned the next block"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))

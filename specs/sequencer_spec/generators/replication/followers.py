@@ -222,6 +222,17 @@ def _add_sources(suite: Suite) -> None:
     add_comparison("A validator that supplies a block before the source becomes the source", faster=1, slower=0)
     add_comparison("A source that supplies a block first remains the source", faster=0, slower=1)
 
+    name = "A source that has been overtaken cannot take its place back with a late response"
+    scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+    scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")
+    scenario.respond(1, first)
+    scenario.expect("sync_request 2 to 1")
+    scenario.wait(block_sync.REQUEST_INTERVAL_MS)
+    scenario.respond(0, second)
+    scenario.expect_silence()
+    scenario.respond(1, second)
+    scenario.expect("sync_request 3 to 1")
+
     name = "A source that answers at once, but supplies fewer blocks than another, is left"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
     scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")

@@ -6,7 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.ordering.lanes.batch_fetcher import MAX_BATCH_FETCHES, MAX_DELIVERY_ATTEMPTS, BatchFetcher
+from sequencer.ordering.lanes.batch_fetcher import (
+    MAX_ATTEMPT_FACTOR,
+    MAX_BATCH_FETCHES,
+    MAX_DELIVERY_ATTEMPTS,
+    BatchFetcher,
+)
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.peer_messages import (
@@ -136,6 +141,30 @@ def test_L6_delivery_prefers_the_peers_that_responded_last() -> None:
     fetcher.request(1, tip(FIVE[1]), 1, (2, 3, 4, 5), FETCH_MS + 1, is_delivery=True)
     then = [send.peer for send in fetcher.poll(lambda lane, missing, floor: missing, FETCH_MS + 1)]
     assert (first, then) == ([[2, 3], [4, 5]], [4, 5])
+
+
+@pytest.mark.parametrize(("sender", "expected_ms"), [(2, MAX_ATTEMPT_FACTOR * FETCH_MS), (4, FETCH_MS)])
+def test_L6_only_bytes_of_an_asked_peer_postpone_the_next_attempt(sender: int, expected_ms: int) -> None:
+    fetcher = BatchFetcher(FETCH_MS)
+    fetcher.request(1, tip(FIVE[0]), 0, (2, 3, 4, 5), 0)
+    requested_at = []
+    for now_ms in range(expected_ms + 1):
+        fetcher.on_bytes(sender, 1_000, now_ms)
+        if fetcher.poll(lambda lane, missing, floor: missing, now_ms):
+            requested_at.append(now_ms)
+    assert requested_at == [0, expected_ms]
+
+
+def test_R2_pause_for_block_sync_holds_back_fetches_for_delivery_but_not_for_votes() -> None:
+    fetcher = BatchFetcher(FETCH_MS)
+    fetcher.set_delivery_paused(True, 0)
+    fetcher.request(1, tip(FIVE[0]), 0, (2,), 0, is_delivery=True)
+    assert fetcher.get_timer() is None
+    fetcher.request(2, tip(FIVE[1]), 0, (3,), 0)
+    assert [send.peer for send in fetcher.poll(lambda lane, missing, floor: missing, 0)] == [3]
+    fetcher.set_delivery_paused(False, 1)
+    assert fetcher.get_timer() == 2
+    assert [send.peer for send in fetcher.poll(lambda lane, missing, floor: missing, 2)] == [2]
 
 
 def test_L6_invented_tips_do_not_starve_a_fetch_for_delivery() -> None:

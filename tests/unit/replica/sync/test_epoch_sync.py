@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from sequencer.protocol.host.peer_messages import GetEpochChanges
-from sequencer.replica.sync.epoch_sync import POLL_INTERVAL_MS, RESPONSE_TIMEOUT_MS, EpochSync
+from sequencer.replica.sync.epoch_sync import MAX_RESPONSE_MS, POLL_INTERVAL_MS, RESPONSE_TIMEOUT_MS, EpochSync
 from tests.support.core.committee import at
 
 
@@ -114,3 +116,19 @@ def test_E6_silent_claimant_does_not_withhold_the_end_of_the_own_epoch() -> None
     sync = make_sync(9, 0)
     assert poll(sync, 0, awaited=0) == (1, 0)
     assert poll(sync, 0, RESPONSE_TIMEOUT_MS, awaited=0) == (2, 0)
+
+
+@pytest.mark.parametrize(
+    ("sender", "awaited", "expected_ms"),
+    [(1, None, MAX_RESPONSE_MS), (2, None, RESPONSE_TIMEOUT_MS), (1, 0, RESPONSE_TIMEOUT_MS)],
+)
+def test_E6_bytes_of_the_asked_peer_postpone_the_next_request_unless_the_node_awaits_its_own_epochs_end(
+    sender: int, awaited: int | None, expected_ms: int
+) -> None:
+    sync = make_sync(40, 40)
+    requested_at = []
+    for now_ms in range(0, expected_ms + 1, 100):
+        sync.on_bytes(sender, 20_000, at(now_ms))
+        if poll(sync, 0, now_ms, awaited) is not None:
+            requested_at.append(now_ms)
+    assert requested_at == [0, expected_ms]

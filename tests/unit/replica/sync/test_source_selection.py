@@ -10,8 +10,11 @@ from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
+from sequencer.protocol.host.response_timer import MIN_BYTES_PER_SECOND
 from sequencer.replica.sync.block_sync import (
-    LONG_RESPONSE_MS,
+    BUSY_CHECK_MS,
+    LARGE_RESPONSE_BLOCKS,
+    MAX_RESPONSE_MS,
     MIN_BLOCKED_MS,
     MIN_REQUEST_INTERVAL_MS,
     RESPONSE_TIMEOUT_MS,
@@ -142,18 +145,82 @@ def test_R2_comparisons_take_all_other_peers_in_turn(peers: int, per_comparison:
     assert {peer for compared in rounds for peer in compared} == set(range(1, peers))
 
 
-def test_R2_request_after_a_long_response_is_not_compared_but_the_one_after_its_timeout_is() -> None:
-    first = GROUP.child(GROUP.root)
-    last = replace(GROUP.child(first), time_ms=first.time_ms + LONG_RESPONSE_MS)
-    finalization = GROUP.certify(VoteKind.FINALIZE, last.view, last.digest)
+def test_R2_overtaken_source_cannot_take_its_place_back_with_a_late_response() -> None:
+    sync = start_comparison()
+    respond(sync, 2, BLOCKS[:1])
+    assert poll(sync, COMPARISON_INTERVAL_MS + 1, delivered=1) == 2
+    respond(sync, 1, BLOCKS)
+    assert sync.followed_peer == 2
+
+
+def receive_until_next_request(
+    sync: BlockSync, peer: int, rate: int, *, start_ms: int = 0, end_ms: int = 100_000, lag_ms: int = 100_000
+) -> int | None:
+    """Let a peer send `rate` bytes per second, and return the time of the next request up to `end_ms`, if any."""
+    head_time_ms = at(start_ms).wall_ms - lag_ms
+    for now_ms in range(start_ms + BUSY_CHECK_MS, end_ms + 1, BUSY_CHECK_MS):
+        if rate:
+            sync.on_bytes(peer, rate * BUSY_CHECK_MS // 1_000, head_time_ms, at(now_ms))
+        if poll(sync, now_ms) >= 0 or compare(sync, now_ms):
+            return now_ms
+    return None
+
+
+def start_request() -> BlockSync:
+    """Return a full node's block sync that has asked validator 1 at time 0."""
     sync = make_follower(1, 2, 3)
     assert poll(sync, 0) == 1
-    respond(sync, 1, [FinalizedBlock(first, None, ()), FinalizedBlock(last, finalization, ())])
-    assert poll(sync, COMPARISON_INTERVAL_MS, delivered=2) == 1
-    assert compare(sync, COMPARISON_INTERVAL_MS, delivered=2) == []
-    timeout_ms = COMPARISON_INTERVAL_MS + RESPONSE_TIMEOUT_MS
-    assert poll(sync, timeout_ms, delivered=2) == 2
-    assert compare(sync, timeout_ms, delivered=2) == [1]
+    return sync
+
+
+def make_large_response() -> list[FinalizedBlock]:
+    headers = [GROUP.child(GROUP.root)]
+    while len(headers) < LARGE_RESPONSE_BLOCKS:
+        headers.append(GROUP.child(headers[-1]))
+    last = headers.pop()
+    finalization = GROUP.certify(VoteKind.FINALIZE, last.view, last.digest)
+    return [*(FinalizedBlock(header, None, ()) for header in headers), FinalizedBlock(last, finalization, ())]
+
+
+def test_R2_request_is_not_repeated_while_its_response_can_still_be_arriving() -> None:
+    assert receive_until_next_request(start_request(), 1, 2 * MIN_BYTES_PER_SECOND) == MAX_RESPONSE_MS
+
+
+def test_R2_trickle_of_bytes_hardly_postpones_the_comparison() -> None:
+    assert receive_until_next_request(start_request(), 1, 2_000) == COMPARISON_INTERVAL_MS + BUSY_CHECK_MS
+
+
+def test_R2_source_that_falls_silent_in_a_response_is_compared_after_one_interval() -> None:
+    sync = start_request()
+    assert receive_until_next_request(sync, 1, 1_000_000, end_ms=3_000) is None
+    assert receive_until_next_request(sync, 1, 0, start_ms=3_000) == 3_000 + COMPARISON_INTERVAL_MS
+
+
+def test_R2_bytes_of_a_peer_that_was_not_asked_postpone_nothing() -> None:
+    assert receive_until_next_request(start_request(), 2, 1_000_000) == COMPARISON_INTERVAL_MS
+
+
+@pytest.mark.parametrize(("lag_ms", "expected_ms"), [(300, COMPARISON_INTERVAL_MS), (5_000, 5_000)])
+def test_R2_bytes_postpone_a_comparison_no_longer_than_the_node_was_behind(lag_ms: int, expected_ms: int) -> None:
+    assert receive_until_next_request(start_request(), 1, 200_000, lag_ms=lag_ms) == expected_ms
+
+
+@pytest.mark.parametrize(("rate", "expected_ms"), [(0, 2_000), (100_000, 2_100), (2_000_000, None)])
+def test_R2_after_a_large_response_the_next_peer_is_compared_only_if_much_slower(
+    rate: int, expected_ms: int | None
+) -> None:
+    sync = start_request()
+    assert receive_until_next_request(sync, 1, 3_000_000, end_ms=1_000) is None
+    respond(sync, 1, make_large_response())
+    assert poll(sync, 1_000) == 2
+    assert receive_until_next_request(sync, 2, rate, start_ms=1_000, end_ms=3_000) == expected_ms
+
+
+def test_R2_time_in_which_the_node_executes_a_large_response_does_not_count_against_its_source() -> None:
+    sync = start_request()
+    respond(sync, 1, make_large_response())
+    assert poll(sync, 500) == 1
+    assert receive_until_next_request(sync, 1, 0, start_ms=5_000) == 5_000 + COMPARISON_INTERVAL_MS
 
 
 def test_fast_source_cannot_make_a_full_node_believe_that_it_is_behind_after_a_comparison() -> None:

@@ -320,6 +320,37 @@ def test_R2_timeouts_grow_until_a_slow_network_completes_the_download(latency_ms
         harness.now_ms += 1
 
 
+def count_requests_on_slow_link(chunks: int, bytes_per_second: int) -> int:
+    """Download a snapshot from three providers that share the node's link, and count the requests for chunks."""
+    data = CHUNK * chunks
+    harness = SyncHarness(dict.fromkeys((1, 2, 3), (make_manifest(GROUP, data), data)))
+    queues = {peer: deque[Send]() for peer in harness.snapshots}
+    received = dict.fromkeys(queues, 0)
+    requests = 0
+    while not harness.sync.output.fetched.drain():
+        assert harness.now_ms < 600_000
+        senders = [peer for peer, queue in queues.items() if queue]
+        for peer in senders:
+            size = bytes_per_second // 10 // len(senders)
+            harness.sync.on_bytes(peer, size, at(harness.now_ms))
+            received[peer] += size
+            if received[peer] >= SNAPSHOT_CHUNK_BYTES:
+                received[peer] = 0
+                harness.respond(queues[peer].popleft())
+        for send in harness.sync.poll(0, harness.need, at(harness.now_ms)):
+            if isinstance(send.message, GetSnapshotChunk):
+                queues[send.peer].append(send)
+                requests += 1
+            else:
+                harness.respond(send)
+        harness.now_ms += 100
+    return requests
+
+
+def test_R2_snapshot_that_arrives_more_slowly_than_its_timeouts_and_deadline_is_downloaded_once() -> None:
+    assert count_requests_on_slow_link(chunks=40, bytes_per_second=250_000) == 40
+
+
 def begin_largest(need: SnapshotNeed, *providers: int) -> StateSync:
     """Return a state sync to which only `providers` have just offered a snapshot, of the maximum size."""
     count = MAX_SNAPSHOT_CHUNKS

@@ -1,0 +1,73 @@
+"""A node with a slow link or processor downloads the blocks that it has missed only once (R2)."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+
+import pytest
+
+from p2p.network import MessageArrived, NetworkEvent
+from sequencer import sdk
+from sequencer.node.peers.router import MessageRouter
+from sequencer.testing import Devnet
+from sequencer.testing.devnet.virtual.scheduler import MACHINE
+
+BUNDLES = 160
+BUNDLES_PER_BLOCK = 8
+BUNDLE_BYTES = 60_000
+
+
+def publish(devnet: Devnet) -> None:
+    """Fill the chain with data for three responses of block sync."""
+    generator = random.Random(1)
+    with sdk.SyncClient(devnet.get_url("val0")) as client:
+        genesis = client.fetch_genesis()
+        account = next(sdk.Account(each.seed) for each in client.get_dev_accounts() if each.name == "load0")
+        for first in range(0, BUNDLES, BUNDLES_PER_BLOCK):
+            bundles = []
+            for sequence in range(first, first + BUNDLES_PER_BLOCK):
+                builder = sdk.BundleBuilder(genesis).add_data("feed", account, [generator.randbytes(BUNDLE_BYTES)])
+                bundles.append(sdk.sign_bundle(builder.build(account, sequence, valid_from=0), [account]))
+            client.send_many(bundles)
+            client.wait_for_final(bundles[-1].id)
+
+
+def record_message_sizes(node: str, monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Return a list that gains the size of each message that a node receives."""
+    sizes: list[int] = []
+    on_event = MessageRouter.on_event
+
+    def record(router: MessageRouter, event: NetworkEvent) -> None:
+        machine = MACHINE.get()
+        if machine is not None and machine.name == node and isinstance(event, MessageArrived):
+            sizes.append(len(event.payload))
+        on_event(router, event)
+
+    monkeypatch.setattr(MessageRouter, "on_event", record)
+    return sizes
+
+
+@pytest.mark.parametrize(
+    ("node", "slow_down", "amount"),
+    [
+        ("gamma-0", Devnet.bandwidth, 1_250_000),
+        pytest.param("gamma-0", Devnet.cpu_cost, 20, marks=pytest.mark.release),
+        ("val3", Devnet.bandwidth, 1_250_000),
+    ],
+)
+def test_R2_slow_node_downloads_little_more_than_it_has_missed(
+    node: str, slow_down: Callable[[Devnet, str, int], None], amount: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with Devnet(rollups="feed:data,gamma:transfer:executors=1", time="virtual", seed=1) as devnet:
+        for validator in devnet.validators:
+            devnet.delay(validator, milliseconds=100)
+        devnet.kill(node)
+        publish(devnet)
+        sizes = record_message_sizes(node, monkeypatch)
+        slow_down(devnet, node, amount)
+        devnet.restart(node)
+        devnet.wait_for_height([node], devnet.get_height("val0"), 60)
+        devnet.wait_for_height([node], devnet.get_height("val0") + 4, 60)  # Copies would arrive meanwhile.
+        missed_bytes = BUNDLES * BUNDLE_BYTES
+        assert missed_bytes <= sum(sizes) <= 1.3 * missed_bytes
