@@ -22,7 +22,7 @@ from sequencer.protocol.light import (
     LightClient,
     VerifiedReceipt,
 )
-from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.primitives import SYSTEM_NAME, Digest, Height
 from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.epoch_sync import get_time_ms
@@ -145,7 +145,8 @@ class Submission:
     async def finish(self) -> VerifiedReceipt:
         """Wait for the receipt, and resend the transaction whenever it is lost."""
         try:
-            with use_connections_for(self._list_external_rollups()):
+            # The system namespace sets these waits apart from those for arbitrary ids, which may never end.
+            with use_connections_for([SYSTEM_NAME, *self._list_external_rollups()]):
                 receipt = await self._wait()
                 if isinstance(self._item, EncryptedItem):
                     return await follow_plaintext(self._client, receipt, self._item, self._deadline)

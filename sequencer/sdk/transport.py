@@ -26,7 +26,7 @@ from wsproto import ConnectionType, WSConnection, events
 from sequencer.api.encoding import encode_json, from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.genesis_condition import SUBMITTING_METHODS
-from sequencer.api.methods import STATUS, Method, ParamsT, ResultT
+from sequencer.api.methods import STATUS, Method, ParamsT, ReceiptParams, ResultT
 from sequencer.api.min_height import is_read
 from sequencer.api.stream import BlockMessage, ErrorMessage, SubmitRequest, SubmitResponse
 from sequencer.api.waiting import OUTCOME_METHODS
@@ -315,10 +315,11 @@ class Endpoint(RpcCaller):
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
         # A router asks for the status to learn whether a node with unanswered calls is alive.
         rollups = frozenset[str]() if method == STATUS.name else _needed_rollups.get()
+        is_immediate = isinstance(parameters, ReceiptParams) and not parameters.wait_ms
         group = _CallGroup(
             rollups,
             is_submission=method.startswith(SUBMITTING_METHODS),
-            may_wait=self._is_node and method in OUTCOME_METHODS,
+            may_wait=self._is_node and method in OUTCOME_METHODS and not is_immediate,
         )
         # Each failure removes one connection from the pool, so the last attempt opens a new one.
         retries = len(self._pool) if self._is_node and is_read(method) else 0

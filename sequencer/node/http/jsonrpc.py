@@ -73,7 +73,7 @@ class JsonRpc:
     metrics: RpcMetrics
 
     async def respond(
-        self, message: bytes, invoke: Invoke, admit: Callable[[frozenset[str]], None] | None = None
+        self, message: bytes, invoke: Invoke, admit: Callable[[list[str]], None] | None = None
     ) -> str | None:
         """Return the response, or None if there were only notifications. A batch runs in order under one deadline.
 
@@ -168,11 +168,11 @@ def encode_error(error: RpcError, request_id: object = None) -> str:
     return encode_json({"jsonrpc": "2.0", "id": request_id, "error": fields})
 
 
-def _read_methods(message: object) -> frozenset[str]:
+def _read_methods(message: object) -> list[str]:
     """Return the methods that a parsed message calls. A call without a valid one counts with an empty name."""
     calls = message if isinstance(message, list) else [message]
     names = (call.get("method") if isinstance(call, dict) else None for call in calls)
-    return frozenset(name if isinstance(name, str) else "" for name in names)
+    return [name if isinstance(name, str) else "" for name in names]
 
 
 def _read_id(call: object) -> object:

@@ -5,15 +5,15 @@ by the external rollups that they need, and each group has slots of its own. Thi
 A bundle for two rollups is in neither rollup's own group, because it waits if either of them is silent.
 
 A request that waits for an outcome does no work meanwhile, so it is counted in a larger pool of *waiting requests*
-instead of a slot. A request that only asks for outcomes starts there, so new work cannot shut it out.
+instead of a slot. A single call for an outcome starts there, so new work cannot shut it out.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import trio
 
@@ -28,6 +28,17 @@ BACKLOG_SHARE = 0.2
 """The part of `RpcLimits.max_request_seconds` after which an unanswered call of a busy method shows a backlog."""
 ANSWER_SECONDS = 0.5
 """A wait ends this long before its request's deadline, so that the call can still answer."""
+
+
+@dataclass(slots=True, eq=False)
+class Wait:
+    """A client's place in a `FairPool` of waiting calls. A call that loses it stops waiting, and answers."""
+
+    client: str
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+
+    def abort(self) -> None:
+        self.scope.cancel()
 
 
 class RequestSlots:
@@ -54,14 +65,14 @@ class RequestSlots:
     @contextmanager
     def open(self, connection: Holder, rollups: frozenset[str]) -> Iterator[Reservation]:
         """Start a request that needs these external rollups, and release what it holds when it ends."""
-        reservation = Reservation(self, connection, rollups)
+        reservation = Reservation(self, connection, rollups, Wait(connection.client))
         token = _current.set(reservation)
         try:
             yield reservation
         finally:
             _current.reset(token)
             self.bodies.release(connection)
-            self.waiting.release(connection)
+            self.waiting.release(reservation.wait)
             reservation.release_slot()
 
 
@@ -72,6 +83,7 @@ class Reservation:
     slots: RequestSlots
     connection: Holder
     rollups: frozenset[str]
+    wait: Wait
     methods: frozenset[str] = frozenset()
 
     def hold_body(self, size: int) -> None:
@@ -79,12 +91,12 @@ class Reservation:
         if not self.slots.bodies.try_hold(self.connection, size, group=self.rollups):
             raise HttpError.for_limit(503, "too many large bodies at once", "body_budget_bytes")
 
-    def admit(self, methods: frozenset[str]) -> None:
+    def admit(self, methods: Sequence[str]) -> None:
         """Reserve capacity for calls of these methods, or raise `HttpError` before any of them has run."""
-        self.methods = methods
-        if methods <= OUTCOME_METHODS and self.try_start_waiting():
+        self.methods = frozenset(methods)
+        if len(methods) == 1 and self.methods <= OUTCOME_METHODS and self.try_start_waiting():
             return
-        busy_methods = sorted(filter(is_method_busy, methods - OUTCOME_METHODS))
+        busy_methods = sorted(filter(is_method_busy, self.methods - OUTCOME_METHODS))
         if self.slots.has_backlog(self.connection.client, self.rollups, busy_methods):
             # One more call would slow down the earlier ones, until all of them miss their deadlines.
             problem = f"earlier calls of {', '.join(busy_methods)} from this address still need CPU time"
@@ -99,7 +111,7 @@ class Reservation:
             suffix = f" for {', '.join(sorted(self.rollups))}" if self.rollups else ""
             raise HttpError.for_limit(503, f"too many concurrent requests{suffix}", "max_requests")
         self.slots.running[self] = trio.current_time()
-        self.slots.waiting.release(self.connection)
+        self.slots.waiting.release(self.wait)
 
     def release_slot(self) -> None:
         self.slots.requests.release(self.connection)
@@ -107,7 +119,7 @@ class Reservation:
 
     def try_start_waiting(self) -> bool:
         """Count the request as waiting instead of running, and return whether there was room for that."""
-        if not self.slots.waiting.try_hold(self.connection, group=self.rollups):
+        if not self.slots.waiting.try_hold(self.wait):
             return False
         self.release_slot()
         return True
@@ -120,9 +132,8 @@ def add_needed_rollups(rollups: Iterable[str]) -> None:
     """Move the current request, if there is one, to the group that also needs these external rollups."""
     if (reservation := _current.get()) is not None:
         reservation.rollups = reservation.rollups.union(rollups)
-        slots = reservation.slots
-        for pool in (slots.requests, slots.waiting, slots.bodies):
-            pool.move(reservation.connection, reservation.rollups)
+        reservation.slots.requests.move(reservation.connection, reservation.rollups)
+        reservation.slots.bodies.move(reservation.connection, reservation.rollups)
 
 
 def limit_wait(seconds: float) -> trio.CancelScope:
@@ -131,10 +142,12 @@ def limit_wait(seconds: float) -> trio.CancelScope:
     The wait also ends shortly before the request's deadline, or at once if too many requests are waiting. In each case
     the call should answer with what the node knows then.
     """
-    reservation = _current.get()
-    if reservation is not None and not reservation.try_start_waiting():
-        seconds = 0
-    return trio.move_on_at(min(trio.current_time() + seconds, trio.current_effective_deadline() - ANSWER_SECONDS))
+    scope = trio.move_on_at(min(trio.current_time() + seconds, trio.current_effective_deadline() - ANSWER_SECONDS))
+    if (reservation := _current.get()) is not None:
+        reservation.wait.scope = scope
+        if not reservation.try_start_waiting():
+            scope.cancel()
+    return scope
 
 
 def hold_slot_for(method: str) -> None:

@@ -13,7 +13,7 @@ from sequencer.node.http.cpu_budget import charge_cpu
 from sequencer.node.http.limits import RpcLimits
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.transport import MAX_CONNECTIONS, Endpoint
+from sequencer.sdk.transport import MAX_WAITING_CONNECTIONS, Endpoint
 from tests.integration.rpc.conftest import serve
 from tests.support.rpc_backend import InMemoryBackend, make_transfer
 from tests.support.waiting import wait_until
@@ -55,14 +55,16 @@ async def test_waiting_calls_take_neither_slots_nor_the_connections_of_other_cal
     node = Node()
     server = await serve(nursery, node, RpcLimits(max_requests=1))
     signed = make_transfer(node.amended_genesis, 0)
-    count = 2 * MAX_CONNECTIONS
+    count = MAX_WAITING_CONNECTIONS
     async with Client(server.url, node.amended_genesis) as client, trio.open_nursery() as callers:
         for _ in range(count):
             callers.start_soon(client.wait_for_final, signed.id)
         await wait_until(lambda: node.waits == count)
-        await client.send(signed)
+        assert (await client.get_receipt(signed.id)).status == "unknown"
+        callers.start_soon(client.send_and_wait, signed)
+        await wait_until(lambda: node.waits == count + 1)
         node.advance()
-    assert node.waits == count
+    assert node.waits == count + 1
 
 
 async def test_receipt_is_served_while_new_work_fills_all_slots(nursery: trio.Nursery) -> None:

@@ -559,7 +559,7 @@ async def _wait_for_executors(sources: Collection[relay.RelaySource], digest: Di
 
     async def wait(source: relay.RelaySource) -> None:
         with suppress(RpcError, DecodeError, LocalError):
-            if await source.call_held(relay.GET_BUNDLE, [digest, wait_ms]) is not None:
+            if await source.call_held(relay.GET_BUNDLE, digest, wait_ms) is not None:
                 nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:

@@ -25,6 +25,7 @@ from sequencer.node.rpc.eth.endpoint import EthEndpoint
 from sequencer.node.rpc.eth.filters import BlockCursor, EventCursor, Filter, LogCursor, PendingCursor, make_filter_id
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.waiting import may_hold
+from sequencer.node.rpc.request_slots import Wait
 from sequencer.protocol.errors import DecodeError
 
 MAX_SUBSCRIPTIONS = 128
@@ -37,20 +38,13 @@ MAX_HELD_BATCHES = 1
 
 @dataclass(eq=False)
 class _Message:
-    """A call or a batch that has not been answered. Implements `Holder`."""
+    """A call or a batch that has not been answered."""
 
-    connection: HttpConnection
+    wait: Wait
     text: bytes
     is_batch: bool
     has_yielded: trio.Event = field(default_factory=trio.Event)
     """Set once the next message may run."""
-
-    @property
-    def client(self) -> str:
-        return self.connection.client
-
-    def abort(self) -> None:
-        self.connection.abort()
 
 
 class WebSocketSession:
@@ -91,7 +85,7 @@ class WebSocketSession:
                     text = await self._socket.receive(is_text_allowed=True)
                     self._throttle.charge(MESSAGE_UNITS + len(text) // 1024)
                     await self._throttle.wait()
-                    message = _Message(self._connection, text, is_batch=not text.lstrip().startswith(b"{"))
+                    message = _Message(Wait(self._connection.client), text, is_batch=not text.lstrip().startswith(b"{"))
                     nursery.start_soon(run_metered, self._answer, jsonrpc, invoke, message)
                     await message.has_yielded.wait()
         finally:
@@ -115,21 +109,20 @@ class WebSocketSession:
                 await self._socket.send(response)
         finally:
             self._held.discard(message)
-            self._waiting.release(message)
+            self._waiting.release(message.wait)
         self._announced = (self._announced | subscribed) & self._subscriptions.keys()
         message.has_yielded.set()
 
-    def _try_hold(self, message: _Message, max_bytes: int) -> bool:
+    def _try_hold(self, message: _Message, max_bytes: int, scope: trio.CancelScope) -> bool:
         """Count a message as waiting and let the next one run, or return False if there is no room for it."""
-        if message in self._held:
-            return True
-        held = [*self._held, message]
+        message.wait.scope = scope
+        held = self._held | {message}
         has_room = (
             len(held) <= MAX_HELD_MESSAGES
             and sum(other.is_batch for other in held) <= MAX_HELD_BATCHES
             and sum(len(other.text) for other in held) <= max_bytes
         )
-        if not (has_room and self._waiting.try_hold(message)):
+        if not (has_room and self._waiting.try_hold(message.wait)):
             return False
         self._held.add(message)
         message.has_yielded.set()

@@ -7,13 +7,22 @@ import math
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+import trio
+import trio.testing
 from msgspec import Raw
 
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.node.http.cpu_budget import CURRENT_METER
 from sequencer.node.http.jsonrpc import JsonRpc
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import UnavailableError
-from sequencer.node.rpc.eth.sources.relay import MAX_PARSED_ELEMENTS, RelaySource, parse_response
+from sequencer.node.rpc.eth.sources.relay import (
+    GET_RECEIPT,
+    MAX_HELD_CALLS,
+    MAX_PARSED_ELEMENTS,
+    RelaySource,
+    parse_response,
+)
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.routing import Router
 from sequencer.sdk.transport import Endpoint
@@ -26,6 +35,25 @@ async def test_A39_base_fee_is_that_of_the_next_block_while_the_fee_history_lack
     router = Mock(call=AsyncMock(side_effect=lambda method, params, path, rollup: answers[method]))
     source = RelaySource(GENESIS.get_rollup(GAMMA), router, Mock(), GENESIS.hash)
     assert await source.get_base_fee() == 49
+
+
+async def test_one_address_cannot_take_all_held_calls(nursery: trio.Nursery) -> None:
+    answered: list[str] = []
+
+    async def hold(method: str, params: list[object], path: str, rollup: str) -> None:
+        if len(params) > 1:
+            await trio.Event().wait()
+
+    async def wait(client: str) -> None:
+        CURRENT_METER.set(Mock(client=client))
+        await source.call_held(GET_RECEIPT, bytes(32), 5_000)
+        answered.append(client)
+
+    source = RelaySource(GENESIS.get_rollup(GAMMA), Mock(call=hold), Mock(), GENESIS.hash)
+    for client in [*["attacker"] * MAX_HELD_CALLS, "user"]:
+        nursery.start_soon(wait, client)
+        await trio.testing.wait_all_tasks_blocked()
+    assert answered == ["attacker"]
 
 
 async def test_router_keeps_no_route_for_a_rollup_that_an_executor_invents(monkeypatch: pytest.MonkeyPatch) -> None:

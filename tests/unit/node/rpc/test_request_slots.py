@@ -9,7 +9,7 @@ import pytest
 
 from sequencer.node.http.guard import HttpError
 from sequencer.node.http.limits import FairPool, RpcLimits
-from sequencer.node.rpc.request_slots import RequestSlots, add_needed_rollups
+from sequencer.node.rpc.request_slots import RequestSlots, add_needed_rollups, limit_wait
 
 
 def test_largest_group_gives_way_when_the_pool_is_full() -> None:
@@ -43,3 +43,17 @@ def test_large_bodies_that_wait_for_a_rollup_give_way_to_another_body() -> None:
         with slots.open(Mock(client="user"), frozenset()) as reservation:
             reservation.hold_body(100)
     assert slots.bodies.used == 0
+
+
+async def test_full_pool_ends_a_wait_of_the_address_with_the_most_and_closes_no_connection() -> None:
+    slots = RequestSlots(RpcLimits(max_connections=16))
+    connections = [Mock(client=client) for client in ["attacker"] * 3 + list("abcdef")]
+    scopes = []
+    with ExitStack() as stack:
+        for connection in connections:
+            rollups = frozenset(["right"] if connection.client == "attacker" else [])
+            stack.enter_context(slots.open(connection, rollups))
+            scopes.append(limit_wait(60))
+        assert [index for index, scope in enumerate(scopes) if scope.cancel_called] == [2]
+    assert not any(connection.abort.called for connection in connections)
+    assert slots.waiting.used == 0

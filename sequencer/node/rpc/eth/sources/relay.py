@@ -15,8 +15,9 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.genesis_condition import SUBMITTING_METHODS, add_genesis_condition
 from sequencer.api.min_height import BEHIND_REASON, add_min_height
 from sequencer.api.waiting import to_wait_ms
-from sequencer.node.http.cpu_budget import run_metered
+from sequencer.node.http.cpu_budget import get_client, run_metered
 from sequencer.node.http.guard import EVM_PATH_PREFIX
+from sequencer.node.http.limits import FairPool
 from sequencer.node.rpc.backend import NotExecutedError, UnavailableError
 from sequencer.node.rpc.eth.objects import Json
 from sequencer.node.rpc.eth.sources.batching import Batcher
@@ -24,6 +25,7 @@ from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_er
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.waiting import hold_call
 from sequencer.node.rpc.min_height import get_min_height, use_min_height
+from sequencer.node.rpc.request_slots import Wait
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
@@ -83,7 +85,7 @@ class RelaySource(ForwardedSource):
         self._genesis_hash = genesis_hash
         self._router = router
         self._simulations = Batcher(self._simulate_bundles)
-        self._held_calls = trio.Semaphore(MAX_HELD_CALLS)
+        self._held_calls = FairPool(MAX_HELD_CALLS)
 
     def identify_server(self) -> Hashable:
         return self if self._router is None else self._router.list_nodes(self.rollup.name)[0]
@@ -116,21 +118,25 @@ class RelaySource(ForwardedSource):
         """Pass a signed transaction to a gateway and return its hash."""
         return api.read_data(await self.call("eth_sendRawTransaction", [params.data]), "result", 32, 32)
 
-    async def call_held(self, method: str, params: list[Any]) -> Any:
-        """Make a call that the executor may hold, as soon as it holds fewer than `MAX_HELD_CALLS`."""
-        async with self._held_calls:
-            return await self.call(method, params)
+    async def call_held(self, method: str, digest: Digest, wait_ms: int, *options: object) -> Any:
+        """Make a call that the executor may hold, or ask without a wait if the client has its part of such calls."""
+        wait = Wait(get_client())
+        if self._held_calls.try_hold(wait):
+            try:
+                with wait.scope:
+                    return await self.call(method, [digest, wait_ms, *options])
+            finally:
+                self._held_calls.release(wait)
+        return await self.call(method, [digest])
 
     async def wait_for_receipt(self, params: api.HeldReceiptParams) -> Json | None:
         """Return a receipt or None. The executor holds the call if the transaction is about to be included."""
         receipt: Json | None
-        # Most receipts exist already, so a plain read does not queue behind the held calls.
-        may_wait = params.awaits_gap or self._held_calls.value > 0
-        with hold_call(params.wait_ms / 1_000 if may_wait else 0) as scope:
-            async with self._held_calls:
-                wait_ms = to_wait_ms(scope.deadline - trio.current_time())
-                scope.deadline = math.inf  # The executor ends the wait, so that a slow answer is not requested again.
-                receipt = await self.call(GET_RECEIPT, [params.hash, wait_ms, params.awaits_gap])
+        with hold_call(params.wait_ms / 1_000) as scope:
+            await trio.lowlevel.checkpoint()  # There may be no room for a wait.
+            wait_ms = to_wait_ms(scope.deadline - trio.current_time())
+            scope.deadline = math.inf  # The executor ends the wait, so that a slow answer is not requested again.
+            receipt = await self.call_held(GET_RECEIPT, params.hash, wait_ms, params.awaits_gap)
         if scope.cancelled_caught:
             receipt = await self.call(GET_RECEIPT, [params.hash])
         return receipt
