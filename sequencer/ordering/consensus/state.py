@@ -7,7 +7,7 @@ the replica must perform them. `compute_bounds` reports the size of every table 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from sequencer.ordering.consensus.availability import Availability
@@ -83,6 +83,7 @@ class ConsensusState:
         verifier: Verifier,
         availability: Availability,
         anchor: Anchor,
+        find_forwarders: Callable[[ValidatorIndex], Iterable[ValidatorIndex]],
     ) -> None:
         self.genesis_hash = genesis_hash
         self.committee = committee
@@ -135,7 +136,12 @@ class ConsensusState:
         """Possible misbehaviour, queued for the evidence pool to verify (X1-X4, X7)."""
         self.counters = ConsensusCounters()
         self.history = VoteHistory()
-        self.activity = ActivityTracker(committee, own_index)
+        self.activity = ActivityTracker(
+            committee=committee,
+            parameters=parameters,
+            own_index=own_index,
+            find_forwarders=find_forwarders,
+        )
         self.inclusion = InclusionRule(parameters.inclusion_views, committee.size)
         self._uncertified_view: View = 0
         """The cached result of `find_uncertified_view`, which never decreases."""

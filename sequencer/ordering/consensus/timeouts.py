@@ -12,8 +12,10 @@ keep failing, the view timeout grows to 450 ms, then to 675 ms, and so on up to 
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import TypeAlias
 
 from sequencer.protocol.chain.vote import Vote
 from sequencer.protocol.committee import Committee
@@ -27,10 +29,15 @@ ADVANCE_TIMEOUT_FACTOR = 5
 """A validator waits this many view timeouts for a certificate, and between resends of its vote (T3, T4)."""
 MAX_GROWTH_VIEWS = 4
 """The timeout grows after at most this many failed views, so that large committees also adapt quickly."""
+MIN_RECENT_VIEWS = 4
+MAX_RECENT_VIEWS = 1_024
+"""The limits on the number of views for which a validator may be silent and still count as active (T5)."""
 DECAY_FINALIZATIONS = 32
 """The backoff exponent falls by one after this many finalizations without growth."""
 FINALITY_DELAYS = 2
 """The number of message delays between a proposal's arrival and its finalization (T6)."""
+
+VoteVerifier: TypeAlias = Callable[[ValidatorIndex, Vote], bool]
 
 
 def compute_growth_views(committee: Committee) -> int:
@@ -197,18 +204,63 @@ def make_view_clock(
 
 
 class ActivityTracker:
-    """Tracks how many views ago each validator was last heard from, so that silent leaders can be skipped (T5)."""
+    """Tracks how many views ago each validator was last heard from, so that silent leaders can be skipped (T5).
 
-    def __init__(self, committee: Committee, own_index: ValidatorIndex | None) -> None:
+    Views are numbered here in the order in which this node has entered them, across epochs.
+    """
+
+    def __init__(
+        self,
+        *,
+        committee: Committee,
+        parameters: Parameters,
+        own_index: ValidatorIndex | None,
+        find_forwarders: Callable[[ValidatorIndex], Iterable[ValidatorIndex]],
+    ) -> None:
+        """Create a tracker for which all validators are active.
+
+        `find_forwarders` returns the peers that this node asks for the proposals of a leader that it cannot reach.
+        """
         self._committee = committee
         self._own_index = own_index
+        self._find_forwarders = find_forwarders
+        self._min_silence_ms = PROPOSAL_TIMEOUT_FACTOR * parameters.view_timeout_base_ms
         self._views_entered = 0
+        self._entry_times_ms: deque[int] = deque(maxlen=MAX_RECENT_VIEWS)
+        self._first_recent_view = 0
         self._last_active = [0] * committee.size
         self._latest_votes: dict[ValidatorIndex, tuple[int, Vote]] = {}
+        self._missing_links: list[frozenset[ValidatorIndex]] = [frozenset()] * committee.size
+        self._leader: ValidatorIndex | None = None
+        self._first_recent_at_last_turn = [0] * committee.size
+        """The first recent view at the time of each validator's previous turn as the leader."""
 
-    def on_view_entered(self) -> None:
-        """Count a newly entered view. A validator's silence is measured in such views."""
+    def continue_from(self, previous: ActivityTracker, verify_previous: VoteVerifier) -> None:
+        """Take over what an earlier tracker knows about the validators whose keys are also in this committee."""
+        self._views_entered = previous._views_entered
+        self._entry_times_ms = previous._entry_times_ms.copy()
+        old_indices = {validator.public_key: index for index, validator in enumerate(previous._committee.validators)}
+        for index, validator in enumerate(self._committee.validators):
+            old_index = old_indices.get(validator.public_key)
+            if old_index is None:
+                self._last_active[index] = self._views_entered
+                continue
+            previous._count_latest_vote(old_index, verify_previous)
+            self._last_active[index] = previous._last_active[old_index]
+            self._first_recent_at_last_turn[index] = previous._first_recent_at_last_turn[old_index]
+
+    def on_view_entered(self, leader: ValidatorIndex, now_ms: int) -> None:
+        """Count a newly entered view, and determine which views are still recent."""
+        if self._leader is not None:
+            self._first_recent_at_last_turn[self._leader] = self._first_recent_view
+        self._leader = leader
         self._views_entered += 1
+        # A nearby quorum can pass many views before a distant validator's vote for the first of them arrives.
+        while self._entry_times_ms and self._entry_times_ms[0] <= now_ms - self._min_silence_ms:
+            self._entry_times_ms.popleft()
+        self._entry_times_ms.append(now_ms)
+        # mutant: inactive_too_soon
+        self._first_recent_view = self._views_entered - max(MIN_RECENT_VIEWS, len(self._entry_times_ms))
 
     def record_verified(self, signers: Iterable[ValidatorIndex]) -> None:
         """Mark the signers of a verified proposal or certificate as active."""
@@ -219,22 +271,29 @@ class ActivityTracker:
         """Store the peer's latest vote. It is verified only if the peer later appears inactive."""
         self._latest_votes[peer] = self._views_entered, vote
 
-    def is_inactive(self, leader: ValidatorIndex, verify: Callable[[Vote], bool]) -> bool:
-        """Return whether `leader` has been silent for more views than there are validators, while a quorum was not."""
-        if leader == self._own_index or self._is_recent(self._last_active[leader]):
-            return False
-        active = [
-            index
-            for index in range(self._committee.size)
-            if index == self._own_index or self._is_recent(self._last_active[index])
-        ]
-        if not self._committee.is_quorum(active):
-            return False
-        views, vote = self._latest_votes.pop(leader, (0, None))
-        if vote is not None and self._is_recent(views) and verify(vote):
-            self._last_active[leader] = views
-        return not self._is_recent(self._last_active[leader])
+    def record_missing_links(self, peer: ValidatorIndex, unreachable: frozenset[ValidatorIndex]) -> None:
+        """Store the members that a peer cannot reach, and whose proposals it therefore does not forward."""
+        self._missing_links[peer] = unreachable
 
-    def _is_recent(self, views: int) -> bool:
-        # mutant: inactive_too_soon
-        return self._views_entered - views <= self._committee.size
+    def should_skip(self, leader: ValidatorIndex, verify: VoteVerifier) -> bool:
+        """Return whether `leader` has been silent while a quorum was not, and no missing link explains that."""
+        if self._is_active(leader):
+            return False
+        if not self._committee.is_quorum(filter(self._is_active, range(self._committee.size))):
+            return False
+        self._count_latest_vote(leader, verify)
+        if self._is_active(leader):
+            return False
+        forwarders = filter(self._is_active, self._find_forwarders(leader))
+        if any(leader not in self._missing_links[peer] for peer in forwarders):
+            # Votes are not forwarded, so this node may hear from the leader only once per turn.
+            return self._last_active[leader] < self._first_recent_at_last_turn[leader]
+        return True
+
+    def _is_active(self, validator: ValidatorIndex) -> bool:
+        return validator == self._own_index or self._last_active[validator] >= self._first_recent_view
+
+    def _count_latest_vote(self, peer: ValidatorIndex, verify: VoteVerifier) -> None:
+        view, vote = self._latest_votes.pop(peer, (0, None))
+        if vote is not None and view > self._last_active[peer] and verify(peer, vote):
+            self._last_active[peer] = view

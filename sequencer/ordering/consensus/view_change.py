@@ -212,11 +212,14 @@ class ViewChange:
             state.clock.forward_ms = now.mono_ms + state.clock.timeout_ms // 2
         if state.inclusion.is_enabled:
             state.inclusion.on_view_entered(view, state.availability.get_supported_tips())
-        state.activity.on_view_entered()
-        if state.signer.can_sign:
-            state.clock.is_leader_inactive = state.activity.is_inactive(
-                state.leader, lambda vote: state.verify_vote(state.leader, vote)
-            )
+        state.activity.on_view_entered(state.leader, now.mono_ms)
+        self.check_leader_activity()
+
+    def check_leader_activity(self) -> None:
+        """Let the proposal timeout of the current view expire if its leader is not worth waiting for (T5)."""
+        state = self._state
+        if state.signer.can_sign and state.activity.should_skip(state.leader, state.verify_vote):
+            state.clock.is_leader_inactive = True
 
     def _suspend_inclusion_if_costly(self, now: Instant) -> None:
         """Suspend the inclusion rule if it withheld a vote in this view and the view failed or was delayed (V8)."""

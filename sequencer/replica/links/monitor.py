@@ -59,6 +59,12 @@ class LinkMonitor:
         if self._has_reported:
             self._due_ms = now.mono_ms
 
+    def find_forwarders(self, member: ValidatorIndex) -> frozenset[ValidatorIndex]:
+        """Return the peers that this node's link reports ask to forward a member's proposals (F8)."""
+        if self._has_reported and member in self.unreachable:
+            return self.reachable
+        return frozenset()
+
     def get_timer(self) -> int | None:
         """Return the monotonic time in milliseconds at which `poll` is next due, if any."""
         return self._due_ms

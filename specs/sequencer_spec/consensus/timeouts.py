@@ -13,6 +13,9 @@ CERTIFICATE_TIMEOUTS = 5
 """A validator waits this many view timeouts for a certificate (T3)."""
 RETRY_TIMEOUTS = 5
 """The retry interval in view timeouts (T4)."""
+MIN_RECENT_VIEWS = 4
+MAX_RECENT_VIEWS = 1_024
+"""The limits on the number of earlier views that are recent (T5)."""
 MAX_STEP = 4
 MAX_EXPONENT = 40
 """The limit of the backoff. It takes any base timeout beyond any maximum."""
@@ -27,9 +30,11 @@ def get_timeout_factor(has_proposal: bool) -> int:
     return CERTIFICATE_TIMEOUTS if has_proposal else PROPOSAL_TIMEOUTS
 
 
-def is_active(views_entered: int, last_active: int, committee: Committee) -> bool:
-    """Return whether a peer is active, given the value of `views_entered` at its last verified message (T5)."""
-    return views_entered - last_active <= committee.size
+def count_recent_views(entry_times_ms: list[int], base_ms: int) -> int:
+    """Return how many views before the current one are recent, given when the validator entered each view (T5)."""
+    since_ms = entry_times_ms[-1] - PROPOSAL_TIMEOUTS * base_ms
+    views_left = sum(entered_ms > since_ms for entered_ms in entry_times_ms)
+    return min(max(views_left, MIN_RECENT_VIEWS), MAX_RECENT_VIEWS)
 
 
 @dataclass

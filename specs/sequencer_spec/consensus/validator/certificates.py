@@ -9,10 +9,11 @@ from dataclasses import replace
 
 from sequencer_spec.consensus import voting
 from sequencer_spec.consensus.host import EPOCH
+from sequencer_spec.consensus.timeouts import count_recent_views
 from sequencer_spec.consensus.validator.forwarding import request_certificates, respond_if_stale
 from sequencer_spec.consensus.validator.rollback import detect_unlogged_block, detect_unlogged_vote
 from sequencer_spec.consensus.validator.state import CurrentView, ValidatorState
-from sequencer_spec.consensus.validator.timers import adapt_timeout, is_leader_inactive, shorten_timers
+from sequencer_spec.consensus.validator.timers import adapt_timeout, check_leader_activity, shorten_timers
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.encoding import require
 from sequencer_spec.evidence import SignedDigest
@@ -218,9 +219,11 @@ def enter_view(state: ValidatorState, number: int, entry_certificate: Certificat
         state.view.forward_ms = state.host.now_ms + timeout_ms // 2
 
     state.supported_at_entry[number] = state.lanes.find_supported()
-    state.views_entered += 1
+    state.entry_times_ms.append(state.host.now_ms)
+    recent_views = count_recent_views(state.entry_times_ms, state.parameters.view_timeout_base_ms)
+    state.turns[leader].append(state.views_entered - recent_views)
     state.last_active[state.host.index] = state.views_entered
-    state.view.is_leader_inactive = is_leader_inactive(state)
+    check_leader_activity(state)
 
 
 def suspend_inclusion_if_costly(state: ValidatorState) -> None:

@@ -8,6 +8,7 @@ from sequencer_spec import signatures
 from sequencer_spec.consensus.host import EPOCH
 from sequencer_spec.consensus.validator.forwarding import list_hello_certificates
 from sequencer_spec.consensus.validator.state import ValidatorState
+from sequencer_spec.consensus.validator.timers import check_leader_activity
 from sequencer_spec.encoding import require
 from sequencer_spec.peer_messages import ForwardedProposal, LinkReport
 from sequencer_spec.signatures import SignatureKind
@@ -99,6 +100,7 @@ def on_link_report(state: ValidatorState, peer: int, report: LinkReport) -> None
     require(len(report.positions) == state.committee.size, "a report has one position per lane")
     if report.author == peer:
         serve_report(state, report)
+        check_leader_activity(state)
     elif needs_reports(state):
         require(is_signed(state, report), "a forwarded report is signed by its author")
         report_age_ms = state.host.wall_ms - report.time_ms

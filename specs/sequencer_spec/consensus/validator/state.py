@@ -101,7 +101,9 @@ class ValidatorState:
         self.has_stopped = False
         """Whether the validator can prove the closing block final, and therefore no longer votes (E4)."""
 
-        self.views_entered = 0
+        self.entry_times_ms: list[int] = []
+        self.turns: dict[int, list[int]] = {index: [0] for index in range(self.committee.size)}
+        """For the start and each view that a validator has led, the `views_entered` of the first recent view (T5)."""
         self.last_active = dict.fromkeys(range(self.committee.size), 0)
         """The value of `views_entered` at each validator's last verified message (T5)."""
         self.supported_at_entry: dict[int, dict[int, SupportedTip]] = {}
@@ -119,6 +121,11 @@ class ValidatorState:
         self.execute_block = execute_block
         self.executed_items: dict[int, list[spam.ExecutedItem]] = {}
         self.highest_stored_view = max([self.finalized_view, *(view for _, view in self.signed)])
+
+    @property
+    def views_entered(self) -> int:
+        """The number of views that the validator has entered since it started (T5)."""
+        return len(self.entry_times_ms)
 
     @property
     def signed(self) -> dict[tuple[int, int], bytes]:

@@ -53,13 +53,20 @@ def try_reserve_message(state: ValidatorState, peer: int, subject: object) -> bo
     return True
 
 
-def is_leader_inactive(state: ValidatorState) -> bool:
-    """Return whether a quorum has been active recently, but not the current leader (T5)."""
-    active = []
-    for peer, last_active in state.last_active.items():
-        if timeouts.is_active(state.views_entered, last_active, state.committee):
-            active.append(peer)
-    return state.view.leader not in active and state.committee.is_quorum(active)
+def check_leader_activity(state: ValidatorState) -> None:
+    """Stop waiting for the leader if it is inactive while a quorum is active, unless a link is missing (T5)."""
+    leader = state.view.leader
+    *_, first_recent_at_last_turn, first_recent = state.turns[leader]
+    active = {peer for peer, last_active in state.last_active.items() if last_active >= first_recent}
+    if leader in active or not state.committee.is_quorum(active):
+        return
+
+    reachable = set(state.lanes.receivers)
+    unable = {peer for peer, report in state.link_reports.items() if leader in report.unreachable}
+    forwarders = (active & reachable) - unable
+    may_be_forwarded = leader not in reachable and state.has_reported and bool(forwarders)
+    if not may_be_forwarded or state.last_active[leader] < first_recent_at_last_turn:
+        state.view.is_leader_inactive = True
 
 
 def shorten_timers(state: ValidatorState) -> None:

@@ -1,8 +1,10 @@
 """Cases for timeouts (T1-T6). By default the view timeout is 300 ms and `idle_ms` is 500."""
 
 from sequencer_spec.consensus.timeouts import PROPOSAL_TIMEOUTS, RETRY_TIMEOUTS
+from sequencer_spec.consensus.validator.links import REPORT_INTERVAL_MS
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.consensus.links import receive_report
 from sequencer_spec.generators.consensus.scenario import (
     CERTIFICATE_TIMEOUT_MS,
     FORGED_SIGNATURE,
@@ -18,6 +20,8 @@ from sequencer_spec.types.block import FinalizedBlock
 
 GROWN_TIMEOUT_MS = VIEW_TIMEOUT_MS * 3 // 2
 """The view timeout after it has grown once (T1)."""
+MIN_SILENCE_MS = PROPOSAL_TIMEOUTS * VIEW_TIMEOUT_MS
+"""How long a view stays recent after the validator has left it (T5)."""
 COVERED_LATENCY_MS = 2 * VIEW_TIMEOUT_MS
 """The highest latency of a block that does not raise the backoff from 0 (T6)."""
 
@@ -33,6 +37,7 @@ def list_cases() -> list[Case]:
     _add_starts(suite)
     _add_lower_timeouts(suite)
     _add_activity(suite)
+    _add_unreachable_leaders(suite)
     return suite.list_cases()
 
 
@@ -265,38 +270,79 @@ def _add_lower_timeouts(suite: Suite) -> None:
     scenario.expect_after(100, "nullify")
 
 
+def _nullify_without_peer1(scenario: Scenario, *views: int, last_view_ms: int = MIN_SILENCE_MS) -> None:
+    """Deliver nullifications that `peer1` has not signed, with a pause before the last one."""
+    for view in views:
+        if view == views[-1]:
+            scenario.wait(last_view_ms)
+        scenario.certify(NULLIFY, view, signers=scenario.others[1:], sender=scenario.peer2)
+
+
 def _add_activity(suite: Suite) -> None:
     """Add cases for what shows that a leader is active. Among seven validators, `peer1` leads views 1, 8 and 15."""
     powers = (1,) * 7
 
-    def nullify_without_peer1(scenario: Scenario, *views: int) -> None:
-        for view in views:
-            scenario.certify(NULLIFY, view, signers=scenario.others[1:], sender=scenario.peer2)
-
     scenario = suite.negative("A leader whose only message was a proposal is not skipped", "T5", powers=powers)
     scenario.propose_block(view=1)
-    nullify_without_peer1(scenario, *range(1, 8))
+    _nullify_without_peer1(scenario, 1, 2, 4, 7)
+    scenario.expect(view=8)
+
+    scenario = suite.case("Among seven validators, four silent views also make a leader inactive", "T5", powers=powers)
+    scenario.propose_block(view=1)
+    _nullify_without_peer1(scenario, 1, 2, 3, 4, 7)
+    scenario.expect("nullify")
+
+    scenario = suite.negative("A leader that was silent for many short views is not skipped", "T5", powers=powers)
+    scenario.propose_block(view=1)
+    _nullify_without_peer1(scenario, 1, 2, 3, 4, 7, last_view_ms=MIN_SILENCE_MS - 1)
     scenario.expect(view=8)
 
     scenario = suite.case("A leader whose only message was a forged vote is skipped", "T5", powers=powers)
     scenario.vote([scenario.peer1], NOTARIZE, scenario.make_block(view=1), signature=FORGED_SIGNATURE)
-    nullify_without_peer1(scenario, *range(1, 8))
+    _nullify_without_peer1(scenario, 1, 2, 4, 7)
     scenario.expect("nullify")
 
     scenario = suite.negative("An inactive leader whose proposal has arrived is not skipped", "T5", powers=powers)
     scenario.propose_block(view=15)
-    nullify_without_peer1(scenario, *range(1, 8), 14)
+    _nullify_without_peer1(scenario, 1, 2, 3, 4, 14)
     scenario.expect(view=15)
 
     scenario = suite.negative(
         "A certificate keeps a leader active for longer than its earlier vote", "T5", powers=powers
     )
     scenario.vote([scenario.peer1], NOTARIZE, scenario.make_block(view=1))
-    nullify_without_peer1(scenario, *range(1, 7))
+    _nullify_without_peer1(scenario, 1, 2, 4, 6)
     scenario.nullify_views(7)
-    nullify_without_peer1(scenario, 14)
+    _nullify_without_peer1(scenario, 14)
     scenario.expect(view=15)
 
     scenario = suite.negative("A validator that was silent does not skip its own view", "T5", leads=1)
-    scenario.nullify_views(1, 2, 3, 4)
+    scenario.nullify_views(1, 2, 3)
+    scenario.wait(MIN_SILENCE_MS)
+    scenario.nullify_views(4)
     scenario.expect(view=5)
+
+
+def _add_unreachable_leaders(suite: Suite) -> None:
+    """Add cases in which the validator has no link to `peer1`, which leads views 1, 8 and 15 and is inactive."""
+    powers = (1,) * 7
+
+    def enter_view_8(scenario: Scenario, *, after_ms: int = REPORT_INTERVAL_MS) -> None:
+        scenario.boot(offline=[scenario.peer1])
+        _nullify_without_peer1(scenario, 1, 2, 4, 7, last_view_ms=after_ms)
+
+    scenario = suite.case("An unreachable leader is awaited until all peers have reported it", "T5", powers=powers)
+    enter_view_8(scenario)
+    for peer in scenario.others[1:]:
+        scenario.expect(view=8)
+        receive_report(scenario, peer, unreachable=[scenario.peer1], positions=(0,) * len(powers))
+    scenario.expect("nullify")
+
+    scenario = suite.case("An unreachable leader is skipped before the first link report", "T5", powers=powers)
+    enter_view_8(scenario, after_ms=MIN_SILENCE_MS)
+    scenario.expect("nullify")
+
+    scenario = suite.case("An unreachable leader that was silent in its last turn is skipped", "T5", powers=powers)
+    enter_view_8(scenario)
+    _nullify_without_peer1(scenario, 14)
+    scenario.expect("nullify")

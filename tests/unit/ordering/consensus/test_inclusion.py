@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from sequencer.ordering.consensus.inclusion import SUSPENSION_ROUNDS, InclusionRule
-from sequencer.ordering.consensus.timeouts import ActivityTracker
+from sequencer.ordering.consensus.timeouts import MIN_RECENT_VIEWS, ActivityTracker
 from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.committee import Committee
 from sequencer.protocol.primitives import SupportedPosition, Tip
 from tests.support.core.consensus import (
     COMMITTEE,
@@ -102,28 +105,43 @@ def test_V8_L9_lane_is_overdue_after_inclusion_views_and_one_batch_suffices(
     assert rule.find_omitted_lane(view, 2, cut, ROOT.cut, supported) == omitted
 
 
-def run_views(activity: ActivityTracker, *signers: int, views: int = COMMITTEE.size + 1) -> ActivityTracker:
-    """Advance by `views` views in which only `signers` are active."""
-    for _ in range(views):
-        activity.on_view_entered()
+def make_tracker(committee: Committee = COMMITTEE) -> ActivityTracker:
+    return ActivityTracker(committee=committee, parameters=PARAMETERS, own_index=0, find_forwarders=lambda leader: ())
+
+
+def run_views(activity: ActivityTracker, *signers: int, views: int = MIN_RECENT_VIEWS + 1) -> ActivityTracker:
+    """Advance by `views` views of one second in which only `signers` are active."""
+    for view in range(views):
+        activity.on_view_entered(leader=0, now_ms=1_000 * view)
         activity.record_verified(signers)
     return activity
 
 
-def test_T5_leader_is_inactive_after_n_silent_views_and_not_before() -> None:
-    assert not run_views(ActivityTracker(COMMITTEE, 0), 0, 1, 2, views=COMMITTEE.size).is_inactive(3, lambda vote: True)
-    assert run_views(ActivityTracker(COMMITTEE, 0), 0, 1, 2).is_inactive(3, lambda vote: True)
+def test_T5_leader_is_inactive_after_four_silent_views_and_not_before() -> None:
+    assert not run_views(make_tracker(), 0, 1, 2, views=MIN_RECENT_VIEWS).should_skip(3, lambda *_: True)
+    assert run_views(make_tracker(), 0, 1, 2).should_skip(3, lambda *_: True)
 
 
 def test_T5_no_leader_is_inactive_without_an_active_quorum() -> None:
-    assert not run_views(ActivityTracker(COMMITTEE, 0), 0, 1).is_inactive(3, lambda vote: True)
+    assert not run_views(make_tracker(), 0, 1).should_skip(3, lambda *_: True)
 
 
 @pytest.mark.parametrize("is_genuine", [True, False])
 def test_T5_C1_late_vote_counts_as_activity_only_if_its_signature_is_valid(is_genuine: bool) -> None:
-    activity = run_views(ActivityTracker(COMMITTEE, 0), 0, 1, 2)
+    activity = run_views(make_tracker(), 0, 1, 2)
     activity.record_unverified(3, sign_vote(3, NOTARIZE, 4, ROOT.digest))
-    assert activity.is_inactive(3, lambda vote: is_genuine) is not is_genuine
+    assert activity.should_skip(3, lambda *_: is_genuine) is not is_genuine
+
+
+def test_T5_next_epoch_skips_a_silent_member_at_its_new_index_but_no_late_voter_or_newcomer() -> None:
+    previous = run_views(make_tracker(), 0, 1)
+    previous.record_unverified(2, sign_vote(2, NOTARIZE, 4, ROOT.digest))
+    own, leaving, late, silent = COMMITTEE.validators
+    newcomer = replace(leaving, public_key=bytes(32))
+    activity = make_tracker(Committee(1, (own, silent, newcomer, late), COMMITTEE.seed))
+    activity.continue_from(previous, lambda *_: True)
+    activity.on_view_entered(leader=1, now_ms=10_000)
+    assert [leader for leader in range(4) if activity.should_skip(leader, lambda *_: True)] == [1]
 
 
 def test_T5_view_of_an_inactive_leader_is_nullified_immediately() -> None:
@@ -131,18 +149,18 @@ def test_T5_view_of_an_inactive_leader_is_nullified_immediately() -> None:
     silent = leader_of(6)
     others = [index for index in range(4) if index != silent]
     for view in range(1, 6):
-        node.core.on_certificate(certify(NULLIFY, view, signers=others), at(5))
+        node.core.on_certificate(certify(NULLIFY, view, signers=others), at(200 * view))
     node.drain()
     due_ms = node.core.get_timer()
-    node.core.on_timer(at(5))
-    assert (due_ms, [(kind, view) for kind, view, _ in node.drain_votes()]) == (5, [(NULLIFY, 6)])
+    node.core.on_timer(at(1_000))
+    assert (due_ms, [(kind, view) for kind, view, _ in node.drain_votes()]) == (1_000, [(NULLIFY, 6)])
     assert node.core.counters.leaders_skipped == 1
 
 
 def test_T5_skipped_views_do_not_count_towards_inactivity() -> None:
     node = ConsensusHarness(find_non_leader(901))
     others = [index for index in range(4) if index != leader_of(901)]
-    node.core.on_certificate(certify(NULLIFY, 900, signers=others), at(5))
+    node.core.on_certificate(certify(NULLIFY, 900, signers=others), at(1_000))
     node.drain()
-    node.core.on_timer(at(5))
+    node.core.on_timer(at(1_000))
     assert node.drain_votes() == []

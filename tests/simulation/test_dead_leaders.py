@@ -1,0 +1,90 @@
+"""A large committee skips its dead leaders at once, but waits for those that are distant or lack a link (T5)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import pairwise, product
+
+from sequencer.ordering.consensus.timeouts import PROPOSAL_TIMEOUT_FACTOR
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.fault_free import GENESIS_TIME_MS, FaultFreeNetwork
+from sequencer.testing.simulation.latency import get_delay_us
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
+
+PROPOSAL_TIMEOUT_MS = PROPOSAL_TIMEOUT_FACTOR * Parameters().view_timeout_base_ms
+
+
+class Chain(Observer):
+    """A running network, and the blocks that its first validator has executed."""
+
+    def __init__(self, size: int, parameters: Parameters, get_delay: Callable[[int, int], int]) -> None:
+        self.headers: list[BlockHeader] = []
+        self.scheduler = Scheduler()
+        self.network = FaultFreeNetwork(self.scheduler, size, parameters, self)
+        self.network.start(lambda source, target, message: get_delay(source, target))
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        if node.index == 0:
+            self.headers.append(block.header)
+
+    def crash_last(self, count: int) -> None:
+        for node in self.network.nodes[-count:]:
+            node.crash()
+
+    def count_timeouts(self, *, after_ms: int = 0) -> int:
+        """Return the number of skipped views between blocks that are at least a proposal timeout apart."""
+        return sum(
+            header.view - header.parent_view - 1
+            for parent, header in pairwise(self.headers)
+            if parent.time_ms >= GENESIS_TIME_MS + after_ms and header.time_ms - parent.time_ms >= PROPOSAL_TIMEOUT_MS
+        )
+
+    def count_skipped_views(self) -> int:
+        return sum(header.view - header.parent_view - 1 for header in self.headers)
+
+
+def test_T5_at_most_one_view_times_out_when_7_of_31_validators_die() -> None:
+    chain = Chain(31, Parameters(), get_delay_us)
+    for sequence in range(50):
+        chain.scheduler.call_at(SECOND // 2 + sequence * SECOND // 5, chain.network._submit, 0, sequence)
+    chain.scheduler.run_until(SECOND)
+    chain.crash_last(7)
+    chain.scheduler.run_until(10 * SECOND)
+    assert chain.count_timeouts() <= 1
+    assert chain.count_skipped_views() >= 7
+
+
+def test_T5_dead_validators_cause_no_timeout_in_later_epochs() -> None:
+    chain = Chain(10, Parameters(epoch_ms=2_000, idle_ms=200), lambda source, target: 10 * MILLISECOND)
+    chain.scheduler.run_until(SECOND)
+    chain.crash_last(3)
+    chain.scheduler.run_until(16 * SECOND)
+    assert chain.headers[-1].epoch >= 5
+    assert chain.count_timeouts(after_ms=6_000) == 0
+
+
+def test_T5_F8_leader_with_a_single_link_and_late_votes_is_not_skipped() -> None:
+    def get_delay(source: int, target: int) -> int:
+        return (50 if 9 in (source, target) else 10) * MILLISECOND
+
+    chain = Chain(10, Parameters(epoch_ms=4_000, idle_ms=200), get_delay)
+    chain.scheduler.run_until(SECOND)
+    chain.network._network.partition(list(product(range(8), [9])))
+    chain.scheduler.run_until(8 * SECOND)  # The validators must first notice and report the missing links.
+    chain.headers.clear()
+    chain.scheduler.run_until(16 * SECOND)
+    assert len(chain.headers) > 20
+    assert chain.count_skipped_views() == 0
+
+
+def test_T5_distant_leader_is_not_skipped_when_a_nearby_quorum_passes_many_views() -> None:
+    def get_delay(source: int, target: int) -> int:
+        return (300 if 9 in (source, target) else 1) * MILLISECOND
+
+    chain = Chain(10, Parameters(idle_ms=50), get_delay)
+    chain.scheduler.run_until(4 * SECOND)
+    assert len(chain.headers) > 20
+    assert chain.count_skipped_views() == 0
