@@ -79,17 +79,17 @@ class BlockReader:
         index_path: Path,
         epoch_changes: EpochChangeStore,
         claims: ClaimReader,
-        update_index: Callable[[], None],
+        query_index: Callable[[str, Sequence[int | bytes]], list[tuple[Any, ...]]],
         is_consistent: Callable[[ExecutedBlock], bool],
         genesis_starts: Sequence[GenesisStart] = (),
     ) -> None:
-        """Open the files. Queries first call `update_index`, so that they see every completed write."""
+        """Open the files. Queries go through `query_index`, so that they see every completed write."""
         self.counters: Counter[str] = Counter(records_invalid=0)
         self.epoch_changes = epoch_changes
         self.claims = claims
         self.genesis_starts = genesis_starts
         """Where each known genesis took over, oldest first. It is empty if the network was never continued."""
-        self._update_index = update_index
+        self._query_index = query_index
         self._is_consistent = is_consistent
         self._verified: dict[int, tuple[Height, int]] = {}
         """A direct-mapped cache with the height and hash of execution results that passed `is_consistent`."""
@@ -360,10 +360,12 @@ class BlockReader:
     def get_oldest_executed_height(self) -> Height | None:
         """Return the lowest height with an execution result, or None if there is none.
 
-        Once one is indexed, this never waits for indexing.
+        Once the index has committed one, this never waits for indexing.
         """
         query = "SELECT height FROM executed WHERE height > ? ORDER BY height LIMIT 1"
-        rows = self._query_indexed(query, 0) or self._query(query, 0)
+        with self._lock, wrap_sqlite_errors("read"):
+            committed = self._db.execute(query, (0,)).fetchall()
+        rows = committed or self._query(query, 0)
         return rows[0][0] if rows else None
 
     def get_block_heights(self, above: Height = 0, max_height: Height = MAX_SQLITE_INTEGER) -> tuple[Height, Height]:
@@ -404,14 +406,9 @@ class BlockReader:
         return self._read(FrameLocation(*rows[0])) if rows else None
 
     def _query(self, query: str, *keys: int | bytes) -> list[tuple[Any, ...]]:
-        self._update_index()
-        return self._query_indexed(query, *keys)
-
-    def _query_indexed(self, query: str, *keys: int | bytes) -> list[tuple[Any, ...]]:
         """Run a query. Integer parameters are clamped, because a peer's u64 can overflow SQLite's i64."""
         parameters = [min(key, MAX_SQLITE_INTEGER) if isinstance(key, int) else key for key in keys]
-        with self._lock, wrap_sqlite_errors("read"):
-            return self._db.execute(query, parameters).fetchall()
+        return self._query_index(query, parameters)
 
     def _read(self, location: FrameLocation) -> Frame | None:
         with self._lock:

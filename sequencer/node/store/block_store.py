@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import groupby
 from pathlib import Path
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from sequencer.node.limits import get_limit
 from sequencer.node.store.disk import Disk, remove_file
@@ -103,6 +103,8 @@ class BlockStore:
         self._has_failed = False
         self._has_unsynced_frames = False
         self._queue: deque[_Entry] = deque()
+        self._uncommitted_entries = 0
+        """How many of the first entries of the queue are in the index's open transaction."""
         self._appended_bytes = 0
         self._indexed_bytes = 0
         self._unordered: dict[Digest, BatchSlot] = {}
@@ -186,7 +188,8 @@ class BlockStore:
                 for frame in frames
                 if (value := self._decode_frame(frame)) is not None
             )
-            self._index_entries(entries, FrameLocation(number, valid_bytes, 0))
+            with self._index.transaction():
+                self._index_entries(entries, FrameLocation(number, valid_bytes, 0))
 
     def _keep_unreadable(self, number: int) -> None:
         self.counters["files_unreadable"] += 1
@@ -209,18 +212,38 @@ class BlockStore:
             return None
 
     def update_index(self) -> None:
-        """Index all frames whose write has completed."""
+        """Index all frames whose write has completed, and commit the index."""
         if not self._queue:
             return
         with self._index_lock:
-            for number, group in groupby(self._queue.copy(), lambda entry: entry[1].file):
+            self._index_queue(commit=True)
+            # Entries leave the queue only now, so that they are indexed again if the transaction fails.
+            committed = [self._queue.popleft() for _ in range(self._uncommitted_entries)]
+            self._uncommitted_entries = 0
+            self._indexed_bytes += _count_held_bytes(committed)
+
+    def query_index(self, statement: str, parameters: Sequence[int | bytes]) -> list[tuple[Any, ...]]:
+        """Index all frames whose write has completed, and return the rows that a statement selects.
+
+        This does not commit, because even the commit of one block writes a page of nearly every table to the disk.
+        """
+        with self._index_lock:
+            self._index_queue(commit=False)
+            return self._index.query(statement, parameters)
+
+    def _index_queue(self, *, commit: bool) -> None:
+        """Add the queued entries that the index's open transaction lacks. The caller holds the index lock."""
+        if not self._index.has_uncommitted_changes:
+            self._uncommitted_entries = 0
+        if len(self._queue) == self._uncommitted_entries and not commit:
+            return
+        missing = list(self._queue.copy())[self._uncommitted_entries :]
+        with self._index.transaction(commit=commit):
+            for number, group in groupby(missing, lambda entry: entry[1].file):
                 entries = list(group)
                 last = entries[-1][1]
                 self._index_entries(entries, FrameLocation(number, last.offset + last.length, 0))
-                # Entries leave the queue only now, so an empty queue proves that the index is complete.
-                for _ in entries:
-                    self._queue.popleft()
-                self._indexed_bytes += _count_held_bytes(entries)
+        self._uncommitted_entries += len(missing)
 
     @contextmanager
     def lock_index(self) -> Iterator[BlockIndex]:
@@ -237,8 +260,7 @@ class BlockStore:
             yield self._index
 
     def _index_entries(self, entries: Iterable[_Entry], end: FrameLocation) -> None:
-        with self._index.transaction():
-            self._index.set_indexed_end(end, max((self._index_value(*entry) for entry in entries), default=0))
+        self._index.set_indexed_end(end, max((self._index_value(*entry) for entry in entries), default=0))
 
     def _index_value(self, value: _IndexedValue, location: FrameLocation) -> Height:
         """Index one value and return its height, or 0 for a batch."""

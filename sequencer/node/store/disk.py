@@ -182,9 +182,18 @@ class AppendFile:
         with wrap_os_errors("write", self.path):
             write_all(self._descriptor, data)
             if self._is_padded and end > self._padded_size and len(data) <= MAX_PADDED_WRITE_BYTES:
-                write_all(self._descriptor, bytes(self._disk.padding_bytes))
+                self._write_padding(end)
                 self._padded_size = os.lseek(self._descriptor, end, os.SEEK_SET) + self._disk.padding_bytes
         self.size = end
+
+    def _write_padding(self, offset: int) -> None:
+        size = self._disk.padding_bytes
+        if sys.platform == "linux":
+            # Linux would cache the zeros as one large folio, all of which each later append would mark as dirty.
+            # Reading ahead caches single pages instead. Writing page by page would compete for the GIL after each.
+            os.ftruncate(self._descriptor, offset + size)
+            os.posix_fadvise(self._descriptor, offset, size, os.POSIX_FADV_WILLNEED)
+        write_all(self._descriptor, bytes(size))
 
     def sync(self) -> None:
         """Make all appended data durable."""

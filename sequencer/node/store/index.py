@@ -11,10 +11,10 @@ whose frame is corrupt or not yet indexed.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from sequencer.node.store import evm_index, index_checksum, transaction_index
 from sequencer.node.store.encoding import ContinuationRecord, StoredBlock, VoteLogPosition
@@ -169,13 +169,34 @@ class BlockIndex:
         self._verified_version = version
 
     @contextmanager
-    def transaction(self) -> Iterator[None]:
-        """Apply the enclosed changes atomically. Every change needs a transaction, which updates the checksum."""
-        with wrap_sqlite_errors("write"), self._db:
-            self._db.execute("BEGIN IMMEDIATE")
-            yield
-            if self._is_protected:
-                index_checksum.update_checksum(self._db)
+    def transaction(self, *, commit: bool = True) -> Iterator[None]:
+        """Apply the enclosed changes atomically. Every change needs a transaction, which updates the checksum.
+
+        Without `commit`, only this connection sees the changes, and they succeed or fail with the next transaction.
+        """
+        with wrap_sqlite_errors("write"):
+            try:
+                if not self._db.in_transaction:
+                    self._db.execute("BEGIN IMMEDIATE")
+                yield
+                if self._is_protected:
+                    index_checksum.update_checksum(self._db)
+                if commit:
+                    self._db.commit()
+            except BaseException:
+                self._db.rollback()
+                raise
+
+    @property
+    def has_uncommitted_changes(self) -> bool:
+        """Whether a transaction is still open."""
+        with wrap_sqlite_errors("read"):
+            return self._db.in_transaction
+
+    def query(self, statement: str, parameters: Sequence[int | bytes]) -> list[tuple[Any, ...]]:
+        """Return the rows that a statement selects, including uncommitted ones."""
+        with wrap_sqlite_errors("read"):
+            return self._db.execute(statement, parameters).fetchall()
 
     def set_indexed_end(self, end: FrameLocation, top_height: Height) -> None:
         """Record that all frames before `end` are indexed and that their file reaches `top_height`."""

@@ -222,7 +222,7 @@ class NodeStore:
                 index_path=self._blocks.index_path,
                 epoch_changes=self._epoch_changes,
                 claims=self._claims,
-                update_index=self._blocks.update_index,
+                query_index=self._blocks.query_index,
                 is_consistent=is_consistent,
                 genesis_starts=() if lineage is None else lineage.starts,
             )

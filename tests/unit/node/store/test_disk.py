@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import fcntl
+import resource
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from sequencer.node.store.disk import Disk
+from sequencer.node.store.disk import AppendFile, Disk
 
 MACOS_FULL_FSYNC = 51
 
@@ -18,3 +20,16 @@ def test_D2_file_and_directory_are_fully_synced_on_macos(tmp_path: Path, monkeyp
     monkeypatch.setattr(fcntl, "fcntl", lambda descriptor, command: commands.append(command))
     Disk().replace(tmp_path / "file", b"data")
     assert commands == [MACOS_FULL_FSYNC] * 2
+
+
+def test_synced_append_to_a_padded_file_does_not_dirty_all_of_the_padding(tmp_path: Path) -> None:
+    appends = 100
+    with closing(AppendFile(tmp_path / "log", Disk(), is_padded=True)) as file:
+        file.write(bytes(100))
+        file.sync()
+        before = resource.getrusage(resource.RUSAGE_SELF).ru_oublock
+        for _ in range(appends):
+            file.write(bytes(1_000))
+            file.sync()
+        sectors = resource.getrusage(resource.RUSAGE_SELF).ru_oublock - before
+    assert 512 * sectors <= 6 * appends * resource.getpagesize()

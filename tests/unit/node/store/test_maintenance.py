@@ -9,11 +9,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from sequencer.node.store import block_store, transaction_index
 from sequencer.node.store.node_store import NodeStore
+from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import (
     PersistBatch,
     PersistBlock,
@@ -92,6 +94,7 @@ def test_lookup_spans_runs_and_pruning_deletes_old_runs(tmp_path: Path, monkeypa
     for number, status in enumerate((Status.INADMISSIBLE, Status.ABORT, Status.INADMISSIBLE), 1):
         add_block(store, chain, make_result(0, status), make_result(number, index=1))
     assert store.reader.get_transaction(bytes(32)) == (2, make_result(0, Status.ABORT), 2)
+    store._blocks.update_index()
     assert count_rows(store, "runs") == 3
     store.maintain()
     assert (count_rows(store, "runs"), count_rows(store, "transactions")) == (1, 2)
@@ -163,3 +166,32 @@ def test_unordered_batches_are_not_copied_repeatedly_while_the_chain_is_stalled(
     store.maintain()
     assert (store.get_statistics().sync_count, len(store.reader.get_unordered_batches())) == (syncs, 4)
     store.close()
+
+
+def test_queries_see_new_blocks_without_writing_the_index(tmp_path: Path) -> None:
+    chain = ChainBuilder()
+    with closing(open_store(make_home(tmp_path))) as store:
+        log = store.home / "index.sqlite-wal"
+        before = log.stat().st_size
+        for height in range(1, 21):
+            add_block(store, chain)
+            assert store.reader.get_block(height) == chain.blocks[-1]
+        assert log.stat().st_size == before
+        store.maintain()
+        assert count_rows(store, "blocks") == 20
+
+
+def test_uncommitted_rows_are_indexed_again_after_a_failed_transaction(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    chain = ChainBuilder()
+    with closing(open_store(make_home(tmp_path))) as store:
+        add_block(store, chain)
+        assert store.reader.get_block_heights() == (1, 1)
+        add_block(store, chain)
+        with monkeypatch.context() as patch:
+            patch.setattr(transaction_index, "put_transactions", Mock(side_effect=sqlite3.OperationalError))
+            with pytest.raises(StoreError):
+                store.reader.get_block_heights()
+        store.maintain()
+        assert count_rows(store, "blocks") == 2
