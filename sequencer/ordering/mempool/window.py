@@ -8,7 +8,7 @@ For example, a base latency of 200 ms gives a target of 700 ms. If transactions 
 ideal limit is 200. The window moves halfway there and adds the square root of 400, so its new limit is 320.
 
 One payer may fill an idle window. Payers below an equal share may then overdraw it by half, which holds back the
-larger ones until the shares have evened out.
+larger ones until the shares have evened out. Small items have a reserve, so that large ones cannot shut them out.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ BYTES_PER_WEIGHT = 4_096
 """Carrying this many bytes costs a validator about as much as one small transaction."""
 MIN_LIMIT = 32
 INITIAL_LIMIT = 256
+SMALL_RESERVE = 512
+"""The further weight that small items can use while large ones fill the window."""
 UPLOAD_RESERVE = 1_024
 """The further weight that only uploads can use, so that cheap transactions cannot shut out a challenge. Keeping it full
 raises the price of uploads, which stops the challenge windows (W11)."""
@@ -42,6 +44,11 @@ Charge: TypeAlias = tuple[Address, int]
 def compute_weight(item: bytes) -> int:
     """Return how much of the window an encoded item occupies."""
     return 1 + min(len(item), MAX_ITEM_BYTES) // BYTES_PER_WEIGHT  # An oversize item is rejected unread.
+
+
+def is_small(item: bytes) -> bool:
+    """Return whether an encoded item has the lowest weight."""
+    return len(item) < BYTES_PER_WEIGHT
 
 
 class PayerTotals:
@@ -82,6 +89,7 @@ class AdmissionWindow:
         """The weight of the unexecuted transactions, other than those parked behind a sequence gap."""
         self._uncertified: deque[BlockShare] = deque()
         self._usage = PayerTotals()
+        self._small_items = 0
         self._highest_limit = limit
         self._latency_ms = 0
         self._round_started_ms = 0
@@ -107,7 +115,7 @@ class AdmissionWindow:
         return sum(weight for share in self._uncertified for _, weight in share.charges)
 
     def admits(self, payer: Address, item: bytes = b"") -> bool:
-        """Return whether another item of this payer fits. Its encoding shows whether it is an upload."""
+        """Return whether another item of this payer fits. Its encoding shows whether it is small or an upload."""
         used = self._usage.total
         by_payer = self._usage.by_payer
         limit = self.limit.value
@@ -116,14 +124,19 @@ class AdmissionWindow:
         overdrawn_limit = limit * 3 // 2
         if used < overdrawn_limit and by_payer.get(payer, 0) < limit // len(by_payer):
             return True
-        return used < overdrawn_limit + UPLOAD_RESERVE and self.checking < overdrawn_limit and peek_is_upload(item)
+        if self.checking >= overdrawn_limit:
+            return False
+        small_limit = overdrawn_limit + SMALL_RESERVE
+        if item and is_small(item) and self._small_items < limit and used < small_limit:
+            return True
+        return used < small_limit + UPLOAD_RESERVE and peek_is_upload(item)
 
     def try_reserve(self, payer: Address, weight: int, item: bytes = b"") -> bool:
         """Reserve capacity for checking an item, and return whether it fits. If so, call `release` after the checks."""
         is_admitted = self.admits(payer, item)
         if is_admitted:
             self.checking += weight
-            self._usage.add(payer, weight)
+            self._add_usage(payer, weight)
         self._round_peak = max(self._round_peak, self._usage.total)
         return is_admitted
 
@@ -131,26 +144,44 @@ class AdmissionWindow:
         """Free the room in the admission window that was reserved for items."""
         for payer, weight in charges:
             self.checking -= weight
-            self._usage.add(payer, -weight)
+            self._add_usage(payer, -weight)
 
     def add_backlog(self, payer: Address, weight: int) -> None:
         """Count an admitted transaction, or stop counting it if `weight` is negative."""
         self.backlog += weight
-        self._usage.add(payer, weight)
+        self._add_usage(payer, weight)
 
     def on_executed(self, share: BlockShare) -> None:
         """Keep counting executed transactions until their block is certified."""
         self._uncertified.append(share)
         for payer, weight in share.charges:
-            self._usage.add(payer, weight)
+            self._add_usage(payer, weight)
 
     def on_certified(self, height: Height, now_ms: int) -> None:
         """Free the capacity of the executed blocks up to `height`, and adapt the limit to their latency."""
         while self._uncertified and self._uncertified[0].height <= height:
             share = self._uncertified.popleft()
+            entered_ms = self._select_samples(share)
             for payer, weight in share.charges:
-                self._usage.add(payer, -weight)
-            self._adapt(share.entered_ms, share.finalized_ms, now_ms)
+                self._add_usage(payer, -weight)
+            if entered_ms:
+                self._adapt(entered_ms, share.finalized_ms, now_ms)
+
+    def _select_samples(self, share: BlockShare) -> Sequence[int]:
+        """Return the arrival times of the transactions whose latency shows how long the backlog queues.
+
+        Small items overtake large ones in gossip, so they say nothing about a window that large ones mostly fill.
+        """
+        if 2 * self._small_items >= self.used:
+            return share.entered_ms
+        samples = zip(share.charges, share.entered_ms, strict=True)
+        return [entered_ms for (_, weight), entered_ms in samples if weight > 1]
+
+    def _add_usage(self, payer: Address, weight: int) -> None:
+        """Count one item, or stop counting it if `weight` is negative."""
+        self._usage.add(payer, weight)
+        if abs(weight) == 1:
+            self._small_items += weight
 
     def _adapt(self, entered_ms: Sequence[int], finalized_ms: int, now_ms: int) -> None:
         """Change the limit once per round, which ends with a transaction admitted under the current limit."""

@@ -11,7 +11,7 @@ from sequencer.execution.security.retention import compute_watcher_retention_ms
 from sequencer.execution.security.uploads import UPLOAD_MS
 from sequencer.node.rpc.methods.security import describe_window_clock
 from sequencer.ordering.mempool.screening import ItemScreen
-from sequencer.ordering.mempool.window import UPLOAD_RESERVE, AdmissionWindow
+from sequencer.ordering.mempool.window import SMALL_RESERVE, UPLOAD_RESERVE, AdmissionWindow
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import ANY_PRICE, Leg
@@ -264,5 +264,5 @@ def test_O6_backlog_of_many_payers_leaves_room_for_a_challenge() -> None:
     (part,) = net.poll_watcher()
     assert screen.is_wanted(part, window)
     assert screen.reserve([part], window).items == [part]
-    window.add_backlog(net.attacker.public_key, UPLOAD_RESERVE)
+    window.add_backlog(net.attacker.public_key, SMALL_RESERVE + UPLOAD_RESERVE)
     assert not screen.is_wanted(part, window)

@@ -24,6 +24,8 @@ from sequencer.node.peers.verdict_gossip import VerdictGossip
 from sequencer.protocol.codec import encode
 from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.bundle import Bundle, Leg
+from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -102,7 +104,7 @@ async def test_large_items_are_split_across_messages_without_loss(autojump_clock
 
 async def test_items_that_exceed_the_queue_or_a_message_are_dropped() -> None:
     gossip = GossipBatcher(Sink())
-    gossip.publish([bytes(10_000)] * 200)
+    gossip.publish([number.to_bytes(10_000, "big") for number in range(200)])
     gossip.publish([bytes(MAX_GOSSIP_BYTES)])
     kept = MAX_WAITING_BYTES // 10_005
     assert gossip.counters["gossip_items_dropped"] == 200 - kept + 1
@@ -223,9 +225,71 @@ async def test_sustained_large_messages_stay_within_the_rate_that_receivers_acce
     gossip = GossipBatcher(sink, "verdicts")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(drain, gossip)
-        for _ in range(20):
-            gossip.publish([bytes(60_000)] * 16)
+        for second in range(20):
+            gossip.publish([bytes([second, number]) * 30_000 for number in range(16)])
             await trio.sleep(1)
     limiter = GossipLimiter()
     assert len(sink.published) > 100
     assert all(limiter.admit("origin", len(data), time) for data, time in zip(sink.published, sink.times, strict=True))
+
+
+def make_item(*, nonce_key: int, sequence: int, size: int) -> bytes:
+    """Return a bundle with `size` bytes of data and no valid signature."""
+    payer = bytes(32)
+    bundle = Bundle(
+        network_id=bytes(32),
+        payer=payer,
+        nonce_key=nonce_key,
+        sequence=sequence,
+        valid_from=0,
+        valid_until=1,
+        decide_within=0,
+        deps=(),
+        legs=(Leg(1, payer, (), (), None, (bytes(size),)),),
+    )
+    return SignedBundle(bundle, (bytes(64),)).item_bytes
+
+
+def list_entries(sink: Sink) -> list[bytes]:
+    return [entry for data in sink.published for entry in decode_gossip_message(data).entries]
+
+
+async def test_small_bundle_overtakes_a_full_queue_of_large_ones_unless_it_shares_their_nonce_key(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    sink = Sink()
+    gossip = GossipBatcher(sink)
+    large = [make_item(nonce_key=0, sequence=sequence, size=65_200) for sequence in range(16)]
+    successor = make_item(nonce_key=0, sequence=16, size=3_000)
+    independent = make_item(nonce_key=1, sequence=0, size=3_000)
+    gossip.publish([*large, successor, independent])
+    await drain(gossip)
+    assert list_entries(sink) == [large[0], independent, *large[1:], successor]
+    assert sink.times[1] == sink.times[0]
+
+
+async def test_flood_of_small_bundles_neither_starves_large_ones_nor_exceeds_the_rate_of_receivers(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    sink = Sink()
+    gossip = GossipBatcher(sink)
+    large = [make_item(nonce_key=0, sequence=sequence, size=60_000) for sequence in range(8)]
+    gossip.publish(large)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(gossip.run)
+        for step in range(300):
+            gossip.publish([make_item(nonce_key=key, sequence=step, size=3_500) for key in range(1, 16)])
+            await trio.sleep(0.05)
+        nursery.cancel_scope.cancel()
+    assert set(large) <= set(list_entries(sink))
+    limiter = GossipLimiter()
+    assert all(limiter.admit("origin", len(data), time) for data, time in zip(sink.published, sink.times, strict=True))
+
+
+async def test_retransmission_of_a_queued_entry_is_not_sent_twice(autojump_clock: trio.testing.MockClock) -> None:
+    sink = Sink()
+    gossip = GossipBatcher(sink)
+    gossip.publish([b"item"])
+    gossip.publish([b"item"])
+    await drain(gossip)
+    assert list_entries(sink) == [b"item"]
