@@ -130,7 +130,8 @@ def test_H7_leaving_validator_decrypts_a_closing_block_that_is_final_through_a_s
     while cluster.replicas[1].committee.epoch < 2:
         assert cluster.now_ms < 60_000
         cluster.submit(1, *(encrypt(count, payer, genesis) for payer in range(2)))
-        cluster.run(cluster.now_ms + 20 * (1 + 9 * (count > 40)))
+        # The steps are shorter than the end of an epoch, so that some bundles are left for the next committee.
+        cluster.run(cluster.now_ms + (5 if count < 160 else 200))
         count += 1
     run_to_epoch(cluster, 3)
     last = next(block for block in cluster.disks[0].blocks if block.header.is_closing and block.header.epoch == 1)
