@@ -20,6 +20,8 @@ class RpcMetrics:
         )
         self.errors = counter("errors", "JSON-RPC error responses.", "code")
         self.rejected = counter("rejected", "Rejected HTTP requests.", "status")
+        for status in (429, 503):  # An alert needs these series from the start.
+            self.rejected.labels(status)
         self.streams = Gauge("sequencer_rpc_streams", "Open event streams.", registry=registry)
         self.connections = Gauge("sequencer_rpc_connections", "Open HTTP connections.", registry=registry)
         self.connections_dropped = counter("connections_dropped", "Connections closed at the limit.")
