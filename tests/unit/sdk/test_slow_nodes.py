@@ -26,7 +26,7 @@ URLS = ["http://127.0.0.1:1", "http://127.0.0.1:2"]
 
 
 @pytest.fixture
-def calls(monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock) -> Counter[str]:
+async def calls(monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock) -> Counter[str]:
     """Count the calls to nodes that refuse submissions, hold no call for a receipt, and take 9 s for other reads."""
     counts = Counter[str]()
     node = InMemoryBackend()
