@@ -737,7 +737,7 @@ class Client(RpcCaller):
             encrypt: Hide the bundle from all nodes until its position is final.
             escape: Commit a bundle on one secured rollup without its executors. It is void if it cannot run (W3).
             plain: Send independent transactions to a client rollup. The bundle commits even if they fail (A58).
-            seconds: How long to wait for the outcome, and before that for nodes that are restarting.
+            seconds: How long to wait for the outcome, and before that for nodes that are restarting or busy.
 
         Raises:
             LocalError: The client has no genesis, or a signer is missing.

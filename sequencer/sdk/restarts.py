@@ -1,4 +1,4 @@
-"""Let the calls that belong to one transaction wait while all nodes restart, as they do in an upgrade."""
+"""Let the calls that belong to one transaction wait while all nodes restart, as in an upgrade, or are busy."""
 
 from __future__ import annotations
 

@@ -14,7 +14,6 @@ from sequencer.node.runtime.recent_blocks import MAX_LEAVES, count_leaves
 from sequencer.node.store.block_reader import TransactionRow
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.ethereum.block import EvmBlock
-from sequencer.protocol.items.outcome import ItemResult
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 
@@ -68,8 +67,7 @@ class RecentOutcomes:
         if item_id not in self._decisions:
             return None
         height, decision = self._decisions[item_id]
-        result = ItemResult(decision.ordered_index, item_id, decision.status, decision.reason, decision.fee)
-        return TransactionRow(decision.ordered_height, result, height)
+        return TransactionRow.from_decision(decision, height)
 
     def get_executed(self, height: Height) -> ExecutedBlock | None:
         """Return a cached block with only the fields that a receipt needs, or None."""

@@ -44,7 +44,7 @@ from sequencer.protocol.ethereum.cross_chain import FIRST_WRITE_GAS
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.block_layout import list_block_items
-from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.results.executed import Decision, ExecutedBlock
 
 MAX_SQLITE_INTEGER = 2**63 - 1
 MAX_VERIFIED_EXECUTIONS = 1_024
@@ -68,6 +68,12 @@ class TransactionRow(NamedTuple):
     result: ItemResult
     decided_height: Height | None
     """The height that decided the item, or None while it is pending."""
+
+    @classmethod
+    def from_decision(cls, decision: Decision, decided_height: Height) -> TransactionRow:
+        """Return the row of an item that the block at `decided_height` has decided."""
+        result = ItemResult(decision.ordered_index, decision.item_id, decision.status, decision.reason, decision.fee)
+        return cls(decision.ordered_height, result, decided_height)
 
 
 class BlockReader:
@@ -249,8 +255,7 @@ class BlockReader:
                 return TransactionRow(height, result, None if result.status is Status.PENDING else height)
         for decision in execution.decode_decisions():
             if decision.item_id == item_id:
-                result = ItemResult(decision.ordered_index, item_id, decision.status, decision.reason, decision.fee)
-                return TransactionRow(decision.ordered_height, result, height)
+                return TransactionRow.from_decision(decision, height)
         return None
 
     def find_evm_block(self, rollup: RollupId, digest: Digest, may_be_discarded: bool = False) -> EvmBlock | None:

@@ -174,18 +174,16 @@ class BlockIndex:
 
         Without `commit`, only this connection sees the changes, and they succeed or fail with the next transaction.
         """
-        with wrap_sqlite_errors("write"):
-            try:
-                if not self._db.in_transaction:
-                    self._db.execute("BEGIN IMMEDIATE")
-                yield
-                if self._is_protected:
-                    index_checksum.update_checksum(self._db)
-                if commit:
-                    self._db.commit()
-            except BaseException:
-                self._db.rollback()
-                raise
+        with wrap_sqlite_errors("write"), ExitStack() as on_failure:
+            on_failure.callback(self._db.rollback)
+            if not self._db.in_transaction:
+                self._db.execute("BEGIN IMMEDIATE")
+            yield
+            if self._is_protected:
+                index_checksum.update_checksum(self._db)
+            if commit:
+                self._db.commit()
+            on_failure.pop_all()
 
     @property
     def has_uncommitted_changes(self) -> bool:
