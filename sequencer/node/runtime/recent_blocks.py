@@ -1,4 +1,4 @@
-"""An in-memory copy of the newest stored blocks and certificates, so that up-to-date clients cause no disk reads."""
+"""An in-memory copy of the newest stored blocks, so that up-to-date clients cause no disk reads."""
 
 from __future__ import annotations
 
@@ -31,11 +31,10 @@ class BlockRecord:
 
 
 class RecentBlocks:
-    """Caches the newest blocks and certificates for the RPC backend. They must be added in ascending order."""
+    """Caches the newest blocks for the RPC backend. They must be added in ascending order."""
 
     def __init__(self) -> None:
         self._blocks: OrderedDict[Height, ExecutedBlock] = OrderedDict()
-        self._certificates: OrderedDict[Height, CommitmentCertificate] = OrderedDict()
         self._leaves = 0
 
     def __contains__(self, height: Height) -> bool:
@@ -47,14 +46,9 @@ class RecentBlocks:
         while len(self._blocks) > MAX_BLOCKS or self._leaves > get_limit("recent_leaves", MAX_LEAVES):
             self._leaves -= count_leaves(self._blocks.popitem(last=False)[1])
 
-    def add_certificate(self, certificate: CommitmentCertificate) -> None:
-        self._certificates[certificate.height] = certificate
-        if len(self._certificates) > MAX_BLOCKS:
-            self._certificates.popitem(last=False)
-
-    def get_record(self, height: Height) -> BlockRecord:
+    def get_block(self, height: Height) -> ExecutedBlock:
         """Return a block that is in the cache."""
-        return BlockRecord(self._blocks[height], self._certificates.get(height))
+        return self._blocks[height]
 
     def walk_evm_chain(self, rollup: RollupId, head: Digest) -> Iterator[EvmBlock]:
         """Yield the block with the hash `head` and some of its ancestors, and thus none that `evm_revert` discarded."""
@@ -67,21 +61,6 @@ class RecentBlocks:
                 transactions += len(block.transactions)
                 if transactions >= MAX_SEARCHED_TRANSACTIONS:
                     return
-
-    def get_newest_certificate(self, max_height: Height) -> CommitmentCertificate | None:
-        """Return the highest certificate in the cache up to a height, or None if there is none."""
-        return next((found for found in reversed(self._certificates.values()) if found.height <= max_height), None)
-
-    def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
-        """Return the lowest certificate at or above the height of a block in the cache, within its epoch.
-
-        Return None if the cache has no such certificate.
-        """
-        found = next((found for found in self._certificates.values() if found.height >= height), None)
-        block = self._blocks.get(height)
-        if found is not None and block is not None and found.epoch != block.header.epoch:
-            return None
-        return found
 
 
 def count_leaves(block: ExecutedBlock) -> int:
