@@ -8,7 +8,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import urlsplit, urlunsplit
 
 MAX_RESPONSE_BYTES = 64 << 20
 CALL_SECONDS = 3.0
@@ -34,11 +34,12 @@ def send(
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError("expected a URL such as http://127.0.0.1:8545")
         connect = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
+        target = urlunsplit(("", "", parts.path or "/", parts.query, ""))
         with closing(connect(parts.netloc, timeout=max_seconds)) as connection:
             connection.connect()
             with suppress(ConnectionError):  # A server may answer and close before it has read the body.
                 connection.request(
-                    method, parts.path or "/", body.encode(), {"content-type": "application/json", **(headers or {})}
+                    method, target, body.encode(), {"content-type": "application/json", **(headers or {})}
                 )
             with connection.getresponse() as response:
                 while chunk := response.read1(1 << 16):

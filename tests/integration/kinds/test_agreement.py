@@ -12,9 +12,11 @@ import pytest
 from scripts.compare_with_anvil import CLZ, Generator, apply
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode
+from sequencer.api.min_height import add_min_height
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.evm import Call
+from sequencer.testing import rpc
 from sequencer.testing.bench.hostile_programs import op
 from tests.integration.kinds.chains import KEY, RECIPIENT, SENDER, Chain, make_reader, poll, run_on_each
 from tests.integration.kinds.differences import AUTHORIZATIONS, DIFFERENCES, Difference, lacks_method, list_differences
@@ -79,7 +81,12 @@ def test_next_block_includes_a_bundle_as_soon_as_it_has_committed(chains: list[C
             for count in range(1, 6):
                 item = chain.sign_bundle(client, [call])
                 client.submit(item)
-                assert sequencer.wait_for_final(item.id).reason == ""
+                outcome = sequencer.wait_for_final(item.id)
+                assert outcome.reason == ""
+                assert outcome.decided_height is not None
+                # The validator knows the outcome before the executor does. This call waits only for the executor's
+                # node, so geth has usually not imported the transaction when the following reads arrive.
+                rpc.call(add_min_height(chain.url, outcome.decided_height), "eth_baseFee")
                 assert chain.read_nonce() == item.transactions[0].nonce + 1
                 assert int.from_bytes(client.simulate([call]).legs[0].output) == count + 1
                 assert int(chain.call("eth_call", {"to": call.to}, "pending"), 16) == count + 1
