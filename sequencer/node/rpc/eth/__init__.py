@@ -11,7 +11,6 @@ queries      accounts, blocks, transactions and receipts
 fees         suggested and past fees
 submission   sends transactions and bundles, and reports on bundles
 receipts     explains a receipt, and waits for one
-waiting      holds a call until an outcome exists
 txpool       shows the pool
 logs         searches for logs
 filters      polled filters, and the cursors that subscriptions share with them

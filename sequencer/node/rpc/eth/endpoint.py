@@ -29,7 +29,7 @@ from sequencer.node.rpc.eth.filters import FilterTable
 from sequencer.node.rpc.eth.pool import Pool
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
-from sequencer.node.rpc.eth.waiting import HOLD_SHARE
+from sequencer.node.rpc.request_slots import HOLD_SHARE
 from sequencer.protocol.ethereum.hashing import keccak
 
 POOL_METHODS = (

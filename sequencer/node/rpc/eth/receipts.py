@@ -22,7 +22,7 @@ from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.node.rpc.eth.objects import Json
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
-from sequencer.node.rpc.eth.waiting import hold_call
+from sequencer.node.rpc.request_slots import limit_wait
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.waiting import WaitPacer
@@ -109,7 +109,7 @@ async def send_and_wait(
             if receipt is not None:
                 return receipt
         # A wait ends early if the node has dropped the transaction, which another node may still include.
-        with hold_call(deadline - trio.current_time()) as scope:
+        with limit_wait(deadline - trio.current_time()) as scope:
             await pacer.pause()
         if scope.cancelled_caught:
             problem = f"the transaction was added to the mempool but has no receipt after a wait of up to {seconds:g} s"

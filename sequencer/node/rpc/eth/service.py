@@ -43,10 +43,9 @@ from sequencer.node.rpc.eth.sources.geth import source as geth
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
 from sequencer.node.rpc.eth.upstream_history import forward_history
-from sequencer.node.rpc.eth.waiting import HOLD_SHARE, hold_call
 from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.node.rpc.min_height import use_min_height
-from sequencer.node.rpc.request_slots import add_needed_rollups
+from sequencer.node.rpc.request_slots import HOLD_SHARE, add_needed_rollups, limit_wait
 from sequencer.node.runtime.transaction_journal import OpenJournal
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
@@ -338,7 +337,7 @@ class EthereumService:
         hold_until = min(deadline, trio.current_time() + HOLD_SHARE * self._config.limits.max_request_seconds)
         report = await self._look_up_bundle(params, deadline)
         if params.wait_ms and report is not None and report["status"] is BundleStatus.PENDING:
-            with hold_call(hold_until - trio.current_time()) as scope:
+            with limit_wait(hold_until - trio.current_time()) as scope:
                 await self._wait_for_bundle(params, report)
             if not scope.cancelled_caught:
                 report = await self._look_up_bundle(params, deadline)
@@ -371,13 +370,13 @@ class EthereumService:
         await backend.wait_until_stored()
 
     async def _wait_for_embedded_receipt(self, source: LocalSource, params: api.HeldReceiptParams) -> Json | None:
-        with hold_call(params.wait_ms / 1_000):
+        with limit_wait(params.wait_ms / 1_000):
             await self._wait_until_decided(params.hash)
         return await source.get_receipt(params.hash)
 
     async def _report_to_relay(self, gateway: Gateway, params: api.HeldHashParams) -> api.BundleReport | None:
         if params.wait_ms:
-            with hold_call(params.wait_ms / 1_000):
+            with limit_wait(params.wait_ms / 1_000):
                 await gateway.wait_while_pending(params.hash)
                 await self._wait_until_decided(params.hash)
         return await self._find_wrapper(params.hash)

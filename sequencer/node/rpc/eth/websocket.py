@@ -24,8 +24,7 @@ from sequencer.node.rpc.dispatch import RpcDispatcher
 from sequencer.node.rpc.eth.endpoint import EthEndpoint
 from sequencer.node.rpc.eth.filters import BlockCursor, EventCursor, Filter, LogCursor, PendingCursor, make_filter_id
 from sequencer.node.rpc.eth.sources.interface import ChainSource
-from sequencer.node.rpc.eth.waiting import may_hold
-from sequencer.node.rpc.request_slots import Wait
+from sequencer.node.rpc.request_slots import Wait, try_hold_call
 from sequencer.protocol.errors import DecodeError
 
 MAX_SUBSCRIPTIONS = 128
@@ -103,7 +102,7 @@ class WebSocketSession:
 
         meter = CURRENT_METER.get()
         CURRENT_METER.set(meter and replace(meter))  # A meter names one method, and messages can overlap.
-        may_hold.set(partial(self._try_hold, message, jsonrpc.limits.max_body_bytes))
+        try_hold_call.set(partial(self._try_hold, message, jsonrpc.limits.max_body_bytes))
         try:
             if (response := await jsonrpc.respond(message.text, run_call)) is not None:
                 await self._socket.send(response)
