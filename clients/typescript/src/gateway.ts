@@ -22,6 +22,7 @@ export async function sendToGateway(poller: Poller, upgrades: UpgradeFollower, l
     try {
       if (needsSending) {
         sendError = await upgrades.submit(poller, "seq_sendRawBundle", [bundle]);
+        needsSending = sendError !== undefined;
         mayBeInFlight ||= sendError === undefined || mayHaveBeenProcessed(sendError);
       }
       // Another gateway may have sent the bundle, so only the report tells whether a refusal is final.

@@ -11,7 +11,10 @@ const OTHER_GENESIS = -32008;
 const MIN_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 2000;
 export const DROPPED_STATUSES = ["replaced", "expired", "evicted", "inadmissible"];
-const REQUEST_TIMEOUT_MS = 15_000;
+/** A call fails once its transfer is this far behind the minimum rate, so also after this much silence. */
+const STALL_MS = 15_000;
+const MIN_BYTES_PER_MS = 4;
+const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
 const STATUS_TIMEOUT_MS = 1000;
 const MAX_WAIT_MS = 9000;
 /** A browser has six connections to a host, so half of them stay free for other calls. */
@@ -20,12 +23,46 @@ const MAX_HELD_CALLS = 128;
 /** The number of calls that each host may be holding, for all clients of this program. */
 const heldCalls = new Map<string, number>();
 
-export async function post<T>(url: string, method: string, params: object, signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS)) {
+/** Sends a request and returns the text of the response, unless the transfer stalls or outlasts `timeoutMs`. */
+async function exchange(url: string, body: string, timeoutMs: number): Promise<string> {
+  const controller = new AbortController();
+  const deadline = performance.now() + timeoutMs;
+  // `fetch` does not report the progress of an upload, so the request gets its time in advance.
+  let stallsAt = performance.now() + STALL_MS + body.length / MIN_BYTES_PER_MS;
+  const abort = () => controller.abort(new DOMException("the call timed out", "TimeoutError"));
+  const startTimer = () => setTimeout(abort, Math.max(0, Math.min(stallsAt, deadline) - performance.now()));
+  let timer = startTimer();
+  try {
+    const headers = { "content-type": "application/json" };
+    const response = await fetch(url, { method: "POST", headers, body, signal: controller.signal });
+    if (!response.body) return await response.text();
+    const reader = response.body.getReader();
+    const decoder = new TextDecoder();
+    let text = "";
+    let size = 0;
+    for (;;) {
+      const { done, value: chunk } = await reader.read();
+      if (done) return text + decoder.decode();
+      size += chunk.length;
+      if (size > MAX_RESPONSE_BYTES) {
+        controller.abort();
+        throw new RangeError(`the response exceeds ${MAX_RESPONSE_BYTES} bytes`);
+      }
+      text += decoder.decode(chunk, { stream: true });
+      stallsAt = Math.min(stallsAt + chunk.length / MIN_BYTES_PER_MS, performance.now() + STALL_MS);
+      clearTimeout(timer);
+      timer = startTimer();
+    }
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+export async function post<T>(url: string, method: string, params: object, timeoutMs = Infinity) {
   const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
   let response: { result?: T; error?: { code: number; message: string; data?: unknown } } | null;
   try {
-    const headers = { "content-type": "application/json" };
-    response = await (await fetch(url, { method: "POST", headers, body, signal })).json();
+    response = JSON.parse(await exchange(url, body, timeoutMs));
   } catch (cause) {
     throw new TransportError(`${method} got no response from ${url}`, { cause });
   }
@@ -89,7 +126,7 @@ export class Poller {
   call<T>(method: string, params: object, genesisHash?: Hex): Promise<T> {
     const separator = this.url.includes("?") ? "&" : "?";
     const url = genesisHash === undefined ? this.url : `${this.url}${separator}genesis_hash=${genesisHash}`;
-    return post<T>(url, method, params, AbortSignal.timeout(Math.min(this.remainingMs, REQUEST_TIMEOUT_MS)));
+    return post<T>(url, method, params, this.remainingMs);
   }
 
   /** Calls a method that the node may hold for `waitMs`, which is 0 if too many calls to that host are held already. */
@@ -112,8 +149,7 @@ export class Poller {
   async makeTimeout(id: Hex): Promise<NotFinalError> {
     let details: string[];
     try {
-      const signal = AbortSignal.timeout(STATUS_TIMEOUT_MS);
-      const { problems = {} } = await post<{ problems?: Record<string, string> }>(this.url, "seq_status", {}, signal);
+      const { problems = {} } = await post<{ problems?: Record<string, string> }>(this.url, "seq_status", {}, STATUS_TIMEOUT_MS);
       details = Object.entries(problems).map(([code, text]) => `the node reports ${code} (${text})`);
     } catch {
       details = ["the node does not report its status"];

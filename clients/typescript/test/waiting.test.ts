@@ -4,6 +4,7 @@ import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { zeroHash } from "viem";
 import { Client, type Genesis } from "sequencer-client";
 
@@ -56,6 +57,12 @@ test("a timeout names the node's problems", (t) =>
 
 test("the wait survives a broken connection", (t) =>
   assert.rejects(sendTo(t, [accepted], [LOST, status("expired")]), { name: "DroppedError" }));
+
+test("an accepted bundle is not sent again because the call for its receipt has failed", async (t) => {
+  const sends = [accepted, accepted, accepted];
+  await assert.rejects(sendTo(t, sends, [failure(-32005), LOST, status("expired")]), { name: "DroppedError" });
+  assert.equal(sends.length, 2);
+});
 
 test("waits in a browser are held on three connections, which they give back", async (t) => {
   Object.assign(globalThis, { location: { href: "http://page.invalid/" } });
@@ -127,4 +134,47 @@ test("a read gets past a reset connection and a node that is behind, but a submi
   assert.equal(await client.requestChain("a", "eth_blockNumber"), "0x1");
   await assert.rejects(client.request("seq_sendTransaction"), { name: "TransportError" });
   assert.deepEqual(targets, [...Array(3).fill("/evm/a?key=1&min_height=7"), "/?key=1"]);
+});
+
+/** Waits for 100 virtual seconds at a node whose receipts take 40 s to arrive. Returns the error and the downloads. */
+async function waitOnSlowLink(t: TestContext, bytesPerSecond: number) {
+  let nowMs = 0;
+  let downloads = 0;
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  t.mock.method(performance, "now", () => nowMs);
+  t.mock.method(globalThis, "fetch", async (_: string, { body, signal }: { body: string; signal: AbortSignal }) => {
+    if (JSON.parse(body).method !== "seq_getTransactionReceipt") return Response.json(accepted);
+    downloads++;
+    const chunks = [...Array(40).fill(" ".repeat(bytesPerSecond)), JSON.stringify(status("expired"))];
+    const stream = new ReadableStream({
+      async pull(controller) {
+        await new Promise((resolve) => setTimeout(resolve, 1000));
+        signal.throwIfAborted();
+        controller.enqueue(new TextEncoder().encode(chunks.shift()));
+        if (chunks.length === 0) controller.close();
+      },
+    });
+    return new Response(stream);
+  });
+  const client = new Client("http://node.invalid", {} as Genesis);
+  const bundle = { id: zeroHash, kind: 1, legs: [], item: "0x" as const };
+  const outcome = client.sendAndWait(bundle, { timeoutMs: 100_000 }).catch((error: Error) => error.name);
+  while (nowMs < 110_000) {
+    await setImmediate();
+    nowMs += 100;
+    t.mock.timers.tick(100);
+  }
+  return { error: await outcome, downloads };
+}
+
+test("a slow response that makes progress is requested once", async (t) =>
+  assert.deepEqual(await waitOnSlowLink(t, 10_000), { error: "DroppedError", downloads: 1 }));
+
+test("a response that trickles is abandoned", async (t) =>
+  assert.deepEqual(await waitOnSlowLink(t, 10), { error: "NotFinalError", downloads: 7 }));
+
+test("a response above the size limit is refused", async (t) => {
+  t.mock.method(globalThis, "fetch", async () => Response.json({ result: " ".repeat(64 * 1024 * 1024) }));
+  const client = new Client("http://node.invalid", { rollups: [] } as unknown as Genesis);
+  await assert.rejects(client.request("seq_status"), { name: "TransportError" });
 });
