@@ -15,6 +15,8 @@ from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.node.rpc.eth.gateway.reports import RECEIPT_SECONDS
 from sequencer.node.rpc.eth.service import REPORT_SECONDS
+from sequencer.node.rpc.eth.sources.relay import SIMULATE_LEGS
+from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
 from sequencer.sdk.transport import Endpoint, Params
 from sequencer.testing import Devnet
@@ -108,15 +110,15 @@ def test_unknown_or_queued_transaction_gets_null_before_a_payment_commits(devnet
 
 
 def test_client_asks_once_for_the_outcome_of_a_transaction_or_bundle(devnet: Devnet, traffic: Traffic) -> None:
-    for node in NODES:
+    for node, max_reports, max_receipts in (("left-0", 0, 1), ("right-0", 3, 3), ("val0", 9, 3)):
         with SyncEvmClient(devnet.get_url(node)) as client:
             traffic.counts.clear()
             client.transact(make_payment("left"))
             outcome = client.send_bundle([make_payment(rollup) for rollup in ("left", "right", "inner")])
             assert all(leg.gas_used for leg in outcome.legs)
             assert traffic.counts["seq_getRawBundle"] == 2
-            assert traffic.counts["executor_getBundle"] <= 9
-            assert traffic.counts["executor_getReceipt"] <= 4
+            assert traffic.counts["executor_getBundle"] <= max_reports
+            assert 0 < traffic.counts["executor_getReceipt"] <= max_receipts
 
 
 @pytest.mark.parametrize(
@@ -133,7 +135,7 @@ def test_slow_answer_of_an_executor_is_not_requested_again(
     traffic.delays[method] = seconds
     with SyncEvmClient(devnet.get_url("val0")) as client:
         client.transact(make_payment("left"), seconds=20)
-    assert traffic.counts[method] <= max_calls
+    assert 0 < traffic.counts[method] <= max_calls
 
 
 def test_receipt_that_arrives_after_the_end_of_the_wait_is_relayed(devnet: Devnet, traffic: Traffic) -> None:
@@ -147,3 +149,20 @@ def test_client_with_one_node_awaits_a_slow_report_on_a_bundle_of_two_signers(de
     with SyncEvmClient(devnet.get_url("left-0")) as client:
         client.send_bundle([make_payment("left"), make_payment("right", sender=1)], seconds=20)
     assert traffic.counts["seq_getRawBundle"] == 2
+
+
+def test_bundle_whose_nonce_stays_missing_is_simulated_once(devnet: Devnet, traffic: Traffic) -> None:
+    with SyncEvmClient(devnet.get_url("left-0")) as client:
+        bundle = client.sign_bundle([make_payment("left"), make_payment("right", nonce=1)])
+        with pytest.raises(ResponseError, match="nonce too high"):
+            client.submit(bundle)
+    assert traffic.counts[SIMULATE_LEGS] == 1
+
+
+def test_bundle_that_overtakes_a_transaction_is_simulated_twice_and_commits(devnet: Devnet, traffic: Traffic) -> None:
+    with SyncEvmClient(devnet.get_url("left-0")) as client:
+        bundle = client.sign_bundle([make_payment("left"), make_payment("right", nonce=1)])
+        client.submit(client.sign_transaction(make_payment("right")))
+        client.submit(bundle)
+        assert client.wait(bundle).reason == ""
+    assert traffic.counts[SIMULATE_LEGS] == 2
