@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import random
 import re
@@ -105,6 +106,33 @@ class Backoff:
         return random.uniform(seconds / 2, seconds)
 
 
+class ResponseTimeout:
+    """The time for which a server may be silent. It is twice the longest recent wait, within a minimum and a maximum.
+
+    With a fixed timeout, a caller that cannot do without an answer would repeat a slower call forever.
+    """
+
+    RETENTION_FACTOR = 5
+    """A raised timeout returns to the minimum once no call has been slow for this multiple of it."""
+
+    def __init__(self, min_seconds: float, max_seconds: float) -> None:
+        self._min_seconds = min_seconds
+        self._max_seconds = max_seconds
+        self._raised_seconds = min_seconds
+        self._raised_until = -math.inf
+
+    @property
+    def seconds(self) -> float:
+        return self._raised_seconds if anyio.current_time() < self._raised_until else self._min_seconds
+
+    def record(self, waited_seconds: float) -> None:
+        """Record how long a call has waited, whether or not it got an answer."""
+        needed_seconds = min(2 * waited_seconds, self._max_seconds)
+        if needed_seconds > self._min_seconds:
+            self._raised_seconds = max(self.seconds, needed_seconds)
+            self._raised_until = anyio.current_time() + self.RETENTION_FACTOR * self._raised_seconds
+
+
 @cache
 def _load_tls_context(file: str | None, directory: str | None) -> ssl.SSLContext:
     """Return a TLS context that trusts the given certificates or, by default, those of the system and certifi."""
@@ -127,7 +155,7 @@ def _describe(error: BaseException) -> str:
             return f"TLS certificate rejected: {cause.verify_message}; SSL_CERT_FILE selects the trusted authorities"
         if isinstance(cause, ssl.SSLError):
             return f"TLS failed: {cause.reason or cause}; check that the server uses HTTPS"
-        if isinstance(cause, TimeoutError):
+        if isinstance(cause, (TimeoutError, httpcore.TimeoutException)):
             return "timed out"
         if isinstance(cause, OSError) and cause.strerror:
             return cause.strerror
@@ -269,7 +297,7 @@ class Endpoint(RpcCaller):
         max_response_bytes: int = MAX_RESPONSE_BYTES,
         *,
         name: str | None = None,
-        timeout_seconds: float = RESPONSE_TIMEOUT_SECONDS,
+        timeout_seconds: float | ResponseTimeout = RESPONSE_TIMEOUT_SECONDS,
         make_token: Callable[[], bytes] | None = None,
         parse: JsonParser = json.loads,
     ) -> None:
@@ -278,6 +306,7 @@ class Endpoint(RpcCaller):
         With a `name`, the URL is another kind of server's. It is used exactly as given, and messages show the name.
         `SSL_CERT_FILE` and `SSL_CERT_DIR` select the trusted certificates. Proxy settings are ignored.
         `make_token` returns the bearer token of each request. `parse` reads the response to a single call.
+        A call fails after `timeout_seconds` of silence.
         """
         base, separator, query = re.sub(r"(?i)^ws(?=s?:)", "http", url).partition("?")
         self._base = base if name else base.rstrip("/") + "/"
@@ -293,7 +322,10 @@ class Endpoint(RpcCaller):
         self._is_node = name is None
         self._make_token = make_token
         self._parse = parse
-        self._timeouts = httpx.Timeout(timeout_seconds, connect=CONNECT_TIMEOUT_SECONDS).as_dict()
+        if isinstance(timeout_seconds, ResponseTimeout):
+            self._timeout = timeout_seconds
+        else:
+            self._timeout = ResponseTimeout(timeout_seconds, timeout_seconds)
         self.has_responded = False
         self._is_closed = False
         # The client of httpx would add half to the CPU time of a call, and would log secret URLs.
@@ -357,7 +389,7 @@ class Endpoint(RpcCaller):
         limit = MAX_WAITING_CONNECTIONS if group.may_wait else MAX_CONNECTIONS
         slots = self._slots.setdefault(group, anyio.Semaphore(limit, fast_acquire=True))
         # A long queue behind calls that the node holds is no sign that it has failed.
-        with anyio.move_on_after(None if group.may_wait else self._timeouts["pool"]) as scope:
+        with anyio.move_on_after(None if group.may_wait else self._timeout.seconds) as scope:
             await slots.acquire()
         if scope.cancelled_caught:
             raise UnreachableError(f"{self.url}: timed out", check="timeout")
@@ -438,17 +470,20 @@ class Endpoint(RpcCaller):
             (b"content-length", b"%d" % len(body)),
         ]
         headers += [(b"authorization", b"Bearer " + self._make_token())] if self._make_token else _list_credentials(url)
+        timeouts = httpx.Timeout(self._timeout.seconds, connect=CONNECT_TIMEOUT_SECONDS).as_dict()
         request = httpcore.Request(
             b"POST",
             httpcore.URL(scheme=url.raw_scheme, host=url.raw_host, port=url.port, target=url.raw_path),
             headers=headers,
             content=_Body(body),
-            extensions={"timeout": self._timeouts, "trace": trace},
+            extensions={"timeout": timeouts, "trace": trace},
         )
         connection = await self._pool.acquire(request.url.origin)
+        started = anyio.current_time()
         try:
             return await self._read_response(await connection.handle_async_request(request))
         finally:
+            self._timeout.record(anyio.current_time() - started)
             await self._pool.release(connection)
 
     async def _read_response(self, response: httpcore.Response) -> tuple[int, bytearray]:

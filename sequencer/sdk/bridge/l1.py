@@ -21,11 +21,13 @@ from sequencer.api.ethereum import Data, Quantity
 from sequencer.api.l1_urls import redact_urls, remove_secrets, resolve_urls
 from sequencer.protocol.errors import DecodeError, SequencerError, VerificationError
 from sequencer.sdk.errors import ClientError, ResponseError, UnreachableError
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint, ResponseTimeout
 
 DEFAULT_ATTEMPTS = 12
 MAX_CALL_SECONDS = 30.0
 """A call is not repeated after this time, once every endpoint has been tried."""
+MAX_TIMEOUT_SECONDS = 60.0
+"""The time that a slow endpoint gets for an answer, after shorter timeouts have not sufficed."""
 MIN_RETRY_SECONDS = 0.02
 MIN_RATE_LIMIT_SECONDS = 0.25
 MAX_RETRY_SECONDS = 2.0
@@ -145,7 +147,15 @@ class L1Client(AsyncResource):
         An endpoint is an http(s) URL, or `env:NAME` or `file:PATH` for a list that is stored there.
         """
         self._urls = resolve_urls(urls if isinstance(urls, str) else ",".join(urls))
-        self._endpoints = [Endpoint(url, MAX_RESPONSE_BYTES, name=redact_urls(url)) for url in self._urls]
+        self._endpoints = [
+            Endpoint(
+                url,
+                MAX_RESPONSE_BYTES,
+                name=redact_urls(url),
+                timeout_seconds=ResponseTimeout(RESPONSE_TIMEOUT_SECONDS, MAX_TIMEOUT_SECONDS),
+            )
+            for url in self._urls
+        ]
         self._attempts = max(attempts, len(self._urls))
         self._current = 0
         self._chain_id: int | None = None

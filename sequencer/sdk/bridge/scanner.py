@@ -74,7 +74,7 @@ class InboxScanner:
                 logs = await self._l1.query_once(list[L1Log], "eth_getLogs", query | {"toBlock": hex(end)})
                 break
             except SequencerError as error:
-                is_too_wide = classify_failure(error) is L1FailureKind.REFUSED or str(error).endswith("timed out")
+                is_too_wide = classify_failure(error) is L1FailureKind.REFUSED or error.check == "timeout"
                 if not is_too_wide or end <= start:
                     raise
                 self.range_blocks = (end - start + 1) // 2

@@ -13,13 +13,14 @@ from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, Header, Log
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction
 from sequencer.sdk.errors import UnreachableError
-from sequencer.sdk.transport import Endpoint, Params, RpcCaller
+from sequencer.sdk.transport import Endpoint, Params, ResponseTimeout, RpcCaller
 
 GETH_NAME = "go-ethereum"
 GETH_VERSION = "1.17.10"
 """The version that the tests run, and the default of the setting `executor.geth_version`."""
 NAMESPACES = "eth,debug,testing"
 BLOCK_TIMEOUT_SECONDS = 120
+MAX_BLOCK_TIMEOUT_SECONDS = 3_600
 RESPONSE_BYTES_PER_GAS = 10
 """The size that geth's responses may have, per unit of gas.
 
@@ -56,6 +57,8 @@ class Geth(RpcCaller):
         self._endpoints: tuple[Endpoint, ...] = ()
         self._read_secret: Callable[[], bytes] = bytes
         self._secret = b""
+        self._timeout = ResponseTimeout(BLOCK_TIMEOUT_SECONDS, MAX_BLOCK_TIMEOUT_SECONDS)
+        """This grows across restarts of geth, because a final block cannot be skipped however slow it is."""
 
     async def connect(self, rpc_url: str, engine_url: str, read_secret: Callable[[], bytes]) -> None:
         """Send all further calls to these URLs. `read_secret` returns the current JWT secret of the Engine API."""
@@ -63,11 +66,10 @@ class Geth(RpcCaller):
         self.reload_secret()
         await self.aclose()
         limit = RESPONSE_BYTES_PER_GAS * self.gas_limit
-        seconds = BLOCK_TIMEOUT_SECONDS
         self._endpoints = (
             Endpoint(rpc_url, name="geth"),
-            Endpoint(rpc_url, limit, name="geth", timeout_seconds=seconds),
-            Endpoint(engine_url, name="geth's Engine API", timeout_seconds=seconds, make_token=self._make_token),
+            Endpoint(rpc_url, limit, name="geth", timeout_seconds=self._timeout),
+            Endpoint(engine_url, name="geth's Engine API", timeout_seconds=self._timeout, make_token=self._make_token),
         )
 
     def reload_secret(self) -> None:
