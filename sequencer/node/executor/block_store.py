@@ -120,6 +120,13 @@ class RollupBlockStore:
         with self._transaction() as database:
             database.executemany("INSERT OR REPLACE INTO staged VALUES (?, ?, ?, ?)", blocks)
 
+    def get_staged(self, number: int, block_hash: Digest) -> bytes | None:
+        """Return the data of the staged block with this number and hash, if there is one."""
+        with self._transaction() as database:
+            query = "SELECT data FROM staged WHERE number = ? AND hash = ?"
+            row = database.execute(query, (number, block_hash)).fetchone()
+        return None if row is None else bytes(row[0])
+
     def append_staged(self, last: int) -> None:
         """Store the staged blocks, which must continue the stored ones up to `last`."""
         with self._transaction() as database:

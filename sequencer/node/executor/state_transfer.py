@@ -128,6 +128,8 @@ class _Responses:
     """The latest offer or error of each URL."""
     newest_height: Height = 0
     """The greatest height of any offer."""
+    min_bytes_per_second: float = MIN_BYTES_PER_SECOND
+    """This halves whenever all downloads of an attempt have failed, because this executor's own link may be slow."""
 
 
 class StateFetcher:
@@ -201,7 +203,7 @@ class StateFetcher:
             if offer in selected:
                 missing = MissingNodes(self._storage, (requirement.rollup, offer.root))
                 try:
-                    await _download(endpoint, offer, missing, self._storage)
+                    await _download(endpoint, offer, missing, self._storage, responses.min_bytes_per_second)
                 except (*_FAILURES, trio.TooSlowError) as error:
                     problems[endpoint.url] = str(error)[:200] or "the download is too slow"
                     self._log.warning("rollup_state_rejected", peer=endpoint.url, reason=problems[endpoint.url])
@@ -212,6 +214,8 @@ class StateFetcher:
                     state = self._storage.open(requirement.rollup, offer.root)
                     head = await trio.to_thread.run_sync(select_head, heads, requirement.rollup, state)
                     return RollupStateFetched(state, head)
+        if selected:
+            responses.min_bytes_per_second /= 2
         return None
 
 
@@ -238,7 +242,9 @@ def _has_valid_annotations(included: IncludedTransaction) -> bool:
     )
 
 
-async def _download(endpoint: Endpoint, offer: StateOffer, missing: MissingNodes, storage: StateStore) -> None:
+async def _download(
+    endpoint: Endpoint, offer: StateOffer, missing: MissingNodes, storage: StateStore, min_bytes_per_second: float
+) -> None:
     started = trio.current_time()
     while missing:
         await trio.lowlevel.checkpoint()
@@ -249,7 +255,7 @@ async def _download(endpoint: Endpoint, offer: StateOffer, missing: MissingNodes
             continue
         nodes = missing.take()
         paths = tuple(path for path, _ in nodes)
-        with trio.fail_at(started + GRACE_SECONDS + missing.stored_bytes / MIN_BYTES_PER_SECOND):
+        with trio.fail_at(started + GRACE_SECONDS + missing.stored_bytes / min_bytes_per_second):
             reply = await endpoint.request(GET_ROLLUP_STATE, RollupStateParams(offer.height, paths))
         if reply.root != offer.root or not reply.nodes:
             raise DecodeError("state", "is no longer offered")

@@ -13,7 +13,7 @@ from unittest.mock import Mock
 import pytest
 import trio
 from msgspec import structs
-from trio.testing import MockClock
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.api import execution
 from sequencer.node.executor.client_process import PID_FILE
@@ -139,6 +139,45 @@ async def test_A58_source_that_supplies_one_block_at_a_time_loses_its_place_to_a
         newcomer.sources["fast"] = partial(supply, "fast", 1)
         assert (await newcomer.get_head(api.FetchBlocks(head.number, head.hash))).hash == head.hash
     assert sorted(requests) == ["fast"] * 4 + ["slow"]
+
+
+@pytest.mark.parametrize(("seconds", "expected"), [(90, [3, 3, 2, 1]), (1_000, [3, 3, 3, 3])], ids=["slow", "endless"])
+async def test_A58_source_whose_pages_outlast_the_timeout_gets_more_time_up_to_a_limit(
+    executor: Executor, tmp_path: Path, mock_clock: MockClock, seconds: float, expected: list[int]
+) -> None:
+    requests: list[int] = []
+
+    async def supply(first: int, last: int) -> list[bytes]:
+        requests.append(last)
+        mock_clock.jump(seconds)
+        await wait_all_tasks_blocked()
+        return list(await executor.read_page(last, last))
+
+    for amount in range(1, 4):
+        head = await executor.commit(amount)
+    with closing(Executor(tmp_path / "other", LocalClient())) as newcomer:
+        newcomer.sources["slow"] = supply
+        await newcomer.perform(api.FetchBlocks(head.number, head.hash))
+    assert requests == expected
+
+
+async def test_A58_interrupted_download_requests_only_the_missing_blocks(executor: Executor, tmp_path: Path) -> None:
+    requests: list[int] = []
+
+    async def supply(first: int, last: int) -> list[bytes]:
+        requests.append(last)
+        if len(requests) == 3:
+            raise UnreachableError("timed out")
+        return list(await executor.read_page(last, last))
+
+    for amount in range(1, 4):
+        head = await executor.commit(amount)
+    with closing(Executor(tmp_path / "other", LocalClient())) as newcomer:
+        newcomer.sources["unreliable"] = supply
+        await newcomer.get_error(api.FetchBlocks(head.number, head.hash))
+        head = await executor.commit(4)
+        assert (await newcomer.get_head(api.FetchBlocks(head.number, head.hash))).hash == head.hash
+    assert requests == [3, 2, 1, 4, 1]
 
 
 async def test_A58_idle_client_that_changes_its_hash_is_reported(executor: Executor, client: LocalClient) -> None:

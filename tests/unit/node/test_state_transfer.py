@@ -1,17 +1,25 @@
-"""The latest block that an executor downloads with the state of an EVM rollup (A49)."""
+"""The download of a rollup's state from another executor, and the latest EVM block that comes with it (A49)."""
 
 from __future__ import annotations
 
-from msgspec.structs import replace
+from unittest.mock import Mock
 
+import pytest
+from msgspec.structs import replace
+from trio.testing import MockClock, wait_all_tasks_blocked
+
+from sequencer.api.methods import RollupStateParams
 from sequencer.api.mnemonic import derive_key
-from sequencer.node.executor.state_transfer import select_head
+from sequencer.api.results.state import RollupStateResponse
+from sequencer.node.executor.state_transfer import StateFetcher, StateServer, select_head
 from sequencer.protocol.codec import encode
 from sequencer.protocol.ethereum.block import EvmBlock, Header, IncludedTransaction
 from sequencer.protocol.ethereum.state import list_head_entries
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.ethereum.trie import compute_list_root
-from sequencer.protocol.state.state_tree import build_tree
+from sequencer.protocol.host.events import RollupStateFetched
+from sequencer.protocol.state.state_tree import StateTree, build_tree
+from sequencer.sdk.transport import Endpoint
 
 
 def test_A49_head_that_contradicts_the_state_is_skipped() -> None:
@@ -29,3 +37,29 @@ def test_A49_head_that_contradicts_the_state_is_skipped() -> None:
         replace(head, transactions=(replace(included, sender=bytes(20)),)),
     )
     assert select_head([b"", *map(encode, forged), encode(head)], 1, state) == head
+
+
+async def test_A49_state_arrives_over_a_link_below_the_first_minimum_rate(
+    monkeypatch: pytest.MonkeyPatch, mock_clock: MockClock
+) -> None:
+    state = StateTree().update({f"kv/{index}": bytes(1_000) for index in range(10_000)})
+    server = StateServer(bytes(32), Mock(rollup=1), Mock())
+    stored: dict[object, bytes] = {}
+
+    async def request(endpoint: Endpoint, method: object, params: RollupStateParams) -> RollupStateResponse:
+        response = server.get(height=1, retained=state, heads=(), paths=params.paths)
+        assert response is not None
+        mock_clock.jump(sum(map(len, response.nodes)) / 30_000)
+        await wait_all_tasks_blocked()
+        return response
+
+    monkeypatch.setattr(Endpoint, "request", request)
+    monkeypatch.setattr("sequencer.node.executor.state_transfer.RETRY_SECONDS", 0)
+    storage = Mock(
+        open=lambda rollup, root: state,
+        open_partial=lambda rollup: Mock(read=stored.get),
+        store_nodes=lambda effect: stored.update(effect.nodes),
+    )
+    fetcher = StateFetcher(Mock(peers=["http://executor"]), storage, lambda: 0, Mock())
+    requirement = Mock(rollup=1, height=1, first_height=1, select=lambda offers, *rules: list(offers))
+    assert await fetcher.fetch(requirement) == RollupStateFetched(state)
