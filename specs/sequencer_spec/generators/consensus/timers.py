@@ -292,6 +292,11 @@ def _add_activity(suite: Suite) -> None:
     _nullify_without_peer1(scenario, 1, 2, 3, 4, 7)
     scenario.expect("nullify")
 
+    scenario = suite.case("A silent leader with a link is skipped after the first link report", "T5", powers=powers)
+    scenario.boot(offline=[scenario.others[-1]])
+    _nullify_without_peer1(scenario, 1, 2, 4, 7, last_view_ms=REPORT_INTERVAL_MS)
+    scenario.expect("nullify")
+
     scenario = suite.negative("A leader that was silent for many short views is not skipped", "T5", powers=powers)
     scenario.propose_block(view=1)
     _nullify_without_peer1(scenario, 1, 2, 3, 4, 7, last_view_ms=MIN_SILENCE_MS - 1)
@@ -345,4 +350,19 @@ def _add_unreachable_leaders(suite: Suite) -> None:
     scenario = suite.case("An unreachable leader that was silent in its last turn is skipped", "T5", powers=powers)
     enter_view_8(scenario)
     _nullify_without_peer1(scenario, 14)
+    scenario.expect("nullify")
+
+    # Among ten validators, a second peer can be silent too. `peer1` then leads views 1 and 11.
+    scenario = suite.case(
+        "An unreachable leader is skipped without the report of a silent peer", "T5", powers=(1,) * 10
+    )
+    scenario.boot(offline=[scenario.peer1])
+    active_peers = scenario.others[1:-1]
+    for view in (1, 2, 4):
+        scenario.certify(NULLIFY, view, signers=active_peers, sender=scenario.peer2)
+    scenario.wait(REPORT_INTERVAL_MS)
+    scenario.certify(NULLIFY, 10, signers=active_peers, sender=scenario.peer2)
+    for peer in active_peers:
+        scenario.expect(view=11)
+        receive_report(scenario, peer, unreachable=[scenario.peer1], positions=(0,) * 10)
     scenario.expect("nullify")
