@@ -2,6 +2,9 @@
 
 `StateSync` supplies a manifest, which lists the chunk digests, and the providers, which are the peers that offered that
 manifest. A provider whose chunk does not match has contradicted its own offer and is therefore faulty.
+
+Concurrent responses share the node's link, so the timers of requests count *link time*, which passes n times more
+slowly while n responses are expected. For example, three chunks that arrive together after 9 s have taken 3 s each.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from sequencer.protocol.chain.snapshot import SnapshotManifest, compute_chunk_digest
+from sequencer.protocol.chain.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotManifest, compute_chunk_digest
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import GetSnapshotChunk, GetStateNodes, SnapshotChunk
@@ -38,6 +41,17 @@ class _OpenRequest(Generic[_R]):
     request: _R
     sent_ms: int
     until_ms: int
+    """The link time at which the request expires, unless more bytes arrive."""
+    limit_ms: int
+    """The link time at which it expires in any case."""
+    is_arriving: bool = False
+    is_overtaken: bool = False
+    """Whether a request that is no older has brought a whole chunk."""
+
+    @property
+    def may_use_link(self) -> bool:
+        """Whether the response may be in transit. On a slow link, it takes seconds to see its first bytes."""
+        return self.is_arriving or not self.is_overtaken
 
 
 class Download(ABC, Generic[_R]):
@@ -61,6 +75,10 @@ class Download(ABC, Generic[_R]):
         """The number of consecutive timeouts of each remaining provider."""
         self._idle: deque[ValidatorId] = deque(self.providers)
         self._open: dict[ValidatorId, _OpenRequest[_R]] = {}
+        self._link_ms = 0
+        self._counted_ms = now_ms
+        """The monotonic time at which the link time was `_link_ms`."""
+        self._expected_responses = 1
 
     @property
     def deadline_ms(self) -> int:
@@ -87,18 +105,21 @@ class Download(ABC, Generic[_R]):
         request = self._open.get(peer)
         if request is None:
             return
+        self._advance_link_time(now_ms)
+        request.is_arriving = True
         request.until_ms = postpone(
             request.until_ms,
             size,
-            now_ms=now_ms,
+            now_ms=self._link_ms,
             timeout_ms=CHUNK_TIMEOUT_MS * self._timeout_factor,
-            limit_ms=request.sent_ms + MAX_CHUNK_MS * self._timeout_factor,
+            limit_ms=request.limit_ms,
         )
 
     def poll(self, now_ms: int) -> list[Send]:
         """Expire overdue requests and assign missing chunks to idle providers."""
         self.age_ms = now_ms - self.started_ms
-        for peer in [peer for peer, request in self._open.items() if now_ms >= request.until_ms]:
+        self._advance_link_time(now_ms)
+        for peer in [peer for peer, request in self._open.items() if self._link_ms >= request.until_ms]:
             self._on_timeout(peer)
         sends = []
         while self._idle and len(self._open) < MAX_OPEN_REQUESTS:
@@ -106,13 +127,27 @@ class Download(ABC, Generic[_R]):
             if request is None:
                 break
             peer = self._idle.popleft()
-            self._open[peer] = _OpenRequest(request, now_ms, now_ms + CHUNK_TIMEOUT_MS * self._timeout_factor)
+            self._open[peer] = _OpenRequest(
+                request,
+                sent_ms=now_ms,
+                until_ms=self._link_ms + CHUNK_TIMEOUT_MS * self._timeout_factor,
+                limit_ms=self._link_ms + MAX_CHUNK_MS * self._timeout_factor,
+            )
             sends.append(Send(peer, request))
+        self._expected_responses = max(1, sum(request.may_use_link for request in self._open.values()))
         return sends
 
-    def get_timer(self) -> int:
-        """Return the monotonic time in milliseconds at which `poll` is next due."""
-        return min((request.until_ms for request in self._open.values()), default=self.deadline_ms)
+    def get_timer(self) -> int | None:
+        """Return the monotonic time in milliseconds at which `poll` is next due, if any."""
+        if not self._open:
+            return None
+        remaining_ms = min(request.until_ms for request in self._open.values()) - self._link_ms
+        return self._counted_ms + remaining_ms * self._expected_responses
+
+    def _advance_link_time(self, now_ms: int) -> None:
+        elapsed_ms = (now_ms - self._counted_ms) // self._expected_responses
+        self._link_ms += elapsed_ms
+        self._counted_ms += elapsed_ms * self._expected_responses
 
     def _on_timeout(self, peer: ValidatorId) -> None:
         """Requeue the peer's chunk, and keep the peer unless it has reached the timeout limit."""
@@ -122,10 +157,19 @@ class Download(ABC, Generic[_R]):
             self._timeouts[peer] = timeouts
             self._idle.append(peer)
 
-    def _on_served(self, peer: ValidatorId) -> None:
-        del self._open[peer]
+    def _on_served(self, peer: ValidatorId, size: int) -> None:
+        """Close the request to a provider that has supplied `size` verified bytes."""
+        served = self._open.pop(peer)
         self._timeouts[peer] = 0
-        self._idle.append(peer)
+        is_whole_chunk = size >= SNAPSHOT_CHUNK_BYTES
+        for request in self._open.values():
+            if is_whole_chunk and request.sent_ms <= served.sent_ms:
+                request.is_overtaken = True
+        # A fast provider is asked again first. Otherwise, slow ones would soon have all open requests.
+        if is_whole_chunk and self._counted_ms < served.sent_ms + CHUNK_TIMEOUT_MS:
+            self._idle.appendleft(peer)
+        else:
+            self._idle.append(peer)
 
     @property
     @abstractmethod
@@ -187,7 +231,7 @@ class SnapshotDownload(Download[GetSnapshotChunk]):
             return 0
         if compute_chunk_digest(chunk.data) != self.manifest.chunks[chunk.index]:
             raise PeerError(f"chunk {chunk.index} of snapshot {chunk.height} does not match the manifest")
-        self._on_served(peer)
+        self._on_served(peer, len(chunk.data))
         self._chunks[chunk.index] = chunk.data
         return 1
 

@@ -30,7 +30,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import PeerError, UnknownEpochError
 from sequencer.protocol.host.effects import BanPeer, OutputQueue, Send, StoreStateNodes
 from sequencer.protocol.host.peer_messages import GetSnapshot, SnapshotChunk, SnapshotOffer, StateNodes
-from sequencer.protocol.primitives import Digest, Epoch, Height, Instant, ValidatorId
+from sequencer.protocol.primitives import Digest, Epoch, Height, Instant, ValidatorId, get_earliest
 from sequencer.protocol.state.storage import StateRoot
 from sequencer.replica.sync.snapshot_download import SnapshotDownload
 from sequencer.replica.sync.tree_download import MissingNodes, TreeDownload
@@ -384,10 +384,10 @@ class StateSync:
         if self._phase is StateSyncPhase.CHUNKS and download is not None:
             timer_ms = download.get_timer()
             if self._has_deadline(download):
-                timer_ms = min(timer_ms, download.deadline_ms)
+                timer_ms = get_earliest(timer_ms, download.deadline_ms)
             pause_ms = MAX_BLOCK_SYNC_PAUSE_MS - self._earlier_ms  # Block sync may resume then.
             if download.age_ms < pause_ms:
-                return min(timer_ms, download.started_ms + pause_ms)
+                return get_earliest(timer_ms, download.started_ms + pause_ms)
             return timer_ms
         return None
 
@@ -470,10 +470,9 @@ class StateSync:
     def _has_deadline(self, download: SnapshotDownload | TreeDownload) -> bool:
         """Return whether a download is abandoned if it is slow.
 
-        While a correct validator serves a snapshot, another round would only fetch the same chunks again. Tree nodes
-        are stored as they arrive, so abandoning their download loses nothing.
+        While a correct validator serves a snapshot, another round would only fetch the same chunks again.
         """
-        return isinstance(download, TreeDownload) or not self._is_weak_quorum(download.remaining_providers)
+        return not self._is_weak_quorum(download.remaining_providers)
 
     def _fail(self, reason: str | None, now: Instant) -> None:
         """End an unsuccessful round and double the pause before the next one."""

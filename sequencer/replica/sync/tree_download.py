@@ -126,7 +126,7 @@ class TreeDownload(Download[GetStateNodes]):
             self.drop(peer)
             return None
         write = self._missing.receive(request.nodes, response.preimages)
-        self._on_served(peer)
+        self._on_served(peer, sum(map(len, response.preimages)))
         self._pending_writes += 1
         return write
 
@@ -138,7 +138,7 @@ class TreeDownload(Download[GetStateNodes]):
         self._missing.search()
         return super().poll(now_ms)
 
-    def get_timer(self) -> int:
+    def get_timer(self) -> int | None:
         has_work = self._missing.can_search or self.is_complete
         if has_work:
             return self.started_ms + self.age_ms + 1

@@ -235,7 +235,7 @@ def continue_download(node: Node) -> None:
             download.timeouts[download.asked] = timeout_count
         download.asked = None
 
-    has_deadline = isinstance(download.request, GetStateNodes) or not node.is_weak_quorum(set(download.timeouts))
+    has_deadline = not node.is_weak_quorum(set(download.timeouts))
     if not download.timeouts or (has_deadline and node.has_passed(download.deadline_ms)):
         for peer in node.state_sync.providers:
             backoff.slow_until_ms[peer] = node.now_ms + PENALTY_MS

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.node.store.states import StateStore
 from sequencer.protocol.chain.snapshot import (
     MAX_SNAPSHOT_CHUNKS,
     SNAPSHOT_CHUNK_BYTES,
@@ -19,12 +20,21 @@ from sequencer.protocol.chain.snapshot import (
 )
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.effects import Send
-from sequencer.protocol.host.peer_messages import GetSnapshot, GetSnapshotChunk, SnapshotChunk, SnapshotOffer
+from sequencer.protocol.host.peer_messages import (
+    GetSnapshot,
+    GetSnapshotChunk,
+    GetStateNodes,
+    SnapshotChunk,
+    SnapshotOffer,
+    StateNodes,
+)
+from sequencer.protocol.state.state_tree import build_tree, encode_node
 from sequencer.replica.sync.snapshot_download import (
     CHUNK_TIMEOUT_MS,
     DOWNLOAD_BASE_MS,
     MAX_CHUNK_TIMEOUTS,
     MAX_OPEN_REQUESTS,
+    SnapshotDownload,
 )
 from sequencer.replica.sync.state_sync import (
     CONNECT_WAIT_MS,
@@ -37,6 +47,8 @@ from sequencer.replica.sync.state_sync import (
     SnapshotNeed,
     StateSync,
 )
+from sequencer.replica.sync.tree_download import MissingNodes
+from sequencer.testing.simulation.runtime.database import SimulatedDatabase
 from tests.support.core.committee import VERIFY, SigningCommittee, at, make_genesis, name_digest
 from tests.support.core.snapshots import make_chain, make_header, make_manifest
 
@@ -47,6 +59,8 @@ MANIFEST = make_manifest(GROUP, DATA)
 ALTERED = DATA[:-1] + b"?"
 CHUNK = bytes(SNAPSHOT_CHUNK_BYTES)
 RETAIN = 100
+FRAME_BYTES = 64 << 10
+"""A node sees the bytes of a response in steps of this size."""
 
 
 class SyncHarness:
@@ -218,7 +232,7 @@ def test_R2_unsolicited_offer_is_not_verified() -> None:
 
 
 def test_R2_invalid_chunk_marks_its_sender_faulty_and_is_fetched_elsewhere() -> None:
-    harness = serve(ALTERED, ALTERED, DATA)
+    harness = serve(bytes(len(DATA)), bytes(len(DATA)), DATA)
     fetched = harness.run()
     assert fetched is not None
     assert fetched.data == DATA
@@ -332,8 +346,9 @@ def count_requests_on_slow_link(chunks: int, bytes_per_second: int) -> int:
         senders = [peer for peer, queue in queues.items() if queue]
         for peer in senders:
             size = bytes_per_second // 10 // len(senders)
-            harness.sync.on_bytes(peer, size, at(harness.now_ms))
             received[peer] += size
+            if received[peer] % FRAME_BYTES < size:
+                harness.sync.on_bytes(peer, FRAME_BYTES, at(harness.now_ms))
             if received[peer] >= SNAPSHOT_CHUNK_BYTES:
                 received[peer] = 0
                 harness.respond(queues[peer].popleft())
@@ -347,8 +362,42 @@ def count_requests_on_slow_link(chunks: int, bytes_per_second: int) -> int:
     return requests
 
 
-def test_R2_snapshot_that_arrives_more_slowly_than_its_timeouts_and_deadline_is_downloaded_once() -> None:
-    assert count_requests_on_slow_link(chunks=40, bytes_per_second=250_000) == 40
+@pytest.mark.parametrize("rate", [70_000, 100_000, 250_000])
+def test_R2_snapshot_that_arrives_more_slowly_than_its_timeouts_and_deadline_is_downloaded_once(rate: int) -> None:
+    assert count_requests_on_slow_link(chunks=40, bytes_per_second=rate) == 40
+
+
+def test_R2_silent_providers_cost_one_timeout_together_while_another_is_fast() -> None:
+    download = SnapshotDownload(make_manifest(GROUP, CHUNK * 40), providers=range(16), now_ms=0)
+    sends = download.poll(0)
+    while sends and sends[0].peer == 0:
+        request = sends[0].message
+        assert isinstance(request, GetSnapshotChunk)
+        download.on_chunk(0, SnapshotChunk(request.height, request.index, CHUNK))
+        sends = download.poll(0)
+    assert download.describe().endswith("33 of 40 chunks")  # Seven silent providers have a request each.
+    assert download.get_timer() == CHUNK_TIMEOUT_MS
+
+
+def test_R2_large_state_that_a_weak_quorum_serves_slowly_is_not_abandoned() -> None:
+    harness = serve(DATA, DATA)
+    fetched = harness.run()
+    assert fetched is not None
+    tree = build_tree([(f"key{number}", bytes(100)) for number in range(200)])
+    missing = MissingNodes(StateStore(SimulatedDatabase()), (1, tree.root))
+    now_ms = harness.now_ms
+    sends = harness.sync.fetch_tree(fetched, missing, at(now_ms))
+    while sends:
+        now_ms += CHUNK_TIMEOUT_MS - 1
+        for send in sends:
+            assert isinstance(send.message, GetStateNodes)
+            path, _ = send.message.nodes[0]
+            response = StateNodes(send.message.digest, (encode_node(tree.get_node(path)),))
+            harness.sync.on_chunk(send.peer, response, at(now_ms))
+            harness.sync.on_nodes_stored()
+        sends = harness.sync.poll(0, harness.need, at(now_ms))
+    assert now_ms > 2 * DOWNLOAD_BASE_MS
+    assert harness.sync.output.fetched == [fetched]
 
 
 def begin_largest(need: SnapshotNeed, *providers: int) -> StateSync:
