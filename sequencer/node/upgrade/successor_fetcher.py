@@ -24,6 +24,7 @@ from sequencer.protocol.codec import split_chunks
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError, PeerError, VerificationError
+from sequencer.protocol.host.response_timer import MIN_BYTES_PER_SECOND
 from sequencer.protocol.host.upgrade_messages import (
     GENESIS_CHUNK_BYTES,
     GetSuccessor,
@@ -235,6 +236,7 @@ class SuccessorFetcher:
         """Return the genesis file of an epoch, whose hash is proven, or None if the peer's time has run out.
 
         Nothing proves the size of a file, so a peer could otherwise occupy the node with a long and slow download.
+        Received bytes extend the time, but only up to the smallest size that any peer has announced.
         """
         seconds = self._download_seconds.get(peer, FIRST_DOWNLOAD_SECONDS)
         self._download_seconds[peer] = 2 * seconds
@@ -242,7 +244,9 @@ class SuccessorFetcher:
         file = bytearray()
         size = None
         while size is None or len(file) < size:
-            if trio.current_time() >= deadline and len(self._notices) > 1:
+            smallest_size = min((notice.size for notice in self._notices.values()), default=0)
+            earned_seconds = min(len(file), smallest_size) / MIN_BYTES_PER_SECOND
+            if trio.current_time() >= deadline + earned_seconds and len(self._notices) > 1:
                 return None
             response = await self._request(network, peer, GetSuccessor(epoch, len(file)))
             size = size or response.size

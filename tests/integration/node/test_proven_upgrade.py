@@ -253,6 +253,31 @@ def test_U7_peer_that_sends_an_oversized_file_slowly_loses_its_turn(
     devnet.wait_for_upgrade(max_seconds=30)
 
 
+@pytest.mark.devnet(2, "alpha", full_nodes=1, options=["--epoch-seconds", "1"], time="virtual", seed=1)
+def test_U7_file_that_arrives_steadily_for_longer_than_a_turn_is_downloaded_once(
+    devnet: Devnet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for module in (successor_fetcher, successor_server):
+        monkeypatch.setattr(module, "GENESIS_CHUNK_BYTES", 1_000)
+    monkeypatch.setattr(successor_fetcher, "MIN_BYTES_PER_SECOND", 2_000)
+    monkeypatch.setattr(successor_fetcher, "FIRST_DOWNLOAD_SECONDS", 0.5)
+    request = successor_fetcher.SuccessorFetcher._request
+    offsets = []
+
+    async def record(
+        self: successor_fetcher.SuccessorFetcher, network: Network, peer: str, query: GetSuccessor
+    ) -> SuccessorPart:
+        if query.offset:
+            offsets.append(query.offset)
+        return await request(self, network, peer, query)
+
+    monkeypatch.setattr(successor_fetcher.SuccessorFetcher, "_request", record)
+    devnet.delay("full0", milliseconds=300)
+    devnet.schedule_upgrade("idle_ms=1000")
+    devnet.wait_for_upgrade()
+    assert len(offsets) == len(set(offsets)) > 2
+
+
 @pytest.mark.devnet(
     1, "outer:evm:executors=1", full_nodes=1, options=["--epoch-seconds", "1"], profile="public", time="virtual", seed=1
 )
