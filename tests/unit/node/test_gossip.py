@@ -13,6 +13,7 @@ from p2p.gossip_topic import GossipLimiter
 from p2p.libp2p_network import Libp2pNetwork
 from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
 from sequencer.node.peers.gossip import (
+    CONFIRMATION_SECONDS,
     MAX_WAITING_BYTES,
     GossipBatcher,
     OtherDirectoryError,
@@ -21,12 +22,11 @@ from sequencer.node.peers.gossip import (
     decode_gossip_message,
 )
 from sequencer.node.peers.verdict_gossip import VerdictGossip
-from sequencer.protocol.codec import encode
+from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.items.bundle import Bundle, Leg
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
+from sequencer.protocol.primitives import QueueKey
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.p2p_cluster import make_config
@@ -74,7 +74,7 @@ async def test_items_queued_together_share_a_message(autojump_clock: trio.testin
 
     assert [decode_gossip_message(data).entries for data in sink.published] == [items]
     assert gossip.counters["gossip_items_published"] == 100
-    assert gossip.get_queue_sizes() == {"gossip_items": 0, "gossip_items_bytes": 0}
+    assert gossip.get_queue_sizes() == {"gossip_items": 0, "gossip_items_bytes": 0, "gossip_items_unconfirmed_bytes": 0}
 
 
 async def test_retransmission_with_a_later_timestamp_is_a_different_message(
@@ -233,21 +233,14 @@ async def test_sustained_large_messages_stay_within_the_rate_that_receivers_acce
     assert all(limiter.admit("origin", len(data), time) for data, time in zip(sink.published, sink.times, strict=True))
 
 
-def make_item(*, nonce_key: int, sequence: int, size: int) -> bytes:
-    """Return a bundle with `size` bytes of data and no valid signature."""
-    payer = bytes(32)
-    bundle = Bundle(
-        network_id=bytes(32),
-        payer=payer,
-        nonce_key=nonce_key,
-        sequence=sequence,
-        valid_from=0,
-        valid_until=1,
-        decide_within=0,
-        deps=(),
-        legs=(Leg(1, payer, (), (), None, (bytes(size),)),),
-    )
-    return SignedBundle(bundle, (bytes(64),)).item_bytes
+def make_item(*nonce_keys: int, sequence: int, size: int) -> bytes:
+    """Return an entry with `size` bytes of data, whose keys `list_nonce_keys` reads."""
+    return encode((nonce_keys, sequence, bytes(size)))
+
+
+def list_nonce_keys(item: bytes) -> list[QueueKey]:
+    nonce_keys, _, _ = decode(item, tuple[tuple[int, ...], int, bytes], "item")
+    return [(bytes(32), nonce_key) for nonce_key in nonce_keys]
 
 
 def list_entries(sink: Sink) -> list[bytes]:
@@ -258,13 +251,13 @@ async def test_small_bundle_overtakes_a_full_queue_of_large_ones_unless_it_share
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     sink = Sink()
-    gossip = GossipBatcher(sink)
-    large = [make_item(nonce_key=0, sequence=sequence, size=65_200) for sequence in range(16)]
-    successor = make_item(nonce_key=0, sequence=16, size=3_000)
-    independent = make_item(nonce_key=1, sequence=0, size=3_000)
-    gossip.publish([*large, successor, independent])
+    gossip = GossipBatcher(sink, list_nonce_keys=list_nonce_keys)
+    large = [make_item(0, sequence=sequence, size=65_200) for sequence in range(16)]
+    successors = [make_item(0, 2, sequence=16, size=3_000), make_item(2, sequence=17, size=3_000)]
+    independent = make_item(1, sequence=0, size=3_000)
+    gossip.publish([*large, *successors, independent])
     await drain(gossip)
-    assert list_entries(sink) == [large[0], independent, *large[1:], successor]
+    assert list_entries(sink) == [large[0], independent, *large[1:], *successors]
     assert sink.times[1] == sink.times[0]
 
 
@@ -272,13 +265,13 @@ async def test_flood_of_small_bundles_neither_starves_large_ones_nor_exceeds_the
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     sink = Sink()
-    gossip = GossipBatcher(sink)
-    large = [make_item(nonce_key=0, sequence=sequence, size=60_000) for sequence in range(8)]
+    gossip = GossipBatcher(sink, list_nonce_keys=list_nonce_keys)
+    large = [make_item(0, sequence=sequence, size=60_000) for sequence in range(8)]
     gossip.publish(large)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(gossip.run)
         for step in range(300):
-            gossip.publish([make_item(nonce_key=key, sequence=step, size=3_500) for key in range(1, 16)])
+            gossip.publish([make_item(key, sequence=step, size=3_500) for key in range(1, 16)])
             await trio.sleep(0.05)
         nursery.cancel_scope.cancel()
     assert set(large) <= set(list_entries(sink))
@@ -293,3 +286,34 @@ async def test_retransmission_of_a_queued_entry_is_not_sent_twice(autojump_clock
     gossip.publish([b"item"])
     await drain(gossip)
     assert list_entries(sink) == [b"item"]
+
+
+class SlowSink(Sink):
+    """Delivers 100 kB per second to the peers."""
+
+    idle_at = 0.0
+
+    async def publish(self, data: bytes, topic: TopicName = "items") -> bool:
+        self.idle_at = max(self.idle_at, trio.current_time()) + len(data) / 100_000
+        return await super().publish(data, topic)
+
+    async def confirm_gossip(self, topic: TopicName) -> bool:
+        await trio.sleep_until(self.idle_at)
+        return True
+
+
+async def test_entries_on_a_slow_link_are_repeated_only_some_time_after_their_arrival(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    sink = SlowSink()
+    gossip = GossipBatcher(sink)
+    items = [bytes([number]) * 60_000 for number in range(16)]
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(drain, gossip)
+        for second in range(len(items)):
+            gossip.publish(items[second:])  # Each second, a block orders one of them.
+            await trio.sleep(1)
+            assert sink.idle_at < trio.current_time() + 3
+        await trio.sleep(CONFIRMATION_SECONDS)
+        gossip.publish(items[-1:])
+    assert list_entries(sink) == [*items, items[-1]]
