@@ -40,6 +40,7 @@ WINDOW_UPDATE_BYTES: Final = INITIAL_WINDOW_BYTES // 2
 """A receiver extends the window after consuming this many bytes."""
 MAX_BODY_BYTES: Final = MAX_PLAINTEXT_BYTES - HEADER.size
 """The largest body that is sent, so that a frame fits into one Noise message. Peers may send larger ones."""
+_MAX_PING_ID: Final = 2**32 - 1
 MAX_STREAMS: Final = 16
 MAX_READS_PER_TURN: Final = 16
 """Reads of one connection before other tasks run. They take about 2 ms in total."""
@@ -84,6 +85,9 @@ class Stream:
         self._send_window = INITIAL_WINDOW_BYTES
         self._receive_window = INITIAL_WINDOW_BYTES
         self._consumed = 0
+        self._written = 0
+        self._confirmations: deque[tuple[int, trio.Event]] = deque()
+        """The values of `_written` at which to send a ping, each with the event that its answer sets."""
         self._waiters = trio.lowlevel.ParkingLot()
 
     def enqueue(self, data: bytes) -> None:
@@ -91,6 +95,15 @@ class Stream:
         if data and not self.is_closed:
             self._queue.append(data)
             self.queued_bytes += len(data)
+
+    def request_confirmation(self) -> trio.Event:
+        """Return an event that is set once the peer has received the data that is now queued, which must not be empty.
+
+        The caller must bound the number of events that are not set.
+        """
+        confirmed = trio.Event()
+        self._confirmations.append((self._written + self.queued_bytes, confirmed))
+        return confirmed
 
     def consume(self, count: int, skip: int = 0) -> bytes:
         """Remove up to `count` unread bytes, and return them without the first `skip`."""
@@ -138,7 +151,7 @@ class Stream:
             self.muxer.flush()
 
     def _pop_frame(self) -> list[bytes | memoryview]:
-        """Return the parts of one data frame, with as much queued data as the window allows."""
+        """Return the parts of one data frame, with as much queued data as the window allows, and its pings."""
         size = min(self.queued_bytes, self._send_window, MAX_BODY_BYTES)
         missing = size
         parts: list[bytes | memoryview] = [HEADER.pack(0, DATA, 0, self.id, size)]
@@ -152,6 +165,10 @@ class Stream:
             missing -= len(part)
         self._send_window -= size
         self.queued_bytes -= size
+        self._written += size
+        while self._confirmations and self._confirmations[0][0] <= self._written:
+            _, confirmed = self._confirmations.popleft()
+            parts.append(HEADER.pack(0, PING, SYN, 0, self.muxer._register_ping(confirmed)))
         if self._waiters and not self.queued_bytes:
             self._waiters.unpark_all()
         return parts
@@ -274,16 +291,21 @@ class Muxer:
         """Wait until the peer answers a new ping, and return True. Return False if the connection ends first."""
         if self.close_reason:
             return False
-        self._last_ping_id += 1
-        ping_id = self._last_ping_id
-        self._pings[ping_id] = trio.Event()
+        answered = trio.Event()
+        ping_id = self._register_ping(answered)
         try:
             self._queue_control(PING, SYN, 0, ping_id)
             self.flush()
-            await self._pings[ping_id].wait()
+            await answered.wait()
         finally:
-            del self._pings[ping_id]
+            self._pings.pop(ping_id, None)
         return not self.close_reason
+
+    def _register_ping(self, answered: trio.Event) -> int:
+        """Return the id for a new ping whose answer sets `answered`. Heartbeats have the id 0."""
+        self._last_ping_id = self._last_ping_id % _MAX_PING_ID + 1
+        self._pings[self._last_ping_id] = answered
+        return self._last_ping_id
 
     def go_away(self, code: int) -> None:
         """Tell the peer why the connection is about to close."""
@@ -381,7 +403,7 @@ class Muxer:
             if flags & SYN:
                 self._queue_control(PING, ACK, 0, value)
             elif value in self._pings:
-                self._pings[value].set()
+                self._pings.pop(value).set()
             return
         if flags & SYN:
             self._accept(stream_id)

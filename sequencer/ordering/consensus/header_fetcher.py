@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_HEADERS_PER_RESPONSE, GetBlockHeaders
+from sequencer.protocol.host.response_timer import postpone
 from sequencer.protocol.primitives import Digest, ValidatorIndex
 
 MAX_HEADER_FETCHES = 64
@@ -21,6 +22,8 @@ ATTEMPTS_BEFORE_BACKOFF = 8
 """After this many attempts the retry interval starts doubling, because all peers may have pruned the header (L7)."""
 MAX_BACKOFF_EXPONENT = 3
 """The retry interval doubles at most this many times."""
+MAX_ATTEMPT_FACTOR = 8
+"""An attempt lasts up to this many retry intervals while its responses are arriving."""
 
 
 @dataclass(slots=True)
@@ -30,6 +33,9 @@ class _HeaderFetch:
     due_ms: int
     preferred: dict[ValidatorIndex, bool]
     """Peers that should hold the header, each mapped to whether it has been sent a request."""
+    asked: frozenset[ValidatorIndex] = frozenset()
+    """The peers of the last attempt."""
+    sent_ms: int = 0
 
 
 class HeaderFetcher:
@@ -68,6 +74,13 @@ class HeaderFetcher:
         """End the fetch for a header that has arrived."""
         self._fetches.pop(digest, None)
 
+    def on_bytes(self, peer: ValidatorIndex, size: int, now_ms: int) -> None:
+        """Postpone the retries of the requests to a peer from which `size` more bytes have arrived."""
+        for fetch in self._fetches.values():
+            if peer in fetch.asked and fetch.due_ms > now_ms:
+                limit_ms = fetch.sent_ms + MAX_ATTEMPT_FACTOR * self._retry_ms
+                fetch.due_ms = postpone(fetch.due_ms, size, now_ms=now_ms, timeout_ms=self._retry_ms, limit_ms=limit_ms)
+
     def cancel_all(self) -> None:
         """Cancel every fetch."""
         self._fetches.clear()
@@ -83,6 +96,8 @@ class HeaderFetcher:
             peers.update(peer for peer, is_requested in fetch.preferred.items() if not is_requested)
             fetch.preferred = dict.fromkeys(fetch.preferred, True)
             sends.extend(Send(peer, GetBlockHeaders(digest, MAX_HEADERS_PER_RESPONSE)) for peer in sorted(peers))
+            fetch.asked = frozenset(peers)
+            fetch.sent_ms = now_ms
             fetch.attempts += 1
             doublings = min(max(0, fetch.attempts - ATTEMPTS_BEFORE_BACKOFF), MAX_BACKOFF_EXPONENT)
             # mutant: header_fetch_without_backoff

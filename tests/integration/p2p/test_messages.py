@@ -33,6 +33,18 @@ async def test_messages_of_any_size_up_to_the_limit_arrive() -> None:
         assert [len(payload) for payload in await second.wait_for_messages(len(sizes))] == sizes
 
 
+async def test_message_in_transit_is_omitted_only_until_it_has_arrived() -> None:
+    async with run_cluster(2) as (first, second):
+        payload = bytes(3 * MAX_BODY_BYTES)
+        for message in (payload, payload, b"other"):
+            assert first.network.send_unless_in_transit("node1", "data", message)
+        assert await second.wait_for_messages(2) == [payload, b"other"]
+        second.network.send("node0", "data", b"again")
+        await first.wait_for_messages(1)
+        first.network.send_unless_in_transit("node1", "data", payload)
+        assert await second.wait_for_messages(1) == [payload]
+
+
 async def test_bulk_transfer_in_both_directions_does_not_deadlock() -> None:
     async with run_cluster(2) as nodes:
         sent = [bytes([number]) * (1 << 20) for number in range(16)]

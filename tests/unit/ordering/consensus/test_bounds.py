@@ -282,3 +282,14 @@ def test_I11_F5_R1_event_cost_does_not_grow_with_the_number_of_unfinalized_views
         act(node)
         costs.append(dict(calls))
     assert costs[0] == costs[1]
+
+
+def test_R2_request_for_headers_is_not_repeated_while_bytes_arrive_up_to_a_limit() -> None:
+    fetcher = HeaderFetcher(retry_ms=500)
+    fetcher.request(bytes(32), sources=range(30), now_ms=0)
+    attempts_ms = []
+    for now_ms in range(0, 5_000, 250):
+        fetcher.on_bytes(0, 64 << 10, now_ms)
+        if fetcher.poll(now_ms):
+            attempts_ms.append(now_ms)
+    assert attempts_ms == [0, 4_000, 4_500]
