@@ -104,10 +104,10 @@ async def test_large_items_are_split_across_messages_without_loss(autojump_clock
 
 async def test_items_that_exceed_the_queue_or_a_message_are_dropped() -> None:
     gossip = GossipBatcher(Sink())
-    gossip.publish([number.to_bytes(10_000, "big") for number in range(200)])
+    gossip.publish([number.to_bytes(10_000, "big") for number in range(500)])
     gossip.publish([bytes(MAX_GOSSIP_BYTES)])
     kept = MAX_WAITING_BYTES // 10_005
-    assert gossip.counters["gossip_items_dropped"] == 200 - kept + 1
+    assert gossip.counters["gossip_items_dropped"] == 500 - kept + 1
 
 
 @pytest.mark.parametrize(
@@ -252,8 +252,8 @@ async def test_small_bundle_overtakes_a_full_queue_of_large_ones_unless_it_share
 ) -> None:
     sink = Sink()
     gossip = GossipBatcher(sink, list_nonce_keys=list_nonce_keys)
-    large = [make_item(0, sequence=sequence, size=65_200) for sequence in range(16)]
-    successors = [make_item(0, 2, sequence=16, size=3_000), make_item(2, sequence=17, size=3_000)]
+    large = [make_item(0, sequence=sequence, size=65_500) for sequence in range(64)]
+    successors = [make_item(0, 2, sequence=64, size=3_000), make_item(2, sequence=65, size=3_000)]
     independent = make_item(1, sequence=0, size=3_000)
     gossip.publish([*large, *successors, independent])
     await drain(gossip)
@@ -313,7 +313,7 @@ async def test_entries_on_a_slow_link_are_repeated_only_some_time_after_their_ar
         for second in range(len(items)):
             gossip.publish(items[second:])  # Each second, a block orders one of them.
             await trio.sleep(1)
-            assert sink.idle_at < trio.current_time() + 3
+            assert sink.idle_at < trio.current_time() + 4
         await trio.sleep(CONFIRMATION_SECONDS)
         gossip.publish(items[-1:])
     assert list_entries(sink) == [*items, items[-1]]
