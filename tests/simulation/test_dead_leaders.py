@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import pairwise, product
 
+import pytest
+
 from sequencer.ordering.consensus.timeouts import PROPOSAL_TIMEOUT_FACTOR
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.parameters import Parameters
@@ -57,23 +59,29 @@ def test_T5_at_most_one_view_times_out_when_7_of_31_validators_die() -> None:
     assert chain.count_skipped_views() >= 7
 
 
-def test_T5_dead_validators_cause_no_timeout_in_later_epochs() -> None:
-    chain = Chain(10, Parameters(epoch_ms=2_000, idle_ms=200), lambda source, target: 10 * MILLISECOND)
+@pytest.mark.parametrize(("size", "dead"), [(10, 3), pytest.param(31, 7, marks=pytest.mark.release)])
+def test_T5_dead_validators_cause_no_timeout_in_later_epochs(size: int, dead: int) -> None:
+    chain = Chain(size, Parameters(epoch_ms=2_000, idle_ms=200), lambda source, target: 10 * MILLISECOND)
     chain.scheduler.run_until(SECOND)
-    chain.crash_last(3)
-    chain.scheduler.run_until(16 * SECOND)
+    chain.crash_last(dead)
+    chain.scheduler.run_until(12 * SECOND)
     assert chain.headers[-1].epoch >= 5
-    assert chain.count_timeouts(after_ms=6_000) == 0
+    assert chain.count_timeouts() <= 2  # Two of the dead lead a view before they have been silent for four.
+    assert chain.count_timeouts(after_ms=3_000) == 0
 
 
-def test_T5_F8_leader_with_a_single_link_and_late_votes_is_not_skipped() -> None:
+@pytest.mark.parametrize("size", [10, pytest.param(31, marks=pytest.mark.release)])
+def test_T5_F8_leader_with_a_single_link_and_late_votes_is_not_skipped(size: int) -> None:
+    leader = size - 1
+
     def get_delay(source: int, target: int) -> int:
-        return (50 if 9 in (source, target) else 10) * MILLISECOND
+        return (50 if leader in (source, target) else 10) * MILLISECOND
 
-    chain = Chain(10, Parameters(epoch_ms=4_000, idle_ms=200), get_delay)
+    chain = Chain(size, Parameters(epoch_ms=size * 400, idle_ms=200), get_delay)
     chain.scheduler.run_until(SECOND)
-    chain.network._network.partition(list(product(range(8), [9])))
-    chain.scheduler.run_until(8 * SECOND)  # The validators must first notice and report the missing links.
+    chain.network._network.partition(list(product(range(leader - 1), [leader])))
+    chain.scheduler.run_until(3 * SECOND)
+    assert chain.count_skipped_views() <= 1  # Nobody forwards a proposal until the missing links have been reported.
     chain.headers.clear()
     chain.scheduler.run_until(16 * SECOND)
     assert len(chain.headers) > 20
