@@ -3,6 +3,8 @@
 Every pair of nodes has one connection, with a votes stream and a data stream in each direction. An open stream
 neither loses nor reorders messages. When a connection breaks, the messages in flight are lost, each side detects the
 break after its own delay, and the nodes redial. Messages that a node sent before it crashed still arrive.
+
+Links have no bandwidth. A response that a fault delays stands for a large one, whose bytes arrive meanwhile (R2).
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from dataclasses import dataclass, field
 from math import log
 from typing import NamedTuple, Protocol
 
-from sequencer.protocol.host.peer_messages import PeerMessage, StreamKind, get_stream
+from sequencer.protocol.host.peer_messages import MESSAGE_TYPES, PeerMessage, Response, StreamKind, get_stream
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, Scheduler
 
 DIAL_DELAY_US = (200 * MILLISECOND, 1_200 * MILLISECOND)
@@ -27,6 +29,9 @@ MAX_DETECTION_DELAY_US = 1_000 * MILLISECOND
 """The longest time that a node needs to detect a broken connection."""
 MAX_REDELIVERED = 8
 """The number of messages that a duplication fault can redeliver after a reconnection."""
+PROGRESS_INTERVAL_US = 200 * MILLISECOND
+PROGRESS_BYTES = (0, 4 << 10, 32 << 10, 256 << 10)
+"""The bytes of a delayed response that arrive per interval, from a silent, a trickling, a slow and a fast sender."""
 
 FaultCallback = Callable[..., None]
 """A callback that receives the indices of the nodes that a fault has just affected."""
@@ -50,6 +55,8 @@ class NetworkListener(Protocol):
     def on_connected(self, peer: int) -> None: ...
 
     def on_disconnected(self, peer: int) -> None: ...
+
+    def on_progress(self, peer: int, size: int) -> None: ...
 
     def on_message(self, peer: int, message: PeerMessage) -> None: ...
 
@@ -226,6 +233,14 @@ class SimulatedNetwork:
         self._scheduler.call_at(
             arrival_us, self._deliver_impaired, link, link.incarnation, message, link.sent, tuple(applied)
         )
+        size = PROGRESS_BYTES[link.sent % len(PROGRESS_BYTES)]
+        if size and isinstance(MESSAGE_TYPES[type(message)].limit, Response):
+            for time_us in range(self._scheduler.now_us + PROGRESS_INTERVAL_US, arrival_us, PROGRESS_INTERVAL_US):
+                self._scheduler.call_at(time_us, self._report_progress, link, link.incarnation, size)
+
+    def _report_progress(self, link: Link, incarnation: int, size: int) -> None:
+        if link.incarnation == incarnation and self._links[link.target][link.source].is_open:
+            self._endpoints[link.target].on_progress(link.source, size)
 
     def _deliver_impaired(
         self, link: Link, incarnation: int, message: PeerMessage, number: int, applied: tuple[Impairment, ...]

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from sequencer.protocol.host.peer_messages import GetBlockHeaders, PeerMessage, SyncRequest
-from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
+import random
+
+from sequencer.protocol.host.peer_messages import GetBlockHeaders, PeerMessage, SyncRequest, SyncResponse
+from sequencer.testing.simulation.runtime.network import DelayProfile, Impairment, SimulatedNetwork
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 
 
@@ -19,6 +21,9 @@ class RecordingEndpoint:
 
     def on_disconnected(self, peer: int) -> None:
         self.seen.append(("disconnected", peer))
+
+    def on_progress(self, peer: int, size: int) -> None:
+        self.seen.append(("progress", peer))
 
     def on_message(self, peer: int, message: PeerMessage) -> None:
         self.seen.append(message)
@@ -61,6 +66,17 @@ def test_open_connection_delivers_each_stream_in_order_and_independently() -> No
         message for number in range(40) for message in (make_vote_message(number), make_data_message(number))
     ]
     assert messages != alternating
+
+
+def test_R2_delayed_response_is_reported_as_arriving_but_a_delayed_request_is_not() -> None:
+    for message, is_reported in ((SyncResponse((), None), True), (make_data_message(1), False)):
+        scheduler, network, endpoints = make_network(1)
+        impairment = Impairment(random.Random(1), lambda *nodes: None, max_extra_us=0, hold_until_us=2 * SECOND)
+        network.get_link(0, 1).impairments.append(impairment)
+        network.send(0, 1, message)
+        run(scheduler, 2)
+        assert (("progress", 0) in endpoints[1].seen) == is_reported
+        assert endpoints[1].seen[-1] == message
 
 
 def test_broken_connection_loses_a_suffix_and_reconnects() -> None:
