@@ -25,6 +25,8 @@ MAX_PREFETCH_BLOCKS = 8
 """While a block is stalled, batches are also fetched for this many later blocks, so that the round trips overlap."""
 CATCH_UP_FETCH_DELAY_MS = 250
 """The delay of fetches while more than `MAX_PREFETCH_BLOCKS` blocks wait, as block sync brings their batches (R2)."""
+OLD_BLOCK_MS = 1_000
+"""A node whose next block is older than this is catching up, so saving bytes matters more than a round trip (L6)."""
 
 
 class BatchSource(Protocol):
@@ -34,9 +36,15 @@ class BatchSource(Protocol):
         """Return the batches (floor, tip] in position order, or None if one is missing."""
 
     def fetch_for_delivery(
-        self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], due_ms: int
+        self,
+        lane: ValidatorIndex,
+        tip: Tip,
+        floor: Position,
+        sources: Sequence[ValidatorIndex],
+        due_ms: int,
+        is_old: bool,
     ) -> None:
-        """Request the batches (floor, tip] from `sources`, no earlier than `due_ms`."""
+        """Request the batches (floor, tip] from `sources`, no earlier than `due_ms`, for a new or old block."""
 
 
 class DeliveryQueue:
@@ -96,19 +104,22 @@ class DeliveryQueue:
         """Request the batches that the next block lacks, and those that the few blocks after it lack."""
         if self.blocked_since_ms is None:
             self.blocked_since_ms = now.mono_ms
+        is_old = now.wall_ms - header.time_ms > OLD_BLOCK_MS
         due_ms = now.mono_ms
         if self.lag > MAX_PREFETCH_BLOCKS:
             due_ms += CATCH_UP_FETCH_DELAY_MS
         for lane, batches in enumerate(lanes):
             if batches is None:
-                self._source.fetch_for_delivery(lane, header.cut[lane], self._cut[lane].position, sources, due_ms)
+                self._source.fetch_for_delivery(
+                    lane, header.cut[lane], self._cut[lane].position, sources, due_ms, is_old
+                )
         headers = [waiting for waiting, _ in self.list_waiting(MAX_PREFETCH_BLOCKS + 1)]
         for parent, child in pairwise(headers):
             if child.height > self._prefetched_height:
                 self._prefetched_height = child.height
-                self._prefetch(parent.cut, child.cut, sources, due_ms)
+                self._prefetch(parent.cut, child.cut, sources, due_ms, is_old)
 
-    def _prefetch(self, before: Cut, cut: Cut, sources: Sequence[ValidatorIndex], due_ms: int) -> None:
+    def _prefetch(self, before: Cut, cut: Cut, sources: Sequence[ValidatorIndex], due_ms: int, is_old: bool) -> None:
         for lane, (floor, tip) in enumerate(zip(before, cut, strict=True)):
             if tip != floor and self._source.get_chain(lane, tip, floor.position) is None:
-                self._source.fetch_for_delivery(lane, tip, floor.position, sources, due_ms)
+                self._source.fetch_for_delivery(lane, tip, floor.position, sources, due_ms, is_old)

@@ -2,6 +2,9 @@
 
 `Lanes` starts a fetch when it lacks batches needed to vote on a proposal or to deliver a finalized block to execution.
 A fetch follows one lane from the newest wanted batch down to a floor, the highest position that is not needed.
+
+Each attempt asks two peers, so that a faulty one causes no delay. A node that is catching up would then download
+everything twice. Its fetches are *staggered*: they ask their first two peers in separate attempts.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from dataclasses import dataclass
 
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_BATCHES_PER_RESPONSE, GetBatches
-from sequencer.protocol.host.response_timer import postpone
+from sequencer.protocol.host.response_timer import MIN_BYTES_PER_SECOND, SOLE_SENDER_BYTES_PER_SECOND, postpone
 from sequencer.protocol.primitives import Epoch, Position, Tip, ValidatorIndex
 
 MAX_BATCH_FETCHES = 64
@@ -20,7 +23,7 @@ MAX_BATCH_FETCHES = 64
 PEERS_PER_ATTEMPT = 2
 MAX_REQUESTS_PER_PEER = 8
 """Limit on in-flight requests per peer. Further requests wait until a fetch ends, or for the next retry."""
-MAX_DELIVERY_ATTEMPTS = 64
+MAX_DELIVERY_ATTEMPTS = 65
 """Attempts before a fetch for delivery ends. They suffice to try every peer of the largest committee."""
 MAX_VOTE_ATTEMPTS = 8
 """Attempts before a fetch for a vote ends. The limit is low because the leader may have invented the batch."""
@@ -40,12 +43,13 @@ class _BatchFetch:
     attempts: int
     due_ms: int
     is_delivery: bool
+    is_staggered: bool
     requested: Tip
     """The highest batch that was missing at the last attempt."""
     peers: tuple[ValidatorIndex, ...] = ()
     """The recipients of the last attempt."""
-    sent_ms: int = 0
-    """The time of the last attempt."""
+    awaited_since_ms: int = 0
+    """The time of the last attempt, or of the response that was ahead of its own."""
     needs_recheck: bool = False
     """Whether batches of this lane have arrived since the last poll."""
     is_postponed: bool = False
@@ -56,6 +60,21 @@ class _BatchFetch:
     @property
     def max_attempts(self) -> int:
         return MAX_DELIVERY_ATTEMPTS if self.is_delivery else MAX_VOTE_ATTEMPTS
+
+    @property
+    def asks_one_peer(self) -> bool:
+        """Whether the last attempt was one of the first two of a staggered fetch."""
+        return self.is_staggered and self.attempts <= PEERS_PER_ATTEMPT
+
+    def begin_attempt(self) -> set[ValidatorIndex]:
+        """Count another attempt, and return the peers whose turn it is."""
+        self.attempts += 1
+        if self.asks_one_peer:
+            turns = range(self.attempts - 1, self.attempts)
+        else:
+            pairs = self.attempts - 1 if self.is_staggered else self.attempts
+            turns = range((pairs - 1) * PEERS_PER_ATTEMPT, pairs * PEERS_PER_ATTEMPT)
+        return {self.sources[turn % len(self.sources)] for turn in turns}
 
     def is_due(self, missing: Tip, now_ms: int) -> bool:
         """Return whether to send a request, because the delay has passed or a response has made progress."""
@@ -79,6 +98,8 @@ class BatchFetcher:
         self._last_responsive: dict[ValidatorIndex, tuple[ValidatorIndex, ...]] = {}
         """Per lane, the peers that completed the last fetch for delivery. The next one tries them first."""
         self._is_delivery_paused = False
+        self.arriving_until_ms: int | None = None
+        """The latest time to which arriving bytes have extended an attempt that asked one peer."""
         self.rejected = 0
         """The number of fetches rejected or evicted because the table was full."""
         self.postponed = 0
@@ -102,6 +123,7 @@ class BatchFetcher:
         sources: Sequence[ValidatorIndex],
         due_ms: int,
         is_delivery: bool = False,
+        is_staggered: bool = False,
     ) -> None:
         """Schedule a fetch of the batches (floor, tip] for `due_ms`, or add `sources` to an existing fetch.
 
@@ -112,6 +134,7 @@ class BatchFetcher:
         if existing is not None:
             existing.sources = tuple(dict.fromkeys((*existing.sources, *sources)))
             existing.is_delivery |= is_delivery
+            existing.is_staggered &= is_delivery  # A vote cannot wait for a second attempt.
             existing.is_stale = False
             return
         if len(self._fetches) >= MAX_BATCH_FETCHES:
@@ -129,6 +152,7 @@ class BatchFetcher:
                 attempts=0,
                 due_ms=due_ms,
                 is_delivery=is_delivery,
+                is_staggered=is_staggered,
                 requested=tip,
             )
 
@@ -173,7 +197,7 @@ class BatchFetcher:
             missing = find_missing(lane, fetch.tip, fetch.floor)
             if missing is None or fetch.attempts >= fetch.max_attempts:
                 if missing is None and fetch.is_delivery and fetch.peers:
-                    self._last_responsive[lane] = fetch.peers
+                    self._on_served(lane, fetch.peers, now_ms)
                 del self._fetches[key]
             elif (
                 not self._is_paused(fetch)
@@ -183,6 +207,13 @@ class BatchFetcher:
                 sends.extend(self._send_requests(lane, fetch, missing, load, now_ms))
             fetch.needs_recheck = False
         return sends
+
+    def _on_served(self, lane: ValidatorIndex, peers: tuple[ValidatorIndex, ...], now_ms: int) -> None:
+        """Note that `peers` have completed a fetch for delivery, behind which their other responses had to wait."""
+        self._last_responsive[lane] = peers
+        for fetch in self._fetches.values():
+            if fetch.is_staggered and fetch.peers == peers:
+                fetch.awaited_since_ms = now_ms
 
     def _is_paused(self, fetch: _BatchFetch) -> bool:
         return fetch.is_delivery and self._is_delivery_paused
@@ -199,9 +230,20 @@ class BatchFetcher:
     def on_bytes(self, peer: ValidatorIndex, size: int, now_ms: int) -> None:
         """Postpone the retries of all requests to a peer, whose responses arrive one after the other."""
         for fetch in self._fetches.values():
-            if peer in fetch.peers and fetch.due_ms > now_ms:
-                limit_ms = fetch.sent_ms + MAX_ATTEMPT_FACTOR * self._retry_ms
-                fetch.due_ms = postpone(fetch.due_ms, size, now_ms=now_ms, timeout_ms=self._retry_ms, limit_ms=limit_ms)
+            asked = fetch.sources[: fetch.attempts] if fetch.asks_one_peer else fetch.peers
+            if peer not in asked or fetch.due_ms <= now_ms:
+                continue
+            is_sole_sender = fetch.is_staggered and fetch.attempts == 1
+            fetch.due_ms = postpone(
+                fetch.due_ms,
+                size,
+                now_ms=now_ms,
+                timeout_ms=self._retry_ms,
+                limit_ms=fetch.awaited_since_ms + MAX_ATTEMPT_FACTOR * self._retry_ms,
+                rate=SOLE_SENDER_BYTES_PER_SECOND if is_sole_sender else MIN_BYTES_PER_SECOND,
+            )
+            if fetch.asks_one_peer:
+                self.arriving_until_ms = max(fetch.due_ms, self.arriving_until_ms or 0)
 
     def on_view_entered(self) -> None:
         """Let new fetches displace those for earlier votes, so that invented batches cannot block the next view."""
@@ -243,12 +285,10 @@ class BatchFetcher:
         if missing != fetch.requested:
             fetch.requested = missing
             fetch.attempts = 0
-        first = fetch.attempts * PEERS_PER_ATTEMPT
-        candidates = {fetch.sources[(first + offset) % len(fetch.sources)] for offset in range(PEERS_PER_ATTEMPT)}
+        candidates = fetch.begin_attempt()
         fetch.peers = tuple(peer for peer in sorted(candidates) if load[peer] < MAX_REQUESTS_PER_PEER)
         fetch.is_postponed = not fetch.peers
-        fetch.attempts += 1
-        fetch.sent_ms = now_ms
+        fetch.awaited_since_ms = now_ms
         fetch.due_ms = now_ms + self._retry_ms
         self.postponed += len(candidates) - len(fetch.peers)
         load.update(fetch.peers)

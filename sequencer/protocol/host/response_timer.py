@@ -10,6 +10,8 @@ For example, a request has a timeout of 2 s. The timer does not expire while 100
 from __future__ import annotations
 
 MIN_BYTES_PER_SECOND = 64 << 10
+SOLE_SENDER_BYTES_PER_SECOND = 256 << 10
+"""Below this rate, a node that is behind asks a second peer. Nothing else tells a slow peer from a slow link."""
 
 
 def postpone(

@@ -51,11 +51,11 @@ class SourceSelector:
             self.source = self._last_source
         return self.source
 
-    def choose_compared(self, candidates: Sequence[ValidatorId], now_ms: int) -> list[ValidatorId]:
-        """Begin a comparison, and return the peers whose turn it is. The `candidates` must not include the source."""
+    def choose_compared(self, candidates: Sequence[ValidatorId], now_ms: int, *, limit: int) -> list[ValidatorId]:
+        """Begin a comparison, and return up to `limit` peers in turn. The `candidates` must not include the source."""
         self.comparison_ms = now_ms + COMPARISON_INTERVAL_MS
         compared = []
-        for _ in range(min(math.ceil(len(candidates) / 3), MAX_COMPARED_PEERS)):
+        for _ in range(min(math.ceil(len(candidates) / 3), limit)):
             self._last_compared = choose_next_peer(candidates, self._last_compared)
             compared.append(self._last_compared)
         return compared

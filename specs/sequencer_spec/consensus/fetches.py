@@ -27,9 +27,18 @@ class Fetch:
     due_ms: int
     sources: list[int] = field(default_factory=list)
     is_delivery: bool = False
+    is_staggered: bool = False
+    """Whether the first two sources are asked in separate attempts, because the block is old."""
     attempts: int = 0
     asked: set[int] = field(default_factory=set)
     """The receivers of the latest attempt."""
+
+    def list_turns(self) -> range:
+        """Return the places of the next attempt's receivers in the endless repetition of the sources (L6)."""
+        if self.is_staggered and self.attempts < PEERS_PER_ATTEMPT:
+            return range(self.attempts, self.attempts + 1)
+        asked_pairs = self.attempts - 1 if self.is_staggered else self.attempts
+        return range(PEERS_PER_ATTEMPT * asked_pairs, PEERS_PER_ATTEMPT * (asked_pairs + 1))
 
     def add_sources(self, peers: Iterable[int]) -> None:
         """Add new peers at the end of those that the fetch asks for its batches (L6)."""
@@ -59,7 +68,9 @@ class Fetches:
                 return fetch
         return None
 
-    def start(self, lane: int, tip: Tip, above: int, sources: Iterable[int], due_ms: int, is_delivery: bool) -> None:
+    def start(
+        self, lane: int, tip: Tip, above: int, sources: Iterable[int], due_ms: int, is_delivery: bool, is_old: bool
+    ) -> None:
         """Start fetching missing batches at `due_ms`, or add the sources to a fetch that waits for them (L6)."""
         self.update()
         missing = self.find_missing(lane, tip, above)
@@ -68,8 +79,10 @@ class Fetches:
 
         fetch = self.find(lane, missing)
         if fetch is None:
-            fetch = Fetch(lane, missing, above, due_ms)
+            fetch = Fetch(lane, missing, above, due_ms, is_staggered=is_old)
             self.running.append(fetch)
+        if not is_delivery:
+            fetch.is_staggered = False
 
         peers = [peer for peer in sources if peer != self.host.index]
         if is_delivery:
@@ -117,10 +130,8 @@ class Fetches:
                 self.attempt(fetch)
 
     def attempt(self, fetch: Fetch) -> None:
-        """Request a fetch's batches from its next two sources, and schedule the retry (L6)."""
-        first_turn = PEERS_PER_ATTEMPT * fetch.attempts
-        turns = range(first_turn, first_turn + PEERS_PER_ATTEMPT)
-        peers = [fetch.sources[turn % len(fetch.sources)] for turn in turns]
+        """Request a fetch's batches from its next sources, and schedule the retry (L6)."""
+        peers = [fetch.sources[turn % len(fetch.sources)] for turn in fetch.list_turns()]
         fetch.asked = {peer for peer in peers if self.has_capacity(peer)}
         if not fetch.asked:
             return

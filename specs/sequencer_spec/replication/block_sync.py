@@ -124,8 +124,7 @@ def list_sources(node: Node, is_blocked: bool) -> set[int]:
         return set(node.heights)
 
     is_behind = max(node.heights.values(), default=0) >= node.newest_header.height + BEHIND_HEIGHTS
-    min_waiting = 1 if node.block_sync.was_response_large else BEHIND_HEIGHTS
-    has_backlog = len(node.waiting) >= min_waiting and node.decryption is None
+    has_backlog = len(node.waiting) >= BEHIND_HEIGHTS and node.decryption is None
     has_requested_next = node.block_sync.start == node.head.height + 1
     if is_behind or (has_backlog and not has_requested_next):
         return list_peers_ahead(node)

@@ -13,18 +13,21 @@ from sequencer.node.peers.router import MessageRouter
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.virtual.scheduler import MACHINE
 
-BUNDLES = 160
+MANY_BUNDLES = 160
+"""They fill three responses of block sync."""
+FEW_BUNDLES = 24
+"""They fill so few blocks that a validator fetches their batches instead (L6)."""
 BUNDLES_PER_BLOCK = 8
 BUNDLE_BYTES = 60_000
 
 
-def publish(devnet: Devnet) -> None:
-    """Fill the chain with data for three responses of block sync."""
+def publish(devnet: Devnet, count: int) -> None:
+    """Fill the chain with `count` bundles of data."""
     generator = random.Random(1)
     with sdk.SyncClient(devnet.get_url("val0")) as client:
         genesis = client.fetch_genesis()
         account = next(sdk.Account(each.seed) for each in client.get_dev_accounts() if each.name == "load0")
-        for first in range(0, BUNDLES, BUNDLES_PER_BLOCK):
+        for first in range(0, count, BUNDLES_PER_BLOCK):
             bundles = []
             for sequence in range(first, first + BUNDLES_PER_BLOCK):
                 builder = sdk.BundleBuilder(genesis).add_data("feed", account, [generator.randbytes(BUNDLE_BYTES)])
@@ -49,25 +52,26 @@ def record_message_sizes(node: str, monkeypatch: pytest.MonkeyPatch) -> list[int
 
 
 @pytest.mark.parametrize(
-    ("node", "slow_down", "amount"),
+    ("node", "bundles", "slow_down", "amount"),
     [
-        ("gamma-0", Devnet.bandwidth, 1_250_000),
-        pytest.param("gamma-0", Devnet.cpu_cost, 20, marks=pytest.mark.release),
-        ("val3", Devnet.bandwidth, 1_250_000),
+        ("gamma-0", MANY_BUNDLES, Devnet.bandwidth, 1_250_000),
+        pytest.param("gamma-0", MANY_BUNDLES, Devnet.cpu_cost, 20, marks=pytest.mark.release),
+        ("val3", MANY_BUNDLES, Devnet.bandwidth, 1_250_000),
+        ("val3", FEW_BUNDLES, Devnet.bandwidth, 600_000),
     ],
 )
 def test_R2_slow_node_downloads_little_more_than_it_has_missed(
-    node: str, slow_down: Callable[[Devnet, str, int], None], amount: int, monkeypatch: pytest.MonkeyPatch
+    node: str, bundles: int, slow_down: Callable[[Devnet, str, int], None], amount: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with Devnet(rollups="feed:data,gamma:transfer:executors=1", time="virtual", seed=1) as devnet:
         for validator in devnet.validators:
             devnet.delay(validator, milliseconds=100)
         devnet.kill(node)
-        publish(devnet)
+        publish(devnet, bundles)
         sizes = record_message_sizes(node, monkeypatch)
         slow_down(devnet, node, amount)
         devnet.restart(node)
         devnet.wait_for_height([node], devnet.get_height("val0"), 60)
         devnet.wait_for_height([node], devnet.get_height("val0") + 4, 60)  # Copies would arrive meanwhile.
-        missed_bytes = BUNDLES * BUNDLE_BYTES
+        missed_bytes = bundles * BUNDLE_BYTES
         assert missed_bytes <= sum(sizes) <= 1.3 * missed_bytes

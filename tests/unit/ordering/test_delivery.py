@@ -33,7 +33,13 @@ class FakeBatchSource:
         return found
 
     def fetch_for_delivery(
-        self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], due_ms: int
+        self,
+        lane: ValidatorIndex,
+        tip: Tip,
+        floor: Position,
+        sources: Sequence[ValidatorIndex],
+        due_ms: int,
+        is_old: bool,
     ) -> None:
         self.requests.append((lane, tip, floor, tuple(sources)))
 

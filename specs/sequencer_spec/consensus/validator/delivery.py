@@ -11,6 +11,7 @@ from sequencer_spec.types.block import BlockHeader, FinalizedBlock
 
 BACKLOG_BLOCKS = 8
 BACKLOG_DELAY_MS = 250
+OLD_BLOCK_MS = 1_000
 SYNC_DELAY_MS = 1_000
 SYNC_REQUEST_BLOCKS = 32
 
@@ -51,6 +52,7 @@ def fetch_block(state: ValidatorState, header: BlockHeader, incomplete_lanes: li
             sources=sources,
             delay_ms=delay_ms,
             is_delivery=True,
+            is_old=state.host.wall_ms - header.time_ms > OLD_BLOCK_MS,
         )
 
     blocked_since_ms = state.blocked_ms.setdefault(header.height, state.host.now_ms)

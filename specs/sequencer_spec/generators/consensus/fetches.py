@@ -5,7 +5,7 @@ L6 does not order the peers of one rank, so each rank has two peers wherever a c
 
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.fetches import MAX_REQUESTS_PER_PEER, MAX_VOTE_ATTEMPTS, PEERS_PER_ATTEMPT
-from sequencer_spec.consensus.validator.delivery import BACKLOG_BLOCKS, BACKLOG_DELAY_MS, SYNC_DELAY_MS
+from sequencer_spec.consensus.validator.delivery import BACKLOG_BLOCKS, BACKLOG_DELAY_MS, OLD_BLOCK_MS, SYNC_DELAY_MS
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import (
@@ -138,6 +138,21 @@ def _add_delivery(suite: Suite) -> None:
     scenario.expect_sent("to", *peers[:2])
     scenario.wait(10 * DEFAULTS.fetch_retry_ms)
     scenario.expect_count("sent", 10 * PEERS_PER_ATTEMPT)
+
+    name = "A fetch for an old block asks its first two peers in separate attempts"
+    scenario = suite.case(name, "L6", powers=(1,) * 5)
+    peers = sorted(scenario.others)
+    batch = scenario.make_batch(scenario.peer1)
+    header = scenario.make_block(view=1, tips=[batch])
+    scenario.step({"disconnect": batch.header.lane})
+    scenario.announce(peers[2:], batch)
+    scenario.wait(2 * OLD_BLOCK_MS)
+    scenario.certify(FINALIZE, header)
+    scenario.respond_with_headers(header)
+    for _ in range(PEERS_PER_ATTEMPT):
+        scenario.expect_count("sent", 1)
+        scenario.expect_after(DEFAULTS.fetch_retry_ms, "fetch")
+    scenario.expect_sent("to", *peers[:2])
 
     name = "A fetch for delivery asks the peers that last served the lane before the announcers"
     scenario = suite.case(name, "L6", powers=(1,) * 5)

@@ -155,6 +155,32 @@ def test_L6_only_bytes_of_an_asked_peer_postpone_the_next_attempt(sender: int, e
     assert requested_at == [0, expected_ms]
 
 
+@pytest.mark.parametrize(("rate", "second_ms"), [(0, 500), (64_000, 700), (300_000, 4_000)])
+def test_L6_staggered_fetch_asks_a_second_peer_once_the_first_is_too_slow(rate: int, second_ms: int) -> None:
+    fetcher = BatchFetcher(500)
+    fetcher.request(1, tip(FIVE[0]), 0, (2, 3, 4, 5), 0, is_delivery=True, is_staggered=True)
+    requests: list[tuple[int, int]] = []
+    for now_ms in range(0, second_ms + 1, 100):
+        fetcher.on_bytes(2, rate // 10, now_ms)
+        requests += [(now_ms, send.peer) for send in fetcher.poll(lambda lane, missing, floor: missing, now_ms)]
+    assert requests == [(0, 2), (second_ms, 3)]
+
+
+def test_L6_staggered_fetch_is_not_repeated_because_its_response_waited_behind_another() -> None:
+    fetcher = BatchFetcher(500)
+    for floor in (0, 1):
+        fetcher.request(1, tip(FIVE[floor]), floor, (2, 3), 0, is_delivery=True, is_staggered=True)
+    held: set[Tip] = set()
+    sends = []
+    for now_ms in range(0, 6_000, 100):
+        fetcher.on_bytes(2, 30_000, now_ms)
+        if now_ms == 3_000:
+            held.add(tip(FIVE[0]))
+            fetcher.on_batches_received(1)
+        sends += fetcher.poll(lambda lane, missing, floor: None if missing in held else missing, now_ms)
+    assert [send.peer for send in sends] == [2, 2]
+
+
 def test_R2_pause_for_block_sync_holds_back_fetches_for_delivery_but_not_for_votes() -> None:
     fetcher = BatchFetcher(FETCH_MS)
     fetcher.set_delivery_paused(True, 0)
@@ -355,7 +381,7 @@ def test_R2_batches_of_a_full_sync_response_are_not_evicted() -> None:
 def test_L6_fetch_for_delivery_tries_every_peer_of_the_largest_committee() -> None:
     fetcher = BatchFetcher(250)
     requested = set[int]()
-    fetcher.request(1, tip(FIVE[4]), 0, range(1, MAX_COMMITTEE_SIZE), 0, is_delivery=True)
+    fetcher.request(1, tip(FIVE[4]), 0, range(1, MAX_COMMITTEE_SIZE), 0, is_delivery=True, is_staggered=True)
     for attempt in range(MAX_DELIVERY_ATTEMPTS):
         requested |= {send.peer for send in fetcher.poll(lambda lane, missing, floor: missing, 250 * attempt)}
     assert requested == set(range(1, MAX_COMMITTEE_SIZE))

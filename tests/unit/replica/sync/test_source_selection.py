@@ -10,7 +10,7 @@ from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
-from sequencer.protocol.host.response_timer import MIN_BYTES_PER_SECOND
+from sequencer.protocol.host.response_timer import MIN_BYTES_PER_SECOND, SOLE_SENDER_BYTES_PER_SECOND
 from sequencer.replica.sync.block_sync import (
     BUSY_CHECK_MS,
     LARGE_RESPONSE_BLOCKS,
@@ -183,11 +183,37 @@ def make_large_response() -> list[FinalizedBlock]:
 
 
 def test_R2_request_is_not_repeated_while_its_response_can_still_be_arriving() -> None:
-    assert receive_until_next_request(start_request(), 1, 2 * MIN_BYTES_PER_SECOND) == MAX_RESPONSE_MS
+    assert receive_until_next_request(start_request(), 1, 2 * SOLE_SENDER_BYTES_PER_SECOND) == MAX_RESPONSE_MS
 
 
 def test_R2_trickle_of_bytes_hardly_postpones_the_comparison() -> None:
-    assert receive_until_next_request(start_request(), 1, 2_000) == COMPARISON_INTERVAL_MS + BUSY_CHECK_MS
+    assert receive_until_next_request(start_request(), 1, 8_000) == COMPARISON_INTERVAL_MS + BUSY_CHECK_MS
+
+
+def test_R2_first_source_that_sends_just_above_the_minimum_rate_is_soon_compared() -> None:
+    assert receive_until_next_request(start_request(), 1, MIN_BYTES_PER_SECOND + 1_000) == 1_400
+
+
+@pytest.mark.parametrize("lag_ms", [3_000, 100_000])
+def test_R2_node_with_a_slow_link_makes_one_copy_and_then_accepts_that_rate(lag_ms: int) -> None:
+    sync = make_follower(*range(31))
+    assert poll(sync, 0) == 0
+    senders = [0]
+    for now_ms in range(100, 30_000, 100):
+        for peer in senders:
+            sync.on_bytes(peer, 10_000 // len(senders), at(0).wall_ms - lag_ms, at(now_ms))
+        assert poll(sync, now_ms) == -1
+        senders += compare(sync, now_ms)
+    assert senders == [0, 1]
+    respond(sync, 0, make_large_response())
+    assert receive_until_next_request(sync, poll(sync, 30_000), 100_000, start_ms=30_000, end_ms=60_000) is None
+
+
+def test_R2_slow_source_alone_cannot_lower_the_required_rate() -> None:
+    sync = start_request()
+    assert receive_until_next_request(sync, 1, 70_000) == 1_400
+    respond(sync, 1, make_large_response())
+    assert receive_until_next_request(sync, poll(sync, 1_400), 70_000, start_ms=1_400) == 2_800
 
 
 def test_R2_source_that_falls_silent_in_a_response_is_compared_after_one_interval() -> None:
@@ -202,7 +228,7 @@ def test_R2_bytes_of_a_peer_that_was_not_asked_postpone_nothing() -> None:
 
 @pytest.mark.parametrize(("lag_ms", "expected_ms"), [(300, COMPARISON_INTERVAL_MS), (5_000, 5_000)])
 def test_R2_bytes_postpone_a_comparison_no_longer_than_the_node_was_behind(lag_ms: int, expected_ms: int) -> None:
-    assert receive_until_next_request(start_request(), 1, 200_000, lag_ms=lag_ms) == expected_ms
+    assert receive_until_next_request(start_request(), 1, 400_000, lag_ms=lag_ms) == expected_ms
 
 
 @pytest.mark.parametrize(("rate", "expected_ms"), [(0, 2_000), (100_000, 2_100), (2_000_000, None)])
