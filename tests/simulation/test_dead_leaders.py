@@ -70,22 +70,24 @@ def test_T5_dead_validators_cause_no_timeout_in_later_epochs(size: int, dead: in
     assert chain.count_timeouts(after_ms=3_000) == 0
 
 
-@pytest.mark.parametrize("size", [10, pytest.param(31, marks=pytest.mark.release)])
-def test_T5_F8_leader_with_a_single_link_and_late_votes_is_not_skipped(size: int) -> None:
+@pytest.mark.parametrize(
+    ("size", "epoch_ms", "cut_ms"),
+    [(10, 4_000, 1_000), (10, Parameters().epoch_ms, 2_500), pytest.param(31, 8_000, 1_000, marks=pytest.mark.release)],
+)
+def test_T5_F8_leader_with_a_single_link_and_late_votes_loses_at_most_one_turn(
+    size: int, epoch_ms: int, cut_ms: int
+) -> None:
     leader = size - 1
 
     def get_delay(source: int, target: int) -> int:
         return (50 if leader in (source, target) else 10) * MILLISECOND
 
-    chain = Chain(size, Parameters(epoch_ms=size * 400, idle_ms=200), get_delay)
-    chain.scheduler.run_until(SECOND)
+    chain = Chain(size, Parameters(epoch_ms=epoch_ms, idle_ms=200), get_delay)
+    chain.scheduler.run_until(cut_ms * MILLISECOND)
     chain.network._network.partition(list(product(range(leader - 1), [leader])))
-    chain.scheduler.run_until(3 * SECOND)
-    assert chain.count_skipped_views() <= 1  # Nobody forwards a proposal until the missing links have been reported.
-    chain.headers.clear()
     chain.scheduler.run_until(16 * SECOND)
-    assert len(chain.headers) > 20
-    assert chain.count_skipped_views() == 0
+    assert len(chain.headers) > 50
+    assert chain.count_skipped_views() <= 1  # Nobody forwards a proposal until the missing links have been reported.
 
 
 def test_T5_distant_leader_is_not_skipped_when_a_nearby_quorum_passes_many_views() -> None:

@@ -231,9 +231,8 @@ class ActivityTracker:
         self._last_active = [0] * committee.size
         self._latest_votes: dict[ValidatorIndex, tuple[int, Vote]] = {}
         self._missing_links: list[frozenset[ValidatorIndex]] = [frozenset()] * committee.size
-        self._leader: ValidatorIndex | None = None
-        self._first_recent_at_last_turn = [0] * committee.size
-        """The first recent view at the time of each validator's previous turn as the leader."""
+        self._silent_turns = [(0, 0)] * committee.size
+        """For each leader, the number of turns in a row in which it was silent despite a forwarder, and the latest."""
 
     def continue_from(self, previous: ActivityTracker, verify_previous: VoteVerifier) -> None:
         """Take over what an earlier tracker knows about the validators whose keys are also in this committee."""
@@ -247,13 +246,10 @@ class ActivityTracker:
                 continue
             previous._count_latest_vote(old_index, verify_previous)
             self._last_active[index] = previous._last_active[old_index]
-            self._first_recent_at_last_turn[index] = previous._first_recent_at_last_turn[old_index]
+            self._silent_turns[index] = previous._silent_turns[old_index]
 
-    def on_view_entered(self, leader: ValidatorIndex, now_ms: int) -> None:
+    def on_view_entered(self, now_ms: int) -> None:
         """Count a newly entered view, and determine which views are still recent."""
-        if self._leader is not None:
-            self._first_recent_at_last_turn[self._leader] = self._first_recent_view
-        self._leader = leader
         self._views_entered += 1
         # A nearby quorum can pass many views before a distant validator's vote for the first of them arrives.
         while self._entry_times_ms and self._entry_times_ms[0] <= now_ms - self._min_silence_ms:
@@ -286,9 +282,20 @@ class ActivityTracker:
             return False
         forwarders = filter(self._is_active, self._find_forwarders(leader))
         if any(leader not in self._missing_links[peer] for peer in forwarders):
-            # Votes are not forwarded, so this node may hear from the leader only once per turn.
-            return self._last_active[leader] < self._first_recent_at_last_turn[leader]
+            # Votes are not forwarded, so this node hears from the leader only if it waits for a proposal. It does so
+            # in turns 1, 2, 4, 8 and so on, because the forwarder may be faulty and the leader dead.
+            return self._count_silent_turn(leader).bit_count() > 1
         return True
+
+    def _count_silent_turn(self, leader: ValidatorIndex) -> int:
+        """Count the current view once as a silent turn, and return their number since the leader's last message."""
+        count, latest_view = self._silent_turns[leader]
+        if self._last_active[leader] >= latest_view:
+            count = 0
+        if latest_view != self._views_entered:
+            count += 1
+        self._silent_turns[leader] = count, self._views_entered
+        return count
 
     def _is_active(self, validator: ValidatorIndex) -> bool:
         return validator == self._own_index or self._last_active[validator] >= self._first_recent_view

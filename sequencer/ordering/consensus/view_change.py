@@ -212,7 +212,7 @@ class ViewChange:
             state.clock.forward_ms = now.mono_ms + state.clock.timeout_ms // 2
         if state.inclusion.is_enabled:
             state.inclusion.on_view_entered(view, state.availability.get_supported_tips())
-        state.activity.on_view_entered(state.leader, now.mono_ms)
+        state.activity.on_view_entered(now.mono_ms)
         self.check_leader_activity()
 
     def check_leader_activity(self) -> None:

@@ -221,7 +221,7 @@ def enter_view(state: ValidatorState, number: int, entry_certificate: Certificat
     state.supported_at_entry[number] = state.lanes.find_supported()
     state.entry_times_ms.append(state.host.now_ms)
     recent_views = count_recent_views(state.entry_times_ms, state.parameters.view_timeout_base_ms)
-    state.turns[leader].append(state.views_entered - recent_views)
+    state.first_recent_view = state.views_entered - recent_views
     state.last_active[state.host.index] = state.views_entered
     check_leader_activity(state)
 

@@ -102,8 +102,10 @@ class ValidatorState:
         """Whether the validator can prove the closing block final, and therefore no longer votes (E4)."""
 
         self.entry_times_ms: list[int] = []
-        self.turns: dict[int, list[int]] = {index: [0] for index in range(self.committee.size)}
-        """For the start and each view that a validator has led, the `views_entered` of the first recent view (T5)."""
+        self.first_recent_view = 0
+        """The `views_entered` of the first recent view (T5)."""
+        self.silent_turns: dict[int, set[int]] = {index: set() for index in range(self.committee.size)}
+        """For each leader, the `views_entered` of its views in which it was inactive but had a forwarder (T5)."""
         self.last_active = dict.fromkeys(range(self.committee.size), 0)
         """The value of `views_entered` at each validator's last verified message (T5)."""
         self.supported_at_entry: dict[int, dict[int, SupportedTip]] = {}

@@ -56,8 +56,7 @@ def try_reserve_message(state: ValidatorState, peer: int, subject: object) -> bo
 def check_leader_activity(state: ValidatorState) -> None:
     """Stop waiting for the leader if it is inactive while a quorum is active, unless a link is missing (T5)."""
     leader = state.view.leader
-    *_, first_recent_at_last_turn, first_recent = state.turns[leader]
-    active = {peer for peer, last_active in state.last_active.items() if last_active >= first_recent}
+    active = {peer for peer, last_active in state.last_active.items() if last_active >= state.first_recent_view}
     if leader in active or not state.committee.is_quorum(active):
         return
 
@@ -65,7 +64,11 @@ def check_leader_activity(state: ValidatorState) -> None:
     unable = {peer for peer, report in state.link_reports.items() if leader in report.unreachable}
     forwarders = (active & reachable) - unable
     may_be_forwarded = leader not in reachable and state.has_reported and bool(forwarders)
-    if not may_be_forwarded or state.last_active[leader] < first_recent_at_last_turn:
+    if may_be_forwarded:
+        state.silent_turns[leader].add(state.views_entered)
+    silent_turns = sum(turn > state.last_active[leader] for turn in state.silent_turns[leader])
+    is_power_of_two = silent_turns.bit_count() == 1
+    if not (may_be_forwarded and is_power_of_two):
         state.view.is_leader_inactive = True
 
 

@@ -329,7 +329,7 @@ def _add_activity(suite: Suite) -> None:
 
 
 def _add_unreachable_leaders(suite: Suite) -> None:
-    """Add cases in which the validator has no link to `peer1`, which leads views 1, 8 and 15 and is inactive."""
+    """Add cases in which the validator has no link to `peer1`, which leads every seventh view and is inactive."""
     powers = (1,) * 7
 
     def enter_view_8(scenario: Scenario, *, after_ms: int = REPORT_INTERVAL_MS) -> None:
@@ -347,10 +347,14 @@ def _add_unreachable_leaders(suite: Suite) -> None:
     enter_view_8(scenario, after_ms=MIN_SILENCE_MS)
     scenario.expect("nullify")
 
-    scenario = suite.case("An unreachable leader that was silent in its last turn is skipped", "T5", powers=powers)
+    scenario = suite.case("An unreachable leader is skipped in the third of four silent turns", "T5", powers=powers)
     enter_view_8(scenario)
-    _nullify_without_peer1(scenario, 14)
+    _nullify_without_peer1(scenario, 14, last_view_ms=1)
+    scenario.expect(view=15)
+    _nullify_without_peer1(scenario, 21, last_view_ms=1)
     scenario.expect("nullify")
+    _nullify_without_peer1(scenario, 28, last_view_ms=1)
+    scenario.expect(view=29)
 
     # Among ten validators, a second peer can be silent too. `peer1` then leads views 1 and 11.
     scenario = suite.case(

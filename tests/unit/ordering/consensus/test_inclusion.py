@@ -112,7 +112,7 @@ def make_tracker(committee: Committee = COMMITTEE) -> ActivityTracker:
 def run_views(activity: ActivityTracker, *signers: int, views: int = MIN_RECENT_VIEWS + 1) -> ActivityTracker:
     """Advance by `views` views of one second in which only `signers` are active."""
     for view in range(views):
-        activity.on_view_entered(leader=0, now_ms=1_000 * view)
+        activity.on_view_entered(now_ms=1_000 * view)
         activity.record_verified(signers)
     return activity
 
@@ -140,7 +140,7 @@ def test_T5_next_epoch_skips_a_silent_member_at_its_new_index_but_no_late_voter_
     newcomer = replace(leaving, public_key=bytes(32))
     activity = make_tracker(Committee(1, (own, silent, newcomer, late), COMMITTEE.seed))
     activity.continue_from(previous, lambda *_: True)
-    activity.on_view_entered(leader=1, now_ms=10_000)
+    activity.on_view_entered(now_ms=10_000)
     assert [leader for leader in range(4) if activity.should_skip(leader, lambda *_: True)] == [1]
 
 
