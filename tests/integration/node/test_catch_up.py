@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Callable
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from p2p.network import MessageArrived, NetworkEvent
 from sequencer import sdk
 from sequencer.node.peers.router import MessageRouter
-from sequencer.testing import Devnet
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.virtual.scheduler import MACHINE
 
 MANY_BUNDLES = 160
@@ -75,3 +76,32 @@ def test_R2_slow_node_downloads_little_more_than_it_has_missed(
         devnet.wait_for_height([node], devnet.get_height("val0") + 4, 60)  # Copies would arrive meanwhile.
         missed_bytes = bundles * BUNDLE_BYTES
         assert missed_bytes <= sum(sizes) <= 1.3 * missed_bytes
+
+
+@pytest.mark.parametrize(("burst", "per_second", "link"), [(0, 5, 500_000), (25, 2, 300_000)], ids=["steady", "burst"])
+def test_R2_follower_whose_link_is_mostly_in_use_keeps_up_with_few_copies(
+    burst: int, per_second: int, link: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The chain fills about half of the link, so a copy of each response would keep the node behind."""
+    count = 80
+    generator = random.Random(1)
+    with Devnet(rollups="feed:data", full_nodes=1, time="virtual", seed=1) as devnet, devnet.client() as client:
+        genesis = client.fetch_genesis()
+        account = next(sdk.Account(each.seed) for each in client.get_dev_accounts() if each.name == "load0")
+        for node in devnet.nodes:
+            devnet.delay(node, milliseconds=100)
+        devnet.bandwidth("full0", link)
+        sizes = record_message_sizes("full0", monkeypatch)
+        started = time.monotonic()
+        for sequence in range(count):
+            builder = sdk.BundleBuilder(genesis).add_data("feed", account, [generator.randbytes(BUNDLE_BYTES)])
+            client.send(sdk.sign_bundle(builder.build(account, sequence, valid_from=0), [account]))
+            wait_until_time(started + (sequence + 1 - burst) / per_second)
+        assert devnet.get_height("full0") >= devnet.get_height("val0") - 6
+        devnet.wait_for_height(["full0"], devnet.get_height("val0") + 8, 60)
+    # The node cannot foresee the size of the burst, so a comparison can copy it once.
+    assert count * BUNDLE_BYTES <= sum(sizes) <= 1.3 * (count + burst) * BUNDLE_BYTES
+
+
+def wait_until_time(seconds: float) -> None:
+    wait_until(lambda: time.monotonic() >= seconds, 10, "the next bundle's turn")
