@@ -51,7 +51,6 @@ class NodeCollector(Collector):
             ("mempool_items", "Items in the mempool.", replica.mempool_size),
             ("admission_backlog", "Weight of clients' uncertified transactions.", replica.admission_backlog),
             ("admission_limit", "Backlog at which submissions are rejected.", replica.admission_limit),
-            ("bundle_window", "Smallest limit on a rollup's undecided bundles.", replica.bundle_window),
             ("waiting_for_executors", "Nonce keys whose next bundle is held back.", replica.waiting_for_executors),
             ("peers", "Connected validators.", len(replica.peers)),
             ("followers", "Connected peers that are not validators.", network.untrusted_peers),

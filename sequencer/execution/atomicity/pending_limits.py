@@ -81,6 +81,8 @@ class RollupLoad:
         self.index = AccessIndex()
         self.undecided: dict[Digest, PendingItem] = {}
         """In log order."""
+        self.undecided_bundles: Counter[tuple[RollupId, ...]] = Counter()
+        """The number of those that are bundles, by all their rollups (O12). No count is zero."""
         self.item_count = 0
         """Includes aborted items that still have an unresolved ancestor."""
         self.delivery_count = 0
@@ -101,6 +103,15 @@ class RollupLoad:
         self.send_count += participant.send_count
         if participant.item.status is Status.PENDING:
             self.undecided[participant.item.id] = participant.item
+            if participant.item.bundle is not None:
+                self.undecided_bundles[participant.item.bundle.rollups] += 1
+
+    def on_decided(self, item: PendingItem) -> None:
+        del self.undecided[item.id]
+        if item.bundle is not None:
+            self.undecided_bundles[item.bundle.rollups] -= 1
+            if not self.undecided_bundles[item.bundle.rollups]:
+                del self.undecided_bundles[item.bundle.rollups]
 
     def remove(self, participant: Participant) -> None:
         self.index.remove(participant)

@@ -26,7 +26,6 @@ and that block is certified.
 * `mempool` admits decoded transactions and passes them to the lane. `gossip` decides when to publish them.
 * `entry` describes one transaction, and `queues` orders them and enforces the limits on size and age.
 * `gas_pacing`, `decryption_pacing` and `slot_pacing` release parked transactions as fast as blocks can take them.
-* `adaptive_limit` is the rule that sizes the windows of `window` and `slot_pacing`.
 * `responses` and `tables` hold waiting requests, timers, fee reservations and records of dropped transactions.
 * `invariants` states how all cursors, totals and waiting lists follow from the entries, and checks that.
 """

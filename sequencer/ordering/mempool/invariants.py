@@ -116,14 +116,10 @@ def _compare_backlog(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[
     yield "max_gas", _add_up((budget, queue.max_gas) for budget, queue in budgets), max_gas
     yield "the encrypted backlog", mempool.decryption_pacer.backlog, sum(entry.signed.is_encrypted for entry in backlog)
     pacer = mempool.slot_pacer
-    bundles = [entry.bundle for entry in backlog if entry.slot_pacer]
-    yield "the backlog of slots", pacer.backlog, Counter(rollup for bundle in bundles for rollup in bundle.rollups)
-    yield "the set of bundles with a load", pacer.load_offsets.keys(), {bundle.id for bundle in bundles}
-    under_way = Counter((entry.bundle.rollups, entry.is_deferred) for entry in backlog if entry.slot_pacer)
-    under_way.update((ordered.rollups, ordered.is_deferred) for ordered in pacer.undecided.values())
-    yield "the bundles under way", dict(pacer.under_way), dict(under_way)
-    undecided = Counter(rollup for ordered in pacer.undecided.values() for rollup in ordered.loads)
-    yield "the undecided bundles by rollup", pacer.undecided_by_rollup, undecided
+    groups = [(entry.bundle.rollups, entry.is_deferred) for entry in backlog if entry.slot_pacer]
+    yield "the backlog by group", dict(pacer.backlog), dict(Counter(groups))
+    by_rollup = Counter((rollup, is_deferred) for rollups, is_deferred in groups for rollup in rollups)
+    yield "the backlog by rollup", pacer.backlog_by_rollup, by_rollup
 
 
 def _compare_sizes(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_Comparison]:

@@ -1,8 +1,10 @@
 """An adaptive limit on the work that a node has admitted and the network has not yet completed (O6).
 
-An `AdaptiveLimit` sizes the window. The latency runs from a transaction's arrival until this node has executed it and
-holds a commitment certificate, which shows that a quorum has kept up too. The window therefore shrinks when
-transactions queue, whichever resource they queue for. Sizes are in units of weight, which covers count and bytes.
+The window works like that of delay-based TCP. The latency runs from a transaction's arrival until this node has
+executed it and holds a commitment certificate, which shows that a quorum has kept up too. The window therefore shrinks
+when transactions queue, whichever resource they queue for. Its target follows the *base latency*, which is the shortest
+time in which the network has ordered a transaction, so distance does not close it. Sizes are in units of weight, which
+covers count and bytes.
 
 For example, a base latency of 200 ms gives a target of 700 ms. If transactions take 1,400 ms under a limit of 400, the
 ideal limit is 200. The window moves halfway there and adds the square root of 400, so its new limit is 320.
@@ -15,9 +17,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Sequence
+from math import isqrt
 from typing import NamedTuple, TypeAlias
 
-from sequencer.ordering.mempool.adaptive_limit import AdaptiveLimit, LimitSettings
 from sequencer.protocol.items.item import peek_is_upload
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Address, Height
@@ -26,6 +28,7 @@ BYTES_PER_WEIGHT = 4_096
 """Carrying this many bytes costs a validator about as much as one small transaction."""
 MIN_LIMIT = 32
 INITIAL_LIMIT = 256
+MAX_LIMIT = 8_192
 SMALL_RESERVE = 512
 """The further weight that small items can use while large ones fill the window."""
 UPLOAD_RESERVE = 1_024
@@ -79,10 +82,9 @@ class AdmissionWindow:
     """The backlog from one source of transactions, and its current limit."""
 
     def __init__(self, limit: int = INITIAL_LIMIT) -> None:
-        settings = LimitSettings(
-            initial=limit, minimum=MIN_LIMIT, base_factor=BASE_FACTOR, queue_ms=TARGET_QUEUE_MS, is_damped=True
-        )
-        self.limit = AdaptiveLimit(settings)
+        self.limit = limit
+        self._initial_limit = limit
+        self._base_ms: int | None = None
         self.checking = 0
         """The weight of the items whose stateless checks are in progress."""
         self.backlog = 0
@@ -118,7 +120,7 @@ class AdmissionWindow:
         """Return whether another item of this payer fits. Its encoding shows whether it is small or an upload."""
         used = self._usage.total
         by_payer = self._usage.by_payer
-        limit = self.limit.value
+        limit = self.limit
         if used < limit:
             return True
         overdrawn_limit = limit * 3 // 2
@@ -191,12 +193,24 @@ class AdmissionWindow:
         if ordering_ms < 0:
             return  # Another node had the transaction ordered before this one admitted it.
         ends_round = newest_ms >= self._round_started_ms
-        self.limit.update_base(ordering_ms, may_rise=ends_round)
+        if self._base_ms is None or ordering_ms < self._base_ms:
+            self._base_ms = ordering_ms
+        elif ends_round and self.limit < MIN_LIMIT * 3 // 2:
+            # So small a load cannot explain the delay, so the network itself has become slower.
+            self._base_ms = (self._base_ms + ordering_ms) // 2
         if not ends_round:
             return
         self._latency_ms = max(1, now_ms - sum(entered_ms) // len(entered_ms))
-        limit = self.limit.value
-        self.limit.adapt(load=limit, latency_ms=self._latency_ms, used=min(self._round_peak, limit))
-        self._highest_limit = max(self._highest_limit, self.limit.value)
+        self.limit = self._compute_next_limit(target_ms=int(self._base_ms * BASE_FACTOR) + TARGET_QUEUE_MS)
+        self._highest_limit = max(self._highest_limit, self.limit)
         self._round_started_ms = now_ms
         self._round_peak = 0
+
+    def _compute_next_limit(self, target_ms: int) -> int:
+        """Return a limit that is halfway to the one that would have met the target in the latest round."""
+        ideal = self.limit * target_ms // self._latency_ms
+        # The root favours small windows, so that nodes that cannot see each other's load converge to similar limits.
+        limit = (self.limit + ideal) // 2 + isqrt(self.limit)
+        # A short latency says nothing about a much larger load.
+        ceiling = max(self.limit, self._initial_limit, 2 * min(self._round_peak, self.limit))
+        return max(MIN_LIMIT, min(limit, ceiling, MAX_LIMIT))

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 import pytest
 
 from sequencer.api.encoding import to_hex
-from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import AccessMode, Equals
 from sequencer.protocol.items.item import SignedBundle
@@ -147,11 +146,7 @@ def test_O12_overload_times_out_no_bundle(case: Case) -> None:
 
 @pytest.mark.release
 @pytest.mark.parametrize("delay_ms", [20, 200])
-def test_O12_initial_window_of_execution_clients_suits_a_very_slow_executor(
-    delay_ms: float, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Virtual time cannot run a client, so a built-in VM is paced like one. Only the mempool asks this question."""
-    monkeypatch.setattr(ExecutionEngine, "has_execution_client", lambda *_: True)
+def test_O12_minimum_suits_a_very_slow_executor(delay_ms: float) -> None:
     check_overload(Case(count=100, run_ms=40, rollups=MIXED, delay_ms=delay_ms, per_poll=100))
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections import Counter
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Concatenate, ParamSpec
 
@@ -23,6 +24,8 @@ ALICE = make_payer(0)
 BOB = make_payer(1)
 FEE = PARAMETERS.fee_base
 FOREVER = 2**63
+EMBEDDED = 9
+"""The only rollup of `FakeAccounts` that has no executors."""
 
 
 def make_bundle(
@@ -33,9 +36,10 @@ def make_bundle(
     valid_until: int = FOREVER,
     label: int = 1,
     decide_within: int = 0,
+    rollups: tuple[int, ...] = (1,),
 ) -> SignedBundle:
-    """Return a bundle with one operation. `label` distinguishes bundles with the same sequence number."""
-    leg = Leg(1, payer, (), (Operation("set", ("key", label)),), None)
+    """Return a bundle with one operation per rollup. `label` distinguishes bundles with the same sequence number."""
+    legs = tuple(Leg(rollup, payer, (), (Operation("set", ("key", label)),), None) for rollup in rollups)
     bundle = Bundle(
         network_id=NETWORK_ID,
         payer=payer,
@@ -45,7 +49,7 @@ def make_bundle(
         valid_until=valid_until,
         decide_within=decide_within,
         deps=(),
-        legs=(leg,),
+        legs=legs,
     )
     return SignedBundle(bundle, (bytes(64),))
 
@@ -64,24 +68,15 @@ class FakeAccounts:
     has_scarce_slots: bool = False
     undecided: dict[Digest, Bundle] = field(default_factory=dict)
     """In the order of the log."""
-    latest: list[Bundle] = field(default_factory=list)
-    """The bundles of the latest block."""
     awaited: dict[Digest, frozenset[int]] = field(default_factory=dict)
     """The rollups for which undecided bundles wait, if those are not their own."""
-    has_clients: bool = False
     blocking_ms: int = 5_000
 
     def has_executors(self, rollup: int) -> bool:
-        return True
+        return rollup != EMBEDDED
 
-    def has_execution_client(self, rollup: int) -> bool:
-        return self.has_clients
-
-    def count_undecided(self, rollup: int) -> int:
-        return sum(rollup in bundle.rollups for bundle in self.undecided.values())
-
-    def list_latest_undecided(self, rollup: int) -> list[Digest]:
-        return [bundle.id for bundle in self.latest if bundle.id in self.undecided and rollup in bundle.rollups]
+    def count_undecided(self, rollup: int) -> Counter[tuple[int, ...]]:
+        return Counter(bundle.rollups for bundle in self.undecided.values() if rollup in bundle.rollups)
 
     def find_awaited_rollups(self, item_ids: Iterable[Digest]) -> dict[Digest, frozenset[int]]:
         return {item_id: self.awaited.get(item_id, frozenset(self.undecided[item_id].rollups)) for item_id in item_ids}
@@ -169,12 +164,13 @@ class MempoolHarness:
         has_lane: bool = True,
         is_gossip: bool = True,
         parameters: Parameters = PARAMETERS,
+        committee_size: int = 4,
     ) -> None:
         self.accounts = FakeAccounts()
         self.in_lane: list[Digest] = []
         self.has_capacity = True
         lane = self._add_to_lane if has_lane else None
-        self.mempool = CheckedMempool(parameters, 4, index, self.accounts, lane, is_gossip)
+        self.mempool = CheckedMempool(parameters, committee_size, index, self.accounts, lane, is_gossip)
         self.now_ms = 0
         self._requests = 0
 
@@ -209,24 +205,33 @@ class MempoolHarness:
         return self.responses()
 
     def execute(
-        self, *consumed: SignedBundle, own: tuple[SignedBundle, ...] = (), rejected: tuple[SignedBundle, ...] = ()
+        self,
+        *consumed: SignedBundle,
+        own: tuple[SignedBundle, ...] = (),
+        rejected: tuple[SignedBundle, ...] = (),
+        decided: Container[Digest] = (),
     ) -> None:
         """Execute a block that consumes the sequence numbers of `consumed`.
 
         `own` are the block's bundles from this node's lane, and `rejected` those that hit a pending limit.
+        Verdicts in the block have `decided` some earlier bundles.
         """
         self.accounts.height += 1
         self.accounts.time_ms = 1_000 * (self.accounts.height + 1)
-        self.accounts.latest = [signed.bundle for signed in consumed]
         consumers = {}
         for signed in consumed:
             key = (signed.bundle.payer, signed.bundle.nonce_key)
             self.accounts.sequences[key] = signed.bundle.sequence + 1
             consumers[key, signed.bundle.sequence] = signed.id
         touched = [(signed.bundle.payer, signed.bundle.nonce_key) for signed in (*consumed, *own)]
-        over_capacity = {bundle.id for bundle in rejected}
         self.mempool.on_executed(
-            touched, [bundle.id for bundle in own], self.accounts.height, at(self.now_ms), consumers, over_capacity
+            touched=touched,
+            own_delivered=[bundle.id for bundle in own],
+            height=self.accounts.height,
+            now=at(self.now_ms),
+            consumers=consumers,
+            over_capacity={bundle.id for bundle in rejected},
+            decided_by_verdicts=decided,
         )
 
     def advance_to(self, now_ms: int) -> None:

@@ -264,6 +264,6 @@ def test_O12_bundle_awaits_the_rollups_that_owe_a_verdict_on_the_first_bundle_be
     unrelated = chain.bundle(write_leg(EPSILON, "other"))
     chain.run(holder, behind)
     chain.run(last, unrelated)
-    assert chain.engine.list_latest_undecided(EPSILON) == [last.id, unrelated.id]
+    assert chain.engine.count_undecided(EPSILON) == {(GAMMA, EPSILON): 1, (EPSILON,): 2}
     awaited = chain.engine.find_awaited_rollups([last.id, behind.id, unrelated.id])
     assert awaited == {last.id: {DELTA}, behind.id: {DELTA}, unrelated.id: {EPSILON}}

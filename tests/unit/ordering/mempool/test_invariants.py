@@ -41,7 +41,7 @@ def test_invariants_hold_while_bundles_are_replaced_requeued_and_expire(seed: in
     for _ in range(120):
         node.has_capacity = random.random() < 0.7
         node.accounts.free_slots = random.choice((0, 2, 100))
-        node.mempool.client_window.limit.value = random.choice((1, 100))
+        node.mempool.client_window.limit = random.choice((1, 100))
         random.choice((node.submit, node.gossip))(draw(4))
         if random.random() < 0.3:
             own = tuple(known[item_id] for item_id in node.in_lane)

@@ -32,4 +32,4 @@ def test_O6_small_item_that_overtakes_large_ones_does_not_widen_their_window() -
     window.release([(b"payer", 1)])
     window.on_executed(BlockShare(height=1, charges=[(b"payer", 1)], entered_ms=[0], finalized_ms=100))
     window.on_certified(height=1, now_ms=150)
-    assert window.limit.value == INITIAL_LIMIT
+    assert window.limit == INITIAL_LIMIT

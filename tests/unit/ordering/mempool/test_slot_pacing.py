@@ -6,11 +6,9 @@ from sequencer.ordering.mempool.queues import EXECUTORS_OVERLOADED
 from sequencer.ordering.mempool.ranking import compute_nonce_key_rank
 from sequencer.ordering.mempool.screening import ItemScreen
 from sequencer.ordering.mempool.slot_pacing import (
-    INITIAL_CLIENT_WINDOW,
-    INITIAL_WINDOW,
     MAX_HELD_BUNDLES,
-    MAX_HELD_WHEN_LATE,
     MAX_SLOT_MISSES,
+    MIN_UNDECIDED,
 )
 from sequencer.ordering.mempool.window import AdmissionWindow
 from sequencer.protocol.items.item import SignedBundle
@@ -43,18 +41,9 @@ def test_O12_bundles_enter_the_lane_in_order_as_slots_become_free() -> None:
     assert node.in_lane == [bundle.id for bundle in bundles[:4]]
 
 
-def test_O12_burst_for_an_execution_client_is_accepted_whole_but_ordered_in_parts() -> None:
-    node = MempoolHarness()
-    node.accounts.has_clients = True
-    results = node.submit(*make_bundles(MAX_HELD_BUNDLES))
-    results += [result for response in node.batch(*make_bundles(2)) for result in response.submissions]
-    assert [result.rejection for result in results] == [None] * MAX_HELD_BUNDLES
-    assert len(node.in_lane) == INITIAL_CLIENT_WINDOW // 4
-
-
-def test_O12_full_node_gossips_a_bundle_and_its_successors_only_once_its_window_has_room() -> None:
+def test_O12_full_node_gossips_a_bundle_and_its_successors_only_once_its_executors_have_room() -> None:
     node = MempoolHarness(index=None, has_lane=False)
-    *first, last = make_bundles(INITIAL_WINDOW + 1)
+    *first, last = make_bundles(MIN_UNDECIDED + 1)
     successor = make_bundle(sequence=1, payer=last.bundle.payer)
     node.submit(*first, last, successor)
     node.advance_to(0)
@@ -70,7 +59,7 @@ def test_O12_full_node_gossips_a_bundle_and_its_successors_only_once_its_window_
 
 def test_O12_gossiped_bundles_that_no_validator_has_do_not_stop_a_full_node_from_gossiping_its_own() -> None:
     node = MempoolHarness(index=None, has_lane=False)
-    *from_stranger, own = make_bundles(2 * INITIAL_WINDOW)
+    *from_stranger, own = make_bundles(2 * MIN_UNDECIDED)
     node.gossip(*from_stranger)
     node.submit(own)
     node.advance_to(0)
@@ -79,49 +68,17 @@ def test_O12_gossiped_bundles_that_no_validator_has_do_not_stop_a_full_node_from
 
 def test_O12_bundles_that_wait_for_other_validators_do_not_shut_out_those_that_this_one_must_order() -> None:
     node = MempoolHarness()
-    node.gossip(*make_bundles_of_rank(3, 2 * INITIAL_WINDOW))
+    node.gossip(*make_bundles_of_rank(3, MIN_UNDECIDED))
     gossiped = make_bundles_of_rank(0, 3)
     submitted = make_bundles(3)
     node.gossip(*gossiped)
     node.submit(*submitted)
-    first = [*gossiped, submitted[0]]
-    assert node.in_lane == [bundle.id for bundle in first]
-    node.execute(*first)
     assert node.in_lane == [bundle.id for bundle in (*gossiped, *submitted)]
-
-
-def test_O12_bundle_that_has_waited_for_the_turns_of_other_validators_does_not_shrink_the_window() -> None:
-    node = MempoolHarness()
-    for rank in (0, 3):
-        (bundle,) = make_bundles_of_rank(rank, 1)
-        node.gossip(bundle)
-        node.advance_to(node.now_ms + rank * PARAMETERS.rank_delay_ms)
-        assert bundle.id in node.in_lane
-        node.accounts.undecided = {bundle.id: bundle.bundle}
-        node.execute(bundle)
-        node.accounts.undecided = {}
-        node.execute()
-    assert node.mempool.slot_pacer.smallest_window == INITIAL_WINDOW
-
-
-def test_O12_node_holds_fewer_bundles_after_a_late_decision() -> None:
-    node = MempoolHarness()
-    quick, late, *waiting, refused = make_bundles(2 * MAX_HELD_WHEN_LATE)
-    node.submit(quick, late, *waiting)
-    node.accounts.undecided = {quick.id: quick.bundle, late.id: late.bundle}
-    node.execute(quick, late)
-    del node.accounts.undecided[quick.id]
-    node.execute()
-    node.advance_to(node.accounts.blocking_ms)
-    del node.accounts.undecided[late.id]
-    node.execute()
-    node.submit(refused)
-    assert not node.mempool.contains(refused.id)
 
 
 def test_O12_overloaded_node_refuses_a_new_bundle_before_decoding_it_but_passes_all_others() -> None:
     node = MempoolHarness(index=None, has_lane=False)
-    *held, refused = make_bundles(INITIAL_WINDOW + MAX_HELD_BUNDLES + 1)
+    *held, refused = make_bundles(MIN_UNDECIDED + MAX_HELD_BUNDLES + 1)
     replacement = make_bundle(payer=held[-1].bundle.payer, decide_within=11)
     embedded = make_bundle(payer=refused.bundle.payer, sequence=1)
     screen = ItemScreen(refused.bundle.network_id, node.mempool.by_bytes, node.mempool.check_header)

@@ -81,7 +81,7 @@ def test_O6_unused_window_does_not_grow() -> None:
         window.add_backlog(ALICE, -fill(window, ALICE, 1))
         window.on_executed(BlockShare(1, [(ALICE, 1)], [now_ms], now_ms + 10))
         window.on_certified(1, now_ms + 10)
-    assert window.limit.value == INITIAL_LIMIT
+    assert window.limit == INITIAL_LIMIT
 
 
 def test_O6_prefix_counts_bytes_and_ends_at_the_first_unknown_item_that_does_not_fit() -> None:
@@ -152,7 +152,7 @@ def test_O6_slow_checks_or_late_certificates_shrink_the_window(check_ms: int, ce
     pool.mempool.on_certified(1, at(0))
     assert window.used == 1
     pool.mempool.on_certified(2, at(check_ms + certificate_ms))
-    assert (window.used, window.limit.value < INITIAL_LIMIT) == (0, check_ms + certificate_ms > 0)
+    assert (window.used, window.limit < INITIAL_LIMIT) == (0, check_ms + certificate_ms > 0)
 
 
 @pytest.mark.parametrize(("is_chain_advancing", "backlog"), [(True, 0), (False, 1)])
@@ -211,7 +211,7 @@ def test_O6_many_payers_overdraw_the_window_by_at_most_half() -> None:
 def test_O6_filling_a_gap_releases_successors_only_as_the_window_allows() -> None:
     pool = MempoolHarness()
     bundles = [make_bundle(sequence) for sequence in range(17)]
-    pool.mempool.client_window.limit.value = 4
+    pool.mempool.client_window.limit = 4
     pool.submit(*reversed(bundles))
     assert len(pool.in_lane) == pool.mempool.client_window.used == 4
     pool.execute(*bundles[:4])

@@ -1,0 +1,115 @@
+"""A node has as many bundles under way as verdicts have recently decided for it, or its share of a minimum (O12)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from sequencer.ordering.mempool.slot_pacing import MIN_UNDECIDED, MIN_UNDECIDED_WITH_EMBEDDED
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.primitives import Digest
+from tests.support.core.committee import at
+from tests.support.core.mempool import EMBEDDED, MempoolHarness, make_bundle
+
+EXTERNAL = 1
+HOSTILE = 2
+MIXED = (EXTERNAL, EMBEDDED)
+MINIMUM = MIN_UNDECIDED_WITH_EMBEDDED
+
+
+class Validator(MempoolHarness):
+    """A validator whose clients have sent more bundles than it may order."""
+
+    def __init__(self, rollups: tuple[int, ...] = MIXED, *, committee_size: int = 4) -> None:
+        super().__init__(committee_size=committee_size)
+        bundles = make_bundles(rollups, range(200))
+        self._bundles = {signed.id: signed for signed in bundles}
+        self.submit(*bundles)
+
+    def order(self) -> list[Digest]:
+        """Execute blocks until the lane stays empty, and return the bundles that they have ordered."""
+        ordered: list[Digest] = []
+        while self.in_lane:
+            block = [self._bundles[bundle_id] for bundle_id in self.in_lane]
+            ordered += self.in_lane
+            self.in_lane.clear()
+            self.add_undecided(block)
+            self.now_ms += 10
+            self.execute(*block)
+            self.mempool.on_certified(self.accounts.height, at(self.now_ms))
+        return ordered
+
+    def add_undecided(self, bundles: Sequence[SignedBundle]) -> None:
+        self.accounts.undecided |= {signed.id: signed.bundle for signed in bundles}
+
+    def decide(self, bundle_ids: Sequence[Digest], *, is_timeout: bool = False) -> None:
+        for bundle_id in bundle_ids:
+            del self.accounts.undecided[bundle_id]
+        self.execute(decided=() if is_timeout else bundle_ids)
+
+    def count_rounds(self, rounds: int, *, wait_ms: int = 0, is_timeout: bool = False) -> list[int]:
+        """Repeatedly order bundles and decide all of them, and return their numbers."""
+        counts = []
+        for _ in range(rounds):
+            ordered = self.order()
+            counts.append(len(ordered))
+            self.now_ms += wait_ms
+            self.decide(ordered, is_timeout=is_timeout)
+        return counts
+
+
+def make_bundles(rollups: tuple[int, ...], payers: range) -> list[SignedBundle]:
+    return [make_bundle(payer=number.to_bytes(32), decide_within=10, rollups=rollups) for number in payers]
+
+
+@pytest.mark.parametrize(("committee_size", "first_share"), [(1, 128), (4, 32), (16, 8), (128, 1)])
+def test_O12_sole_sender_starts_with_an_equal_share_and_then_gets_the_whole_minimum(
+    committee_size: int, first_share: int
+) -> None:
+    node = Validator((EXTERNAL,), committee_size=committee_size)
+    assert len(node.in_lane) == first_share
+    assert len(node.order()) == MIN_UNDECIDED
+    assert node.accounts.height <= 2
+
+
+def test_O12_prompt_verdicts_double_the_count_with_each_round() -> None:
+    assert Validator().count_rounds(4) == [MINIMUM, MINIMUM, 2 * MINIMUM, 4 * MINIMUM]
+
+
+def test_O12_slow_verdicts_and_timeouts_do_not_raise_the_count() -> None:
+    assert Validator().count_rounds(4, wait_ms=2_500) == [MINIMUM] * 4
+    assert Validator().count_rounds(4, is_timeout=True) == [MINIMUM] * 4
+
+
+def test_O12_quick_refusals_do_not_raise_the_count_while_earlier_bundles_wait() -> None:
+    node = Validator()
+    _, *refused = node.order()
+    node.decide(refused)
+    assert node.count_rounds(4) == [MINIMUM - 1] * 4
+
+
+def test_O12_validator_that_exceeds_the_minimum_does_not_shut_out_another() -> None:
+    node = Validator()
+    node.add_undecided(make_bundles(MIXED, range(1_000, 1_100)))
+    node.decide(node.order(), is_timeout=True)
+    assert node.count_rounds(5) == [1, 1, 2, 4, 8]
+
+
+def test_O12_bundles_for_a_dead_rollup_leave_others_half_of_the_minimum() -> None:
+    node = Validator()
+    node.add_undecided(make_bundles((EXTERNAL, HOSTILE), range(1_000, 1_000 + MIN_UNDECIDED)))
+    assert len(node.order()) == MINIMUM // 2
+
+
+@pytest.mark.parametrize(("awaited", "further"), [(EXTERNAL, 0), (HOSTILE, MINIMUM)])
+def test_O12_late_bundles_make_room_only_if_they_wait_for_a_rollup_that_they_do_not_need(
+    awaited: int, further: int
+) -> None:
+    node = Validator()
+    node.accounts.awaited = dict.fromkeys(node.order(), frozenset([awaited]))
+    node.execute()
+    assert node.in_lane == []
+    node.now_ms += 2_500
+    node.execute()
+    assert len(node.order()) == further
