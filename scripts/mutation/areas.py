@@ -21,7 +21,7 @@ AREAS = {
     "attestation": ["replica/attestation/*.py"],
     "consensus": ["ordering/*.py", "ordering/consensus/*.py"],
     "engine": ["execution/*.py", "execution/engine/*.py", "execution/continuation/*.py"],
-    "lanes": ["ordering/lanes/*.py", "ordering/mempool/*.py"],
+    "lanes": ["ordering/lanes/*.py", "ordering/mempool/*.py", "ordering/mempool/pacers/*.py"],
     "objects": [
         "protocol/*.py",
         "protocol/chain/*.py",

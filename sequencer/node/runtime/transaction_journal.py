@@ -24,7 +24,7 @@ from sequencer.node.runtime.group_commit import GroupCommit
 from sequencer.node.store.disk import AppendFile, Disk
 from sequencer.node.store.journal_file import encode_journal, read_journal
 from sequencer.node.store.node_store import JOURNAL_FILE
-from sequencer.ordering.mempool.queues import MAX_BYTES
+from sequencer.ordering.mempool.occupancy import MAX_BYTES
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.outcome import Reason

@@ -6,20 +6,19 @@ invalidate many pending transactions, which would fill a lane without paying.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
 from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.evm_index import EvmIndex
-from sequencer.ordering.mempool.queues import SequenceQueue
+from sequencer.ordering.mempool.sequence_queue import Queues
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import QueueKey
 
 
 def check_delegations(
     entry: MempoolEntry,
-    queues: Mapping[QueueKey, SequenceQueue],
-    all_queues: Mapping[QueueKey, SequenceQueue],
+    queues: Queues,
+    all_queues: Queues,
     index: EvmIndex,
     is_delegated: Callable[[bytes], bool],
 ) -> Rejection | None:

@@ -23,10 +23,11 @@ from collections.abc import Iterable, Iterator
 from itertools import count
 from typing import TypeAlias, TypeVar
 
-from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry
-from sequencer.ordering.mempool.gas_pacing import estimate_likely_gas
+from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.mempool import Mempool
-from sequencer.ordering.mempool.queues import follows_gap, has_predecessors
+from sequencer.ordering.mempool.pacers.executors import get_group
+from sequencer.ordering.mempool.pacers.gas import estimate_likely_gas
+from sequencer.ordering.mempool.sequence_queue import follows_gap, has_predecessors
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.items.evm_bundle import EvmBundle
@@ -92,7 +93,7 @@ def _compare_cursors(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[
         )
         yield "first_gapped", queue.first_gapped, first_gapped
     for entry in entries:
-        if entry.stage is not EntryStage.HELD:
+        if not entry.is_held:
             continue
         yield "is_gapped", entry.is_gapped, follows_gap(entry, queues)
         for key, sequence in entry.nonces:
@@ -109,23 +110,28 @@ def _compare_backlog(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[
         yield "a window's backlog", window.backlog, weight
         yield "a window's usage", window.used, window.checking + weight + window.count_uncertified()
     demands = [demand for entry in backlog for demand in entry.signed.demands]
-    budgets = mempool.gas_pacer.queues.items()
+    budgets = mempool.pacers.gas.queues.items()
     likely_gas = _add_up((demand.budget, estimate_likely_gas(demand)) for demand in demands)
     yield "likely_gas", _add_up((budget, queue.likely_gas) for budget, queue in budgets), likely_gas
     max_gas = _add_up((demand.budget, demand.certain + demand.possible) for demand in demands)
     yield "max_gas", _add_up((budget, queue.max_gas) for budget, queue in budgets), max_gas
-    yield "the encrypted backlog", mempool.decryption_pacer.backlog, sum(entry.signed.is_encrypted for entry in backlog)
-    pacer = mempool.slot_pacer
-    groups = [(entry.bundle.rollups, entry.is_deferred) for entry in backlog if entry.slot_pacer]
+    yield (
+        "the encrypted backlog",
+        mempool.pacers.decryption.backlog,
+        sum(entry.signed.is_encrypted for entry in backlog),
+    )
+    pacer = mempool.pacers.executors
+    groups = [get_group(entry) for entry in backlog if entry.needs_verdict]
     yield "the backlog by group", dict(pacer.backlog), dict(Counter(groups))
     by_rollup = Counter((rollup, is_deferred) for rollups, is_deferred in groups for rollup in rollups)
     yield "the backlog by rollup", pacer.backlog_by_rollup, by_rollup
 
 
 def _compare_sizes(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_Comparison]:
-    queues = mempool.queues
-    unpaid = queues.unpaid
-    yield _compare_totals("the size by payer", queues.sizes, ((entry.payer, entry.size) for entry in entries))
+    occupancy = mempool.occupancy
+    unpaid = occupancy.unpaid
+    yield "the count", occupancy.entries, len(entries)
+    yield _compare_totals("the size by payer", occupancy.sizes, ((entry.payer, entry.size) for entry in entries))
 
     gapped = [entry for entry in entries if entry.is_gapped]
     yield _compare_totals("the gapped count", unpaid.gapped_entries, ((entry.payer, 1) for entry in gapped))
@@ -141,12 +147,12 @@ def _compare_sizes(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_C
 
     paying = [entry for entry in entries if not (entry.is_gapped or entry.is_duplicate)]
     budgeted = [(budget, entry.size) for entry in paying for budget in entry.budgets]
-    yield "the count by budget", queues.entries_by_budget, Counter(budget for budget, _ in budgeted)
-    yield "the size by budget", queues.bytes_by_budget, _add_up(budgeted)
-    submitted = [entry for entry in paying if entry.slot_pacer and entry.window is mempool.client_window]
+    yield "the count by budget", mempool.pacers.gas.entries_by_budget, Counter(budget for budget, _ in budgeted)
+    yield "the size by budget", mempool.pacers.gas.bytes_by_budget, _add_up(budgeted)
+    submitted = [entry for entry in paying if entry.needs_verdict and entry.window is mempool.client_window]
     yield (
         "the clients' demand for slots",
-        mempool.slot_pacer.submitted,
+        mempool.pacers.executors.submitted,
         Counter(entry.bundle.rollups for entry in submitted),
     )
 
@@ -168,15 +174,15 @@ def _compare_reservations(mempool: Mempool, entries: list[MempoolEntry]) -> Iter
 
 def _compare_waiting_lists(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_Comparison]:
     queues = mempool.queues
-    waiting = Counter([*queues.throttled, *queues.awaiting_decryption, *mempool.slot_pacer.waiting])
-    for budget in mempool.gas_pacer.queues.values():
-        waiting.update(budget.waiting.keys())
+    waiting = Counter(key for pacer in mempool.pacers.all for key in pacer.waiting)
+    by_budget = Counter(key for budget in mempool.pacers.gas.queues.values() for key in budget.waiting)
+    yield "the waiting list by budget", by_budget, Counter(mempool.pacers.gas.waiting.keys())
     yield "the list of keys that wait twice", [key for key in waiting if waiting[key] > 1], []
-    listed = {*waiting, *queues.parked, *mempool.lane_queue}
+    listed = {*waiting, *queues.parked, *mempool.handover.waiting}
     yield "the set of listed keys without a queue", listed - queues.nonce_keys.keys(), set()
     for queue in queues.nonce_keys.values():
         slot = queue.slots.get(queue.first_unready)
-        if slot and slot[-1].stage is EntryStage.HELD and has_predecessors(slot[-1], queues.nonce_keys):
+        if slot and slot[-1].is_held and has_predecessors(slot[-1], queues.nonce_keys):
             is_listed = any(key in waiting for key in slot[-1].nonce_keys)
             yield "whether the next parked transaction is on a waiting list", is_listed, True
 

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
-from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry
-from sequencer.ordering.mempool.queues import SequenceQueue, list_conflicts
+from sequencer.ordering.mempool.entry import MempoolEntry
+from sequencer.ordering.mempool.sequence_queue import Queues, list_conflicts
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import QueueKey
 
 PRICE_BUMP_PERCENT = 10
 
 
-def check_replacement(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
+def check_replacement(entry: MempoolEntry, queues: Queues) -> Rejection | None:
     """Return why a new entry may not replace the pending ones with its nonces, or None if it may or there are none.
 
     An Ethereum transaction must outbid the pending one, as in geth. Any other bundle may replace its rival, unless it
@@ -30,7 +27,7 @@ def check_replacement(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQue
     return None
 
 
-def _check_accepted_rivals(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
+def _check_accepted_rivals(entry: MempoolEntry, queues: Queues) -> Rejection | None:
     """Return a rejection if a gossiped bundle would drop an accepted one that waits for the next epoch's lane (E5).
 
     Gossip does not show which of the two the payer has signed last, and the accepted one must be ordered (I22).
@@ -38,7 +35,7 @@ def _check_accepted_rivals(entry: MempoolEntry, queues: Mapping[QueueKey, Sequen
     if not entry.is_gossiped:
         return None
     for rival in list_conflicts(entry, queues):
-        if rival.was_accepted and rival.stage is EntryStage.HELD:
+        if rival.was_accepted and rival.is_held:
             return Rejection(Reason.SEQUENCE_USED, "item.body.sequence", "belongs to an accepted bundle")
     return None
 

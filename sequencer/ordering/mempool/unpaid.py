@@ -7,7 +7,7 @@ the mempool, and the limits of other transactions do not count them.
 
 from __future__ import annotations
 
-from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry
+from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.primitives import Address, Digest
@@ -80,7 +80,7 @@ class UnpaidQuotas:
         payer = max(usage, key=usage.__getitem__)
         if new is not None and usage.get(new.payer, 0) + added >= usage[payer]:
             return None
-        held = (entry for entry in self.gapped[payer].values() if entry.stage is EntryStage.HELD)
+        held = (entry for entry in self.gapped[payer].values() if entry.is_held)
         return max(held, key=lambda entry: entry.nonces[0][1], default=None)
 
     def _find_scarce(self, new: MempoolEntry | None) -> tuple[PayerTotals, int] | None:

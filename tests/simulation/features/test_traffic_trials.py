@@ -115,7 +115,7 @@ def test_A25_chain_of_dependent_failures_costs_its_sender_and_not_the_bundles_be
     executors: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # A correct validator would order the chain in parts, but the attacker's own validator need not (O12).
-    monkeypatch.setattr("sequencer.ordering.mempool.slot_pacing.MIN_UNDECIDED", 1_024)
+    monkeypatch.setattr("sequencer.ordering.mempool.pacers.executors.MIN_UNDECIDED", 1_024)
     chain = run_failures_before_honest_bundles(executors, is_chain=True)
     decisions = [chain.decisions[bundle.id] for bundle in chain.bundles]
     positions = [(decision.ordered_height, decision.ordered_index) for decision in decisions]

@@ -72,6 +72,10 @@ class FakeAccounts:
     """The rollups for which undecided bundles wait, if those are not their own."""
     blocking_ms: int = 5_000
 
+    @property
+    def pending_view(self) -> FakeAccounts:
+        return self
+
     def has_executors(self, rollup: int) -> bool:
         return rollup != EMBEDDED
 
@@ -79,10 +83,11 @@ class FakeAccounts:
         return Counter(bundle.rollups for bundle in self.undecided.values() if rollup in bundle.rollups)
 
     def find_awaited_rollups(self, item_ids: Iterable[Digest]) -> dict[Digest, frozenset[int]]:
-        return {item_id: self.awaited.get(item_id, frozenset(self.undecided[item_id].rollups)) for item_id in item_ids}
-
-    def get_pending(self, item_id: Digest) -> Bundle | None:
-        return self.undecided.get(item_id)
+        return {
+            item_id: self.awaited.get(item_id, frozenset(self.undecided[item_id].rollups))
+            for item_id in item_ids
+            if item_id in self.undecided
+        }
 
     def count_free_slots(self, bundle: Bundle, rollup: int) -> int:
         return self.free_slots

@@ -251,7 +251,7 @@ def test_O12_free_slots_equal_the_number_of_such_bundles_that_a_block_admits(leg
     chain = ExternalHarness(replace(EXTERNAL_GENESIS, parameters=parameters))
     first, *others = [chain.bundle(*legs) for _ in range(25)]
     chain.run(first)
-    free = min(chain.engine.count_free_slots(first, rollup) for rollup in first.rollups)
+    free = min(chain.engine.pending_view.count_free_slots(first, rollup) for rollup in first.rollups)
     results = chain.run(*others).results
     assert [result.reason for result in results[: free + 1]] == [""] * free + ["PENDING_FULL"]
 
@@ -264,6 +264,6 @@ def test_O12_bundle_awaits_the_rollups_that_owe_a_verdict_on_the_first_bundle_be
     unrelated = chain.bundle(write_leg(EPSILON, "other"))
     chain.run(holder, behind)
     chain.run(last, unrelated)
-    assert chain.engine.count_undecided(EPSILON) == {(GAMMA, EPSILON): 1, (EPSILON,): 2}
-    awaited = chain.engine.find_awaited_rollups([last.id, behind.id, unrelated.id])
+    assert chain.engine.pending_view.count_undecided(EPSILON) == {(GAMMA, EPSILON): 1, (EPSILON,): 2}
+    awaited = chain.engine.pending_view.find_awaited_rollups([last.id, behind.id, unrelated.id])
     assert awaited == {last.id: {DELTA}, behind.id: {DELTA}, unrelated.id: {EPSILON}}

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from sequencer.ordering.mempool import mempool as module
-from sequencer.ordering.mempool import queues
+from sequencer.ordering.mempool import occupancy
+from sequencer.ordering.mempool.handover import LANE_RETRY_MS
 from sequencer.ordering.mempool.responses import MAX_PENDING_REQUESTS, MAX_WAIT_MS
 from sequencer.ordering.mempool.tables import DroppedTx, DropReason, FeeReservations
 from sequencer.protocol.host.effects import SubmissionStatus
@@ -197,7 +197,7 @@ def test_A18_third_transaction_for_one_sequence_is_rejected() -> None:
 
 
 def test_mempool_at_the_count_limit_rejects_until_a_transaction_executes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queues, "MAX_ENTRIES", 2)
+    monkeypatch.setattr(occupancy, "MAX_ENTRIES", 2)
     pool = MempoolHarness()
     first = make_bundle(0)
     pool.submit(first, make_bundle(1))
@@ -207,13 +207,13 @@ def test_mempool_at_the_count_limit_rejects_until_a_transaction_executes(monkeyp
 
 
 def test_mempool_at_the_byte_limit_rejects(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queues, "MAX_BYTES", make_bundle().decoded_bytes)
+    monkeypatch.setattr(occupancy, "MAX_BYTES", make_bundle().decoded_bytes)
     pool = MempoolHarness()
     assert (get_reason(pool, sequence=0), get_reason(pool, sequence=1)) == (None, Reason.QUEUE_FULL)
 
 
 def test_full_mempool_evicts_transactions_behind_a_gap_for_executable_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queues, "MAX_ENTRIES", 3)
+    monkeypatch.setattr(occupancy, "MAX_ENTRIES", 3)
     pool = MempoolHarness()
     gapped = [make_bundle(sequence) for sequence in (1, 2, 4)]
     pool.submit(*gapped)
@@ -229,7 +229,7 @@ def test_full_mempool_evicts_transactions_behind_a_gap_for_executable_ones(monke
 def test_large_transaction_evicts_several_small_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     small = [make_bundle(1), make_bundle(2)]
     large = make_bundle(0, BOB, label=2**40)
-    monkeypatch.setattr(queues, "MAX_BYTES", sum(bundle.decoded_bytes for bundle in small))
+    monkeypatch.setattr(occupancy, "MAX_BYTES", sum(bundle.decoded_bytes for bundle in small))
     pool = MempoolHarness()
     pool.submit(*small)
     pool.submit(large)
@@ -237,7 +237,7 @@ def test_large_transaction_evicts_several_small_ones(monkeypatch: pytest.MonkeyP
 
 
 def test_transaction_that_fills_a_gap_evicts_from_other_nonce_keys_first(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queues, "MAX_ENTRIES", 2)
+    monkeypatch.setattr(occupancy, "MAX_ENTRIES", 2)
     pool = MempoolHarness()
     successor = make_bundle(1)
     other = make_bundle(1, BOB)
@@ -248,7 +248,7 @@ def test_transaction_that_fills_a_gap_evicts_from_other_nonce_keys_first(monkeyp
 
 
 def test_successors_of_expired_or_unfunded_transactions_become_evictable(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queues, "MAX_ENTRIES", 2)
+    monkeypatch.setattr(occupancy, "MAX_ENTRIES", 2)
     pool = MempoolHarness()
     unfunded = make_bundle(0, BOB)
     pool.submit(unfunded)
@@ -280,7 +280,7 @@ def test_full_lane_is_retried_after_the_retry_interval() -> None:
     pool.has_capacity = False
     status = [s.status for s in pool.submit(bundle)]
     pool.has_capacity = True
-    pool.advance_to(module.LANE_RETRY_MS)
+    pool.advance_to(LANE_RETRY_MS)
     assert (status, pool.in_lane) == ([HELD], [bundle.id])
 
 

@@ -129,6 +129,6 @@ def test_O11_block_does_not_revisit_every_waiting_nonce_key(monkeypatch: pytest.
     del node.lane[1:]
     node.execute_lane()
     assert (len(node.lane), len(visits)) == (1, 1)
-    node.mempool.decryption_pacer.rebind(4, 60)  # The next block frees the gas, but leaves no place.
+    node.mempool.pacers.decryption.rebind(4, 60)  # The next block frees the gas, but leaves no place.
     node.execute_lane()
     assert (len(node.lane), len(visits)) == (0, 1)

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE
-from sequencer.ordering.mempool.queues import MAX_AGE_MS, MAX_EVM_SUCCESSORS
+from sequencer.ordering.mempool.limits import MAX_EVM_SUCCESSORS
+from sequencer.ordering.mempool.queues import MAX_AGE_MS
 from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.ordering.mempool.tables import DropReason
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
@@ -235,7 +236,7 @@ def test_O10_transaction_that_waits_only_for_gas_does_not_age_out() -> None:
 def test_O10_spent_budget_refuses_new_transactions_instead_of_evicting_accepted_ones(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("sequencer.ordering.mempool.queues.MAX_ENTRIES", 16)
+    monkeypatch.setattr("sequencer.ordering.mempool.occupancy.MAX_ENTRIES", 16)
     node = Node(evm_gas_burst=21_000, evm_gas_per_second=21_000)
     reasons = [node.submit(encode_plain(node.make())) for _ in range(6)]
     assert reasons == [None] * 4 + [Reason.QUEUE_FULL] * 2
@@ -250,7 +251,7 @@ def test_O10_spent_budget_refuses_new_transactions_instead_of_evicting_accepted_
 
 
 def test_O10_rollup_that_fills_the_mempool_leaves_a_reserve_for_another(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.ordering.mempool.queues.MAX_ENTRIES", 64)
+    monkeypatch.setattr("sequencer.ordering.mempool.occupancy.MAX_ENTRIES", 64)
     node = Node(evm_gas_burst=21_000, evm_gas_per_second=21_000)
     for _ in range(2):  # The second round shows that executed transactions no longer count.
         for chain_id, accepted in ((CHAIN_A, 16), (CHAIN_B, 4)):

@@ -217,7 +217,7 @@ def test_full_node_drops_a_transaction_that_fails_admission_twice() -> None:
 
 
 def test_full_node_evicts_the_successors_of_a_dropped_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.ordering.mempool.queues.MAX_ENTRIES", 3)
+    monkeypatch.setattr("sequencer.ordering.mempool.occupancy.MAX_ENTRIES", 3)
     pool = MempoolHarness(index=None, has_lane=False)
     pool.submit(make_bundle(0), make_bundle(1), make_bundle(2))
     pool.accounts.unfunded = {make_bundle(0).id}

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.ordering.mempool import queues
+from sequencer.ordering.mempool import limits, queues
 from sequencer.ordering.mempool.tables import DroppedTx, DropReason
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import DecodeError
@@ -59,13 +59,13 @@ def test_O8_payer_cannot_pin_memory_behind_gaps_but_can_fill_them() -> None:
         *(with_legs(make_bundle(1, nonce_key=nonce_key), LEGS["arguments"]) for nonce_key in range(16))
     )
     assert {result.rejection and result.rejection.path for result in results} == {None, "item.body.payer"}
-    assert pool.mempool.get_bounds()["mempool_bytes"][0] <= queues.MAX_BYTES_TO_PARK
+    assert pool.mempool.get_bounds()["mempool_bytes"][0] <= limits.MAX_BYTES_TO_PARK
     pool.submit(with_legs(make_bundle(0), LEGS["arguments"]))
     assert len(pool.in_lane) == 2
 
 
 def test_O8_payer_at_its_limit_leaves_room_for_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queues, "MAX_BYTES_PER_PAYER", make_bundle().decoded_bytes)
+    monkeypatch.setattr(limits, "MAX_BYTES_PER_PAYER", make_bundle().decoded_bytes)
     pool = MempoolHarness()
     pool.submit(make_bundle(0), make_bundle(1), make_bundle(0, BOB))
     assert pool.in_lane == [make_bundle(0).id, make_bundle(0, BOB).id]

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from sequencer.ordering.mempool.slot_pacing import MIN_UNDECIDED, MIN_UNDECIDED_WITH_EMBEDDED
+from sequencer.ordering.mempool.pacers.executors import MIN_UNDECIDED, MIN_UNDECIDED_WITH_EMBEDDED
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from tests.support.core.committee import at

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from sequencer.ordering.mempool.queues import EXECUTORS_OVERLOADED
-from sequencer.ordering.mempool.ranking import compute_nonce_key_rank
-from sequencer.ordering.mempool.screening import ItemScreen
-from sequencer.ordering.mempool.slot_pacing import (
+from sequencer.ordering.mempool.pacers.executors import (
+    EXECUTORS_OVERLOADED,
     MAX_HELD_BUNDLES,
     MAX_SLOT_MISSES,
     MIN_UNDECIDED,
 )
+from sequencer.ordering.mempool.ranking import compute_nonce_key_rank
+from sequencer.ordering.mempool.screening import ItemScreen
 from sequencer.ordering.mempool.window import AdmissionWindow
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason

@@ -21,7 +21,7 @@ from tests.unit.ordering.mempool.test_evm import Node
 @pytest.fixture(autouse=True)
 def _count_whole_gas_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a few transactions with high limits make others wait for gas."""
-    monkeypatch.setattr("sequencer.ordering.mempool.gas_pacing.LIKELY_GAS_FACTOR", 1_000)
+    monkeypatch.setattr("sequencer.ordering.mempool.pacers.gas.LIKELY_GAS_FACTOR", 1_000)
 
 
 def count_gapped(node: Node) -> int:
@@ -43,7 +43,7 @@ def test_O8_transactions_behind_gaps_take_no_room_from_those_that_wait_for_gas()
 def test_O8_successors_of_a_gapped_bundle_count_as_gapped_and_not_towards_the_share_of_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("sequencer.ordering.mempool.queues.MAX_ENTRIES", 128)
+    monkeypatch.setattr("sequencer.ordering.mempool.occupancy.MAX_ENTRIES", 128)
     node = Node()
     node.submit(node.encode_bundle(node.make(CHAIN_A, BOB), node.make(CHAIN_B, CAROL, nonce=1)))
     assert [node.submit(encode_plain(node.make(CHAIN_A, BOB))) for _ in range(15)] == [None] * 15

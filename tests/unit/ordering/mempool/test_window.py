@@ -8,7 +8,7 @@ from statistics import median
 
 import pytest
 
-from sequencer.ordering.mempool.queues import MAX_SUCCESSORS
+from sequencer.ordering.mempool.limits import MAX_SUCCESSORS
 from sequencer.ordering.mempool.screening import ItemScreen, ScreenedItems
 from sequencer.ordering.mempool.window import INITIAL_LIMIT, TARGET_QUEUE_MS, AdmissionWindow, BlockShare
 from tests.support.core.committee import PARAMETERS, at
