@@ -256,7 +256,7 @@ def test_O6_backlog_of_many_payers_leaves_room_for_a_challenge() -> None:
     net = Network()
     net.assert_theft()
     window = AdmissionWindow()
-    for number in range(window.limit.value * 3 // 2):
+    for number in range(window.limit * 3 // 2):
         window.add_backlog(number.to_bytes(32), 1)
     screen = ItemScreen(net.genesis.network_id, (), lambda *_: None)
     imitation = net.bundle(net.attacker, replace(make_part(net.attacker, 1, 0, b"x"), rollup=ALPHA))
