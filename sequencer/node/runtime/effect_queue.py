@@ -71,7 +71,7 @@ class EffectQueue:
             if isinstance(effect, StoreEffect):
                 self._next_group.append(effect)
                 self.payload_bytes += _count_payload_bytes(effect)
-            elif not is_blocked or isinstance(effect, (Continue, CheckItems)):
+            elif not is_blocked or _may_overtake_writes(effect):
                 ready.append(effect)
                 continue
             self._waiting.append(effect)
@@ -106,6 +106,12 @@ class EffectQueue:
                 self.payload_bytes -= _count_payload_bytes(effect)
             ready.append(self._waiting.popleft())
         return ready
+
+
+def _may_overtake_writes(effect: Effect) -> bool:
+    if isinstance(effect, Continue):
+        return not effect.after_sending
+    return isinstance(effect, CheckItems)
 
 
 def _count_payload_bytes(effect: StoreEffect) -> int:

@@ -170,7 +170,7 @@ class TimerFired:
 
 @dataclass(frozen=True, slots=True)
 class Continued:
-    """The response to `Continue`. The replica executes the next slice of the finalized blocks."""
+    """The response to `Continue`. The replica runs the next slice of the finalized blocks or of speculation."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -58,8 +58,8 @@ def test_executor_that_keeps_an_outdated_verdict_violates_progress(monkeypatch: 
 
     def keep_verdict(speculation: Speculation, rollup: int, ancestors: Any, prediction: Any, state: Any) -> object:
         key = (prediction.entry.id, rollup)
-        if key in state.previous_runs:
-            state.previous_runs[key] = state.previous_runs[key]._replace(ancestors=ancestors)
+        if key in speculation._runs:
+            speculation._runs[key] = speculation._runs[key]._replace(ancestors=ancestors)
         return find_verdict(speculation, rollup, ancestors, prediction, state)
 
     monkeypatch.setattr(Speculation, "_find_local_verdict", keep_verdict)

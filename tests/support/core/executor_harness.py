@@ -103,7 +103,13 @@ class ExecutorGroup:
     def sign_votes(self) -> list[ExecutorVote]:
         """Sign and return the votes that are due."""
         has_changed = self.pool.pop_has_news()
-        return [vote for attester in self.attesters for vote in attester.sign_due_votes(self.pool, has_changed)]
+        votes = []
+        for attester in self.attesters:
+            votes += attester.sign_due_votes(self.pool, has_changed)
+            while attester.is_yielding:
+                attester.on_continued()
+                votes += attester.sign_due_votes(self.pool, verdicts_changed=False)
+        return votes
 
 
 class ExecutionHarness:

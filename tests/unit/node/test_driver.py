@@ -69,6 +69,20 @@ async def test_D2_send_after_a_persist_waits_for_the_write(nursery: trio.Nursery
     await wait_until(lambda: sink.lines == ["send 1", "send 2"])
 
 
+async def test_A14_next_slice_of_speculation_waits_for_the_messages_behind_a_write(nursery: trio.Nursery) -> None:
+    store = GatedStore()
+    store.gate.clear()
+    core = ScriptedCore(first=[make_persist(1), make_send(1), Continue(after_sending=True)])
+    nursery.start_soon(make_driver(core, store, RecordingSink()).run)
+
+    await wait_until(lambda: store.entered)
+    await trio.testing.wait_all_tasks_blocked()
+    assert core.events == []
+
+    store.gate.set()
+    await wait_until(lambda: core.events == [Continued()])
+
+
 async def test_A37_client_seals_a_block_only_after_the_preceding_writes(nursery: trio.Nursery) -> None:
     store = GatedStore()
     call = CommitBlock(ClientBlock(1, bytes(32), 1, b"", ()))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from unittest.mock import patch
 
 import pytest
 
@@ -19,7 +20,7 @@ from sequencer.protocol.items.attestation import (
 from sequencer.protocol.items.bundle import AtLeast, Operation, OutputReference
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation import attester
+from sequencer.replica.attestation import attester, speculation
 from sequencer.replica.attestation.attester import (
     HEARTBEAT_HEIGHTS,
     Attester,
@@ -27,7 +28,7 @@ from sequencer.replica.attestation.attester import (
     pack_votes,
 )
 from sequencer.replica.attestation.root_schedule import REFRESH_SECONDS
-from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
+from sequencer.replica.attestation.speculation import MAX_SLICED_REPEATS, RUNS_PER_SLICE, CertifiedVerdicts, Speculation
 from sequencer.replica.attestation.verdict_lists import INITIAL_ALLOWANCE, concerns_other_rollups
 from sequencer.replica.attestation.verdict_pool import VerdictPool
 from sequencer.testing.byzantine.executors import invert
@@ -51,11 +52,11 @@ NEVER = AtLeast("kv/never", 1)
 
 
 class AttesterHarness:
-    """Executor 1 of the external rollup gamma, with a log that the test appends to."""
+    """An executor of the external rollup gamma, with a log that the test appends to."""
 
-    def __init__(self) -> None:
+    def __init__(self, seat: int = 1) -> None:
         self.engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
-        identity = ExecutorIdentity(GAMMA, 1, make_executor_signer(GAMMA, 1))
+        identity = ExecutorIdentity(GAMMA, seat, make_executor_signer(GAMMA, seat))
         self.attester = Attester(identity, GENESIS, self.engine)
         self.pool = VerdictPool(self.engine)
         self.chain = LogHarness(self.engine)
@@ -67,6 +68,7 @@ class AttesterHarness:
         return self.poll()
 
     def poll(self) -> list[ExecutorVote]:
+        self.attester.on_continued()
         return self.attester.sign_due_votes(self.pool, self.pool.pop_has_news())
 
     def run_empty(self, count: int, step_ms: int = 1) -> list[list[ExecutorVote]]:
@@ -197,6 +199,69 @@ def test_A14_every_change_of_mind_on_another_rollup_causes_a_revision(gamma: Att
     assert concerns_other_rollups(vote.attestation)
 
 
+def order_queue(gamma: AttesterHarness, count: int) -> tuple[list[Digest], list[ExecutorVote]]:
+    """Order bundles that all write one key on gamma and one on delta. Return their ids and the first votes."""
+    bundles = [gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "z")) for _ in range(count)]
+    return [bundle.id for bundle in bundles], gamma.on_block(gamma.chain.order(*bundles))
+
+
+def get_bundle_ids(votes: Sequence[ExecutorVote]) -> list[Digest]:
+    return [bundle_id for bundle_id, _ in get_verdicts(votes)]
+
+
+def test_A14_long_queue_is_signed_in_slices_from_the_oldest_bundle_and_visited_once(gamma: AttesterHarness) -> None:
+    with patch.object(Speculation, "_visit", autospec=True, side_effect=Speculation._visit) as visit:
+        queue, votes = order_queue(gamma, 2 * RUNS_PER_SLICE + 1)
+        assert get_bundle_ids(votes) == queue[:RUNS_PER_SLICE]
+        assert gamma.attester.sign_due_votes(gamma.pool, verdicts_changed=False) == []
+        assert get_bundle_ids(gamma.poll()) == queue[:-1]
+        assert get_bundle_ids(gamma.poll()) == queue
+    assert not gamma.attester.is_yielding
+    assert visit.call_count == len(queue)
+
+
+def test_A14_block_between_two_slices_repeats_no_run(gamma: AttesterHarness) -> None:
+    queue, _ = order_queue(gamma, 3 * RUNS_PER_SLICE)
+    assert get_bundle_ids(gamma.run_empty(2)[-1]) == queue
+
+
+def test_A14_failure_elsewhere_revises_the_oldest_verdicts_first_and_withdraws_none(gamma: AttesterHarness) -> None:
+    queue, _ = order_queue(gamma, 3 * RUNS_PER_SLICE)
+    before = list_verdicts(vote.attestation for vote in gamma.poll())
+    after = list_verdicts(vote.attestation for vote in hear_from_delta(gamma, queue[0], 0))
+    revised = [new.bundle_id for old, new in zip(before, after, strict=True) if old != new]
+    assert revised == queue[1 : RUNS_PER_SLICE + 1]
+
+
+def test_A14_rollup_that_changes_its_verdict_after_each_slice_cannot_starve_newer_bundles(
+    gamma: AttesterHarness,
+) -> None:
+    queue, votes = order_queue(gamma, 3 * RUNS_PER_SLICE)
+    for revision in range(MAX_SLICED_REPEATS + 1):
+        votes = hear_from_delta(gamma, queue[0], revision)
+    assert get_bundle_ids(votes) == queue
+
+
+def test_A14_bundles_that_lack_their_inputs_do_not_fill_a_slice(gamma: AttesterHarness) -> None:
+    source = make_leg(DELTA, Operation("add", ("kv/n", 7)))
+    copies = [Operation("set", (f"kv/{number}", OutputReference(0, "value"))) for number in range(RUNS_PER_SLICE)]
+    waiting = [gamma.chain.sign(source, make_leg(GAMMA, copy)) for copy in copies]
+    last = gamma.chain.sign(put(GAMMA, "x"))
+    assert get_bundle_ids(gamma.on_block(gamma.chain.order(*waiting, last))) == [last.id]
+
+
+def test_A14_executors_that_pause_at_different_bundles_certify_what_both_have_run(
+    gamma: AttesterHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    queue, votes = order_queue(gamma, 2 * RUNS_PER_SLICE)
+    monkeypatch.setattr(speculation, "RUNS_PER_SLICE", 5)
+    _, other_votes = order_queue(AttesterHarness(seat=0), len(queue))
+    for vote in votes + other_votes:
+        gamma.pool.add(vote)
+    (certificate,) = gamma.pool.list_certificates(carried=())
+    assert [verdict.bundle_id for verdict in certificate.verdicts] == queue[:5]
+
+
 @pytest.mark.parametrize("becomes_final", [False, True])
 def test_A14_revision_beyond_the_allowance_waits_for_a_tick_or_a_final_verdict(
     gamma: AttesterHarness, becomes_final: bool
@@ -302,6 +367,7 @@ def test_votes_are_packed_in_order_within_the_size_limit(
     gamma: AttesterHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bundles = [gamma.chain.sign(put(GAMMA, f"x{number}")) for number in range(2 * MAX_LISTED_VERDICTS + 1)]
+    monkeypatch.setattr(speculation, "RUNS_PER_SLICE", len(bundles))
     votes = gamma.on_block(gamma.chain.order(*bundles))
     monkeypatch.setattr(attester, "MAX_PUBLICATION_BYTES", 12_000)
     packed = pack_votes(votes)

@@ -81,6 +81,18 @@ async def test_A38_failures_neither_repeat_the_later_bundles_nor_revise_the_verd
     assert sum(heavy.bundle in trial.block.bundles for trial in trials) == 2
 
 
+async def test_A14_verdicts_of_a_busy_client_are_signed_after_each_block_from_the_oldest_bundle() -> None:
+    network = Network(gamma := Executor(NonceClient()))
+    await gamma.run()
+    failing = [network.bundle(make(ALICE, data=REVERT, value=index)) for index in range(10)]
+    network.tick(*failing)
+    await gamma.run(max_calls=2)
+    for answered in (2, 4):
+        network.add(step_ms=1)
+        (vote,) = [signed for signed in await gamma.run(max_calls=2) if isinstance(signed, VerdictList)]
+        assert [verdict.bundle_id for verdict in vote.verdicts] == [bundle.id for bundle in failing[:answered]]
+
+
 async def test_A38_one_second_is_one_block_and_each_revert_costs_one_simulation() -> None:
     network = Network(gamma := Executor(client := NonceClient()))
     reasons = await network.settle(
