@@ -21,7 +21,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
-from scripts.benchmarks.network_model import START_SECONDS, ModelNetwork, Node
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -44,6 +43,7 @@ from sequencer.testing.devnet.traffic.signer import (
     TrafficSigner,
     make_plain_item,
 )
+from sequencer.testing.simulation.network_model import START_SECONDS, ModelNetwork, Node
 
 MAX_COST_RATIO = 1.15
 """The most that a load may add to the executor's cost, relative to the validator's. It allows for noise."""

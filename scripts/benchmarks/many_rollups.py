@@ -23,13 +23,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from scripts.benchmarks.network_model import (
-    MESSAGE_CPU_SECONDS,
-    START_SECONDS,
-    IdleExecutors,
-    ModelNetwork,
-    Node,
-)
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -47,6 +40,13 @@ from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.bench.workloads import prepare_builtin
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.load.traffic import LoadTx, Traffic
+from sequencer.testing.simulation.network_model import (
+    MESSAGE_CPU_SECONDS,
+    START_SECONDS,
+    IdleExecutors,
+    ModelNetwork,
+    Node,
+)
 
 DRAIN_SECONDS = 8.0
 REQUESTS_PER_SECOND = 100

@@ -1,0 +1,165 @@
+"""Bursts, overload and short outages lose no bundle, and no rollup keeps other users waiting for long (A14, A25, O12).
+
+The rollup `e` is embedded, `a` and `b` are external and correct, and `x` is dead or hostile. A *bystander* needs a key
+of the queued bundles, but not all of their external rollups. All times are virtual.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.bundle_queues import QueueTrial, Stream
+
+MAX_EMBEDDED_WAIT = 6
+"""A bystander's limit of five seconds on an embedded rollup, and the time for ordering it."""
+MAX_EXTERNAL_WAIT = 17
+"""The same for the limit of 15 seconds on an external rollup."""
+
+
+def make_bystanders(rollup: str, seconds: int) -> Stream:
+    """Return one valid transaction per second on a single rollup."""
+    return Stream(rollup, seconds, rate=1, start=0.5, failing_share=0)
+
+
+@pytest.mark.parametrize(("rollups", "max_wait"), [("ea", 2.7), ("ab", 1.6)])
+def test_O12_burst_on_idle_rollups_takes_few_round_trips(rollups: str, max_wait: float) -> None:
+    (burst,) = QueueTrial(Stream(rollups, 100), delay_ms=50).run()
+    assert not burst.lost
+    assert burst.longest_wait <= max_wait
+
+
+def test_O12_late_verdict_does_not_slow_down_a_later_burst() -> None:
+    trial = QueueTrial(Stream("ab", 2, rate=1, failing_share=0), Stream("ab", 100, start=10), delay_ms=50)
+    trial.hold_votes("b", start=1, end=4)
+    late, burst = trial.run()
+    assert late.longest_wait >= 3
+    assert not late.lost
+    assert not burst.lost
+    assert burst.longest_wait <= 1.6
+
+
+def test_O12_distant_network_soon_keeps_up_with_100_bundles_per_second() -> None:
+    (stream,) = QueueTrial(Stream("ab", 600, rate=100), delay_ms=200).run(receivers=4)
+    assert not stream.lost
+    assert stream.longest_wait <= 6
+
+
+def test_O12_distant_network_loses_no_bundle_with_an_embedded_leg() -> None:
+    (stream,) = QueueTrial(Stream("ea", 500, rate=50), delay_ms=200).run(receivers=4)
+    assert not stream.lost
+
+
+@pytest.mark.parametrize("rollups", ["ea", "ab"])
+def test_O12_sole_sender_gets_about_as_much_room_among_16_validators_as_among_4(rollups: str) -> None:
+    small = QueueTrial(Stream(rollups, 150), delay_ms=50)
+    large = QueueTrial(Stream(rollups, 150), delay_ms=50, validators=16)
+    (among_few,) = small.run()
+    (among_many,) = large.run()
+    assert not among_many.lost
+    assert large.most_pending >= 0.75 * small.most_pending
+    assert among_many.longest_wait <= 1.25 * among_few.longest_wait
+
+
+@pytest.mark.parametrize(
+    ("stream", "run_ms", "delay_ms"),
+    [
+        pytest.param(Stream("ab", 300, rate=100), 15, 20, id="near"),
+        pytest.param(Stream("ab", 400, rate=100), 15, 200, id="distant"),
+        pytest.param(Stream("ea", 100), 60, 20, id="embedded"),
+    ],
+)
+def test_O12_overloaded_executors_lose_no_bundle(stream: Stream, run_ms: int, delay_ms: int) -> None:
+    trial = QueueTrial(stream, delay_ms=delay_ms)
+    trial.slow_down_executors(run_ms)
+    (overload,) = trial.run(receivers=4)
+    assert not overload.lost
+
+
+def test_A14_executors_that_suddenly_become_slow_lose_no_bundle() -> None:
+    trial = QueueTrial(Stream("ab", 200), Stream("ab", 200, start=4))
+    trial.slow_down_executors(run_ms=40, start=3.9)
+    cheap, costly = trial.run()
+    assert not cheap.lost
+    assert not costly.lost
+    assert costly.longest_wait >= 8
+
+
+def test_A25_pause_of_seven_seconds_without_a_bystander_loses_no_bundle() -> None:
+    trial = QueueTrial(Stream("ab", 50, rate=5), delay_ms=50)
+    trial.hold_votes("b", start=1, end=8)
+    (stream,) = trial.run()
+    assert not stream.lost
+    assert stream.longest_wait >= 7
+
+
+def test_A25_chain_of_60_failures_on_a_distant_network_loses_no_bundle() -> None:
+    trial = QueueTrial(Stream("ab", 60, is_chain=True), Stream("ab", 10, start=0.2, failing_share=0), delay_ms=200)
+    chain, behind = trial.run()
+    assert not chain.lost
+    assert not behind.lost
+
+
+@pytest.mark.parametrize(
+    ("stream", "run_ms", "others"),
+    [
+        pytest.param(Stream("ab", 300, rate=100), 15, make_bystanders("a", 10), id="external"),
+        pytest.param(Stream("ea", 300, rate=100), 15, make_bystanders("e", 10), id="embedded"),
+        pytest.param(Stream("ab", 200, rate=100), 40, make_bystanders("a", 16), id="very-slow-external"),
+        pytest.param(Stream("ea", 100), 40, make_bystanders("e", 12), id="very-slow-embedded"),
+    ],
+)
+def test_A25_overload_beside_a_bystander_loses_no_bundle(stream: Stream, run_ms: int, others: Stream) -> None:
+    trial = QueueTrial(stream, others)
+    trial.slow_down_executors(run_ms)
+    overload, bystanders = trial.run(receivers=4)
+    assert not overload.lost
+    assert not bystanders.lost
+    assert bystanders.longest_wait <= (MAX_EMBEDDED_WAIT if others.rollups == "e" else MAX_EXTERNAL_WAIT)
+
+
+@pytest.mark.parametrize("receivers", [1, 4])
+def test_O12_executor_that_decides_five_bundles_per_second_loses_none_beside_a_bystander(receivers: int) -> None:
+    trial = QueueTrial(Stream("ea", 100), make_bystanders("e", 20))
+    trial.slow_down_executors(run_ms=100)  # A bundle has two legs.
+    burst, bystanders = trial.run(receivers, is_simultaneous=True)
+    assert not burst.lost
+    assert not bystanders.lost
+    assert bystanders.longest_wait <= MAX_EMBEDDED_WAIT
+
+
+def test_A25_dead_rollup_delays_the_users_of_another_rollup_only_briefly() -> None:
+    trial = QueueTrial(Stream("ax", 100), Stream("ab", 20, rate=4), make_bystanders("a", 6), delay_ms=50)
+    trial.hold_votes("x")
+    unanswered, *others = trial.run()
+    assert unanswered.lost
+    for bystanders in others:
+        assert not bystanders.lost
+        assert bystanders.longest_wait <= 7
+
+
+def test_A25_rollup_that_rations_its_verdicts_holds_an_embedded_key_only_until_the_limit() -> None:
+    trial = QueueTrial(Stream("ex", 100), make_bystanders("e", 8), delay_ms=50)
+    trial.ration_verdicts("x", interval=2)
+    hostile, bystanders = trial.run()
+    assert hostile.lost
+    assert not bystanders.lost
+    assert bystanders.longest_wait <= MAX_EMBEDDED_WAIT
+
+
+@pytest.mark.parametrize(
+    ("attack", "feigns_chain"),
+    [
+        pytest.param(Stream("ax", 100), False, id="slow"),
+        pytest.param(Stream("ax", 30, failing_share=0), True, id="feigned-chain"),
+    ],
+)
+def test_A25_rollup_that_rations_its_verdicts_holds_an_external_key_only_until_the_limit(
+    attack: Stream, feigns_chain: bool
+) -> None:
+    trial = QueueTrial(attack, Stream("ab", 20, rate=2), make_bystanders("a", 10), delay_ms=50)
+    trial.ration_verdicts("x", interval=2, feigns_chain=feigns_chain)
+    hostile, *others = trial.run()
+    assert hostile.lost
+    for bystanders in others:
+        assert not bystanders.lost
+        assert bystanders.longest_wait <= MAX_EXTERNAL_WAIT

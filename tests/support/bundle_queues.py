@@ -1,0 +1,236 @@
+"""Send streams of bundles to real replicas whose executors are slow, silent or hostile.
+
+The replicas run in virtual time with fixed costs, so the results do not depend on the machine. Rollups have names of
+one letter. The rollup `e` is embedded, and every other one has a single executor. All bundles write the same key on
+each of their rollups, and so queue behind each other. Times are in seconds since the start of the traffic.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from random import Random
+from typing import Any, NamedTuple
+
+import pytest
+from msgspec import structs
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.host import effects, events
+from sequencer.protocol.items.attestation import BundleVerdict, ExecutorVote, Verdict
+from sequencer.protocol.items.bundle import AtLeast, Leg
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.results.executed import Decision
+from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation, SpeculativeRun
+from sequencer.sdk.builder import Account, operation
+from sequencer.testing.bench.replicas import list_replica_configs
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
+from sequencer.testing.simulation import network_model
+from sequencer.testing.simulation.network_model import START_SECONDS, ModelNetwork, Node, VoteOutbox
+
+EMBEDDED = "e"
+MAX_SECONDS = 90
+SUBMISSION_INTERVAL_SECONDS = 0.1
+
+
+@dataclass(frozen=True)
+class Stream:
+    """Bundles on the same rollups, each from another payer. A bundle that a validator refuses is offered again."""
+
+    rollups: str
+    count: int
+    rate: float = math.inf
+    start: float = 0
+    failing_share: float = 0.3
+    is_chain: bool = False
+    """Whether each bundle fails only because the one before it has failed on the other rollup."""
+
+
+@dataclass
+class StreamResult:
+    """What has become of a stream's bundles."""
+
+    lost: Counter[str] = field(default_factory=Counter)
+    """The reasons of all aborts other than the planned failures."""
+    longest_wait: float = 0
+    """The longest time from a bundle's first offer to its decision."""
+
+
+class _Offer(NamedTuple):
+    time: float
+    bundle_id: Digest
+    item: bytes
+    must_fail: bool
+    result: StreamResult
+
+
+class QueueTrial:
+    """One run of a network with some streams."""
+
+    def __init__(self, *streams: Stream, delay_ms: int = 20, validators: int = 4) -> None:
+        """Create a network with the streams' rollups and a one-way delay of `delay_ms` between any two nodes."""
+        payers = [Account(Random(number).randbytes(32)) for number in range(sum(stream.count for stream in streams))]
+        names = sorted({name for stream in streams for name in stream.rollups})
+        rollups = [f"{name}:key_value" if name == EMBEDDED else f"{name}:key_value:executors=1" for name in names]
+        config = DevnetConfig(validators, ",".join(rollups), seed=1)
+        spec = generate_network(config, [payer.address for payer in payers])
+        self._genesis = spec.genesis
+        self._network = ModelNetwork(spec.genesis, delay_ms / 1_000, self._observe, has_infinite_cpu=True)
+        for replica_config in list_replica_configs(spec, _accept_signature):
+            self._network.add_node(replica_config)
+        self._patches: list[tuple[object, str, Callable[..., object]]] = []
+        self._results = [StreamResult() for _ in streams]
+        self._unsent = deque(self._plan_offers(streams, payers))
+        self._undecided = {offer.bundle_id: offer for offer in self._unsent}
+        self._refused: list[bytes] = []
+        self._requests: dict[int, tuple[bytes, ...]] = {}
+        self._request_numbers = itertools.count()
+        self.most_pending = 0
+        """The largest number of items that were pending at once."""
+
+    @property
+    def _now(self) -> float:
+        return self._network.now - START_SECONDS
+
+    def _plan_offers(self, streams: Sequence[Stream], accounts: Sequence[Account]) -> list[_Offer]:
+        random = Random(1)
+        payers = iter(accounts)
+        offers = []
+        for stream, result in zip(streams, self._results, strict=True):
+            for number in range(stream.count):
+                payer = next(payers)
+                legs = _make_legs(self._genesis, stream, number, payer, random)
+                signed = TrafficSigner(self._genesis).sign(legs, TrafficPayer(payer, 0, 0)).item
+                offer = _Offer(
+                    time=stream.start + number / stream.rate,
+                    bundle_id=signed.id,
+                    item=signed.item_bytes,
+                    must_fail=any(leg.conditions for leg in legs),
+                    result=result,
+                )
+                offers.append(offer)
+        return sorted(offers, key=lambda offer: offer.time)
+
+    def slow_down_executors(self, run_ms: int, start: float = 0) -> None:
+        """Make each speculative run of a leg take this long. An executor also runs the embedded legs."""
+        run = Speculation._run
+
+        def run_slowly(speculation: Speculation, *arguments: Any) -> SpeculativeRun:
+            if self._now >= start:
+                (node,) = [node for node in self._network.nodes if node.replica.engine is speculation._engine]
+                node.unpaid_seconds += run_ms / 1_000
+            return run(speculation, *arguments)
+
+        self._patches.append((Speculation, "_run", run_slowly))
+
+    def hold_votes(self, name: str, start: float = 0, end: float = math.inf) -> None:
+        """Deliver the votes that a rollup signs during a period only at its end."""
+        rollup = self._genesis.get_rollup_by_name(name).id
+        publish = VoteOutbox.publish
+
+        def publish_late(outbox: VoteOutbox, votes: Sequence[ExecutorVote]) -> None:
+            if votes[0].attestation.rollup == rollup and start <= self._now < end:
+                self._network.call_at(START_SECONDS + end, partial(publish, outbox, votes))
+            else:
+                publish(outbox, votes)
+
+        self._patches.append((VoteOutbox, "publish", publish_late))
+
+    def ration_verdicts(self, name: str, interval: float, *, feigns_chain: bool = False) -> None:
+        """Make a hostile rollup reveal only one further verdict in each interval.
+
+        With `feigns_chain`, it says NO to the other bundles under an impossible assumption. Each verdict that it
+        reveals then looks like the consequence of the previous decision.
+        """
+        rollup = self._genesis.get_rollup_by_name(name).id
+        predict = Speculation.predict
+        revealed_at: dict[Digest, float] = {}
+
+        def predict_few(speculation: Speculation, certified: CertifiedVerdicts) -> list[BundleVerdict]:
+            verdicts = predict(speculation, certified)
+            if speculation._rollup != rollup:
+                return verdicts
+            while speculation.is_paused:
+                verdicts += speculation.resume()
+            if verdicts and self._now >= max(revealed_at.values(), default=0) + interval:
+                revealed_at.setdefault(verdicts[0].bundle_id, self._now)
+            if feigns_chain:
+                return [verdict if verdict.bundle_id in revealed_at else _feign_no(verdict) for verdict in verdicts]
+            return [verdict for verdict in verdicts if verdict.bundle_id in revealed_at]
+
+        self._patches.append((Speculation, "predict", predict_few))
+
+    def run(self, receivers: int = 1, *, is_simultaneous: bool = False) -> list[StreamResult]:
+        """Run until all bundles are decided, and return the result of each stream.
+
+        Args:
+            receivers: The number of validators that get the submissions in turn.
+            is_simultaneous: Whether each submission is instead divided among all of those.
+        """
+        self._network.call_at(START_SECONDS, partial(self._submit, receivers, is_simultaneous))
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(network_model, "verify_ed25519", _accept_signature)
+            for owner, name, replacement in self._patches:
+                patch.setattr(owner, name, replacement)
+            self._network.measure(0, START_SECONDS, lambda: not self._undecided or self._now > MAX_SECONDS)
+        assert not self._undecided, f"{len(self._undecided)} bundles are undecided after {MAX_SECONDS} seconds"
+        return self._results
+
+    def _submit(self, receivers: int, is_simultaneous: bool) -> None:
+        due = self._refused
+        self._refused = []
+        while self._unsent and self._unsent[0].time <= round(self._now, 3):
+            due.append(self._unsent.popleft().item)
+        parts = min(len(due), receivers if is_simultaneous else 1)
+        for part in range(parts):
+            request = next(self._request_numbers)
+            self._requests[request] = tuple(due[part::parts])
+            self._network.validators[request % receivers].post(events.ItemsSubmitted(request, self._requests[request]))
+        self._network.call_after(SUBMISSION_INTERVAL_SECONDS, partial(self._submit, receivers, is_simultaneous))
+
+    def _observe(self, node: Node, effect: effects.Effect) -> None:
+        if isinstance(effect, effects.RespondToSubmission):
+            answers = zip(self._requests.pop(effect.request), effect.submissions, strict=True)
+            self._refused += [item for item, answer in answers if answer.rejection]
+        elif isinstance(effect, effects.StoreExecution) and node.index == 0:
+            self.most_pending = max(self.most_pending, len(node.replica.engine.pending))
+            for decision in effect.block.decisions:
+                self._record(decision)
+
+    def _record(self, decision: Decision) -> None:
+        offer = self._undecided.pop(decision.item_id)
+        offer.result.longest_wait = max(offer.result.longest_wait, self._now - offer.time)
+        if not decision.reason:
+            assert not offer.must_fail, "a bundle with a false condition has committed"
+        elif not (offer.must_fail and decision.reason.startswith("NO:")):
+            offer.result.lost[decision.reason] += 1
+
+
+def _make_legs(genesis: Genesis, stream: Stream, number: int, payer: Account, random: Random) -> list[Leg]:
+    """Return the legs of a stream's bundle. Only a leg that must fail has a condition."""
+    failing_rollup = random.choice(stream.rollups) if random.random() < stream.failing_share else None
+    needed_key = "kv/absent"
+    writes = [operation("add", "kv/hot", 1)]
+    if stream.is_chain:
+        failing_rollup = stream.rollups[-1 - number % 2]
+        needed_key = f"kv/{number - 1}"
+        writes.append(operation("set", f"kv/{number}", 1))
+    legs = []
+    for name in stream.rollups:
+        conditions = (AtLeast(needed_key, 1),) if name == failing_rollup else ()
+        legs.append(Leg(genesis.get_rollup_by_name(name).id, payer.address, conditions, tuple(writes), None))
+    return legs
+
+
+def _feign_no(verdict: BundleVerdict) -> BundleVerdict:
+    return structs.replace(verdict, verdict=Verdict.NO, reason="BELOW@legs[1].conditions[0]", assumption=bytes(32))
+
+
+def _accept_signature(*_: object) -> bool:
+    """Skip a verification to save CPU time, since nobody forges a signature here."""
+    return True
