@@ -43,12 +43,14 @@ class CheckedExecutors:
 
     def check_block(self, block: DrawnBlock) -> None:
         self._reference.apply(block.header, block.items)
-        for node in self._nodes.values():
-            node.execute(block.header, block.items)
+        for rollup, node in self._nodes.items():
+            self._speculations[rollup].on_executed(node.execute(block.header, block.items))
         expected = [translate_back(verdict, BundleVerdict) for verdict in VerdictOracle(self._reference).walk()]
         certified = OracleVerdicts(expected)
         for rollup, speculation in self._speculations.items():
             predicted = speculation.predict(certified)
+            while speculation.is_paused:
+                predicted += speculation.resume()
             own = [
                 attestation
                 for attestation in expected

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from unittest.mock import patch
 
 import pytest
+from msgspec import structs
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import PROOF_HEIGHTS
@@ -223,6 +224,37 @@ def test_A14_long_queue_is_signed_in_slices_from_the_oldest_bundle_and_visited_o
 def test_A14_block_between_two_slices_repeats_no_run(gamma: AttesterHarness) -> None:
     queue, _ = order_queue(gamma, 3 * RUNS_PER_SLICE)
     assert get_bundle_ids(gamma.run_empty(2)[-1]) == queue
+
+
+def test_A14_decisions_that_were_predicted_repeat_no_run_of_an_embedded_leg(gamma: AttesterHarness) -> None:
+    bundles = [gamma.chain.sign(put(ALPHA, "x"), put(GAMMA, "x")) for _ in range(5)]
+    (vote,) = gamma.on_block(gamma.chain.order(*bundles))
+    for verdict in list_verdicts([vote.attestation]):
+        gamma.on_block(gamma.chain.certify(verdict))
+        gamma.run_empty(1)
+    assert gamma.attester._speculation.runs_executed == 2 * len(bundles)
+
+
+@pytest.mark.parametrize("has_other_input", [False, True])
+def test_A14_unexpected_outcome_of_an_indirect_ancestor_repeats_the_run_of_an_embedded_leg(
+    gamma: AttesterHarness, has_other_input: bool
+) -> None:
+    source = make_leg(DELTA, Operation("add", ("kv/n", 7)))
+    value = OutputReference(0, "value") if has_other_input else 7
+    first = gamma.chain.sign(source, make_leg(ALPHA, Operation("set", ("kv/x", value))))
+    increment = make_leg(ALPHA, Operation("add", ("kv/x", 1)))
+    second = gamma.chain.sign(increment)
+    third = gamma.chain.sign(increment, make_leg(GAMMA, Operation("set", ("kv/y", OutputReference(0, "value")))))
+    gamma.on_block(gamma.chain.order(first, second, third))
+    actual = BundleVerdict(DELTA, first.id, Verdict.YES, "", (), EMPTY_ASSUMPTION)
+    if has_other_input:
+        gamma.pool.add(sign_vote(make_list(structs.replace(actual, outputs=((0, "value", 9),))), 0))
+        assert get_bundle_ids(gamma.poll()) == [third.id]
+        actual = structs.replace(actual, outputs=((0, "value", 7),))
+    else:
+        actual = invert(actual)
+    (verdict,) = list_verdicts(vote.attestation for vote in gamma.on_block(gamma.chain.certify(actual)))
+    assert gamma.engine.is_final(verdict)
 
 
 def test_A14_failure_elsewhere_revises_the_oldest_verdicts_first_and_withdraws_none(gamma: AttesterHarness) -> None:
