@@ -11,7 +11,7 @@ from sequencer.protocol.primitives import Height, RollupId
 INITIAL_ALLOWANCE = 64
 """The revisions of a new list that a node verifies for each seat."""
 PAID_REVISIONS = 4
-"""The revisions that do not count against the gossip budget of an untrusted peer, because a bundle has paid a fee."""
+"""The revisions for which each bundle's fee pays. They do not count against the gossip budget of an untrusted peer."""
 MAX_SHARED_OUTPUTS = 8
 """A verdict that can have more outputs gets a list of its own, so that every list fits into a gossip message."""
 

@@ -15,17 +15,18 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
-from sequencer.protocol.items.attestation import RootAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, RootAttestation, Verdict
 from sequencer.protocol.items.bundle import AtLeast
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Height
+from sequencer.replica.attestation.verdict_lists import PAID_REVISIONS
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import execute_block
 from tests.support.core.committee import VERIFY, at
 from tests.support.core.executor_cluster import EXECUTOR, ExecutorCluster
-from tests.support.core.executors import ALPHA, DELTA, GAMMA, GENESIS, put
+from tests.support.core.executors import ALPHA, DELTA, EMPTY_ASSUMPTION, GAMMA, GENESIS, make_list, put
 from tests.support.core.replicas import get_commitments
 from tests.support.seeds import with_seeds
 
@@ -46,6 +47,17 @@ def cluster() -> ExecutorCluster:
 def test_executor_of_a_built_in_vm_has_no_session_with_an_execution_client(cluster: ExecutorCluster) -> None:
     cluster.start_executor(0)
     assert cluster.replicas[EXECUTOR].session is None
+
+
+def test_A14_each_waiting_bundle_of_a_list_pays_for_a_few_revisions(cluster: ExecutorCluster) -> None:
+    bundles = sign_pairs(cluster, 3)
+    validator = cluster.replicas[0]
+    cluster.submit_all(*bundles[:2])
+    cluster.run(2_000, lambda: len(validator.engine.pending) == 2)
+    verdicts = [BundleVerdict(GAMMA, bundle.id, Verdict.YES, "", (), EMPTY_ASSUMPTION) for bundle in bundles]
+    paid = {validator.find_paid_work(make_list(*verdicts, revision=revision)) for revision in range(100)}
+    assert len(paid) == 2 * PAID_REVISIONS
+    assert validator.find_paid_work(make_list(verdicts[2])) is None
 
 
 @pytest.mark.parametrize("present", [(0, 1, 2), (0, 2)])

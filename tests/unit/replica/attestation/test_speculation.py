@@ -45,11 +45,17 @@ class SpeculationHarness:
 
     def predict(self) -> dict[Digest, BundleVerdict]:
         """Return gamma's verdicts by bundle."""
-        return {attestation.bundle_id: attestation for attestation in self.speculation.predict(self.certified)}
+        return {attestation.bundle_id: attestation for attestation in self._run_pass(self.speculation)}
 
     def predict_other(self) -> list[BundleVerdict]:
         """Return delta's verdicts."""
-        return self.other.predict(self.certified)
+        return self._run_pass(self.other)
+
+    def _run_pass(self, speculation: Speculation) -> list[BundleVerdict]:
+        verdicts = speculation.predict(self.certified)
+        while speculation.is_paused:
+            verdicts += speculation.resume()
+        return verdicts
 
 
 @pytest.fixture
