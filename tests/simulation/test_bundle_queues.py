@@ -38,18 +38,20 @@ def test_O12_late_verdict_does_not_slow_down_a_later_burst() -> None:
     assert burst.longest_wait <= 1.6
 
 
+@pytest.mark.release
 def test_O12_distant_network_soon_keeps_up_with_100_bundles_per_second() -> None:
     (stream,) = QueueTrial(Stream("ab", 600, rate=100), delay_ms=200).run(receivers=4)
     assert not stream.lost
     assert stream.longest_wait <= 6
 
 
+@pytest.mark.release
 def test_O12_distant_network_loses_no_bundle_with_an_embedded_leg() -> None:
     (stream,) = QueueTrial(Stream("ea", 500, rate=50), delay_ms=200).run(receivers=4)
     assert not stream.lost
 
 
-@pytest.mark.parametrize("rollups", ["ea", "ab"])
+@pytest.mark.parametrize("rollups", ["ea", pytest.param("ab", marks=pytest.mark.release)])
 def test_O12_sole_sender_gets_about_as_much_room_among_16_validators_as_among_4(rollups: str) -> None:
     small = QueueTrial(Stream(rollups, 150), delay_ms=50)
     large = QueueTrial(Stream(rollups, 150), delay_ms=50, validators=16)
@@ -57,14 +59,14 @@ def test_O12_sole_sender_gets_about_as_much_room_among_16_validators_as_among_4(
     (among_many,) = large.run()
     assert not among_many.lost
     assert large.most_pending >= 0.75 * small.most_pending
-    assert among_many.longest_wait <= 1.25 * among_few.longest_wait
+    assert among_many.longest_wait <= among_few.longest_wait + 0.6  # Its smaller first share costs a round trip.
 
 
 @pytest.mark.parametrize(
     ("stream", "run_ms", "delay_ms"),
     [
-        pytest.param(Stream("ab", 300, rate=100), 15, 20, id="near"),
-        pytest.param(Stream("ab", 400, rate=100), 15, 200, id="distant"),
+        pytest.param(Stream("ab", 300, rate=100), 15, 20, id="near", marks=pytest.mark.release),
+        pytest.param(Stream("ab", 400, rate=100), 15, 200, id="distant", marks=pytest.mark.release),
         pytest.param(Stream("ea", 100), 60, 20, id="embedded"),
     ],
 )
@@ -92,6 +94,7 @@ def test_A25_pause_of_seven_seconds_without_a_bystander_loses_no_bundle() -> Non
     assert stream.longest_wait >= 7
 
 
+@pytest.mark.release
 def test_A25_chain_of_60_failures_on_a_distant_network_loses_no_bundle() -> None:
     trial = QueueTrial(Stream("ab", 60, is_chain=True), Stream("ab", 10, start=0.2, failing_share=0), delay_ms=200)
     chain, behind = trial.run()
@@ -102,9 +105,19 @@ def test_A25_chain_of_60_failures_on_a_distant_network_loses_no_bundle() -> None
 @pytest.mark.parametrize(
     ("stream", "run_ms", "others"),
     [
-        pytest.param(Stream("ab", 300, rate=100), 15, make_bystanders("a", 10), id="external"),
-        pytest.param(Stream("ea", 300, rate=100), 15, make_bystanders("e", 10), id="embedded"),
-        pytest.param(Stream("ab", 200, rate=100), 40, make_bystanders("a", 16), id="very-slow-external"),
+        pytest.param(
+            Stream("ab", 300, rate=100), 15, make_bystanders("a", 10), id="external", marks=pytest.mark.release
+        ),
+        pytest.param(
+            Stream("ea", 300, rate=100), 15, make_bystanders("e", 10), id="embedded", marks=pytest.mark.release
+        ),
+        pytest.param(
+            Stream("ab", 200, rate=100),
+            40,
+            make_bystanders("a", 16),
+            id="very-slow-external",
+            marks=pytest.mark.release,
+        ),
         pytest.param(Stream("ea", 100), 40, make_bystanders("e", 12), id="very-slow-embedded"),
     ],
 )
@@ -137,6 +150,7 @@ def test_A25_dead_rollup_delays_the_users_of_another_rollup_only_briefly() -> No
         assert bystanders.longest_wait <= 7
 
 
+@pytest.mark.release
 def test_A25_rollup_that_rations_its_verdicts_holds_an_embedded_key_only_until_the_limit() -> None:
     trial = QueueTrial(Stream("ex", 100), make_bystanders("e", 8), delay_ms=50)
     trial.ration_verdicts("x", interval=2)
@@ -149,7 +163,7 @@ def test_A25_rollup_that_rations_its_verdicts_holds_an_embedded_key_only_until_t
 @pytest.mark.parametrize(
     ("attack", "feigns_chain"),
     [
-        pytest.param(Stream("ax", 100), False, id="slow"),
+        pytest.param(Stream("ax", 100), False, id="slow", marks=pytest.mark.release),
         pytest.param(Stream("ax", 30, failing_share=0), True, id="feigned-chain"),
     ],
 )

@@ -34,7 +34,8 @@ from sequencer.testing.simulation import network_model
 from sequencer.testing.simulation.network_model import START_SECONDS, ModelNetwork, Node, VoteOutbox
 
 EMBEDDED = "e"
-MAX_SECONDS = 90
+MAX_SECONDS = 150
+"""A hostile rollup gets 100 bundles in groups of 20, and most groups wait for their whole deadline of 32 seconds."""
 SUBMISSION_INTERVAL_SECONDS = 0.1
 
 
@@ -231,6 +232,6 @@ def _feign_no(verdict: BundleVerdict) -> BundleVerdict:
     return structs.replace(verdict, verdict=Verdict.NO, reason="BELOW@legs[1].conditions[0]", assumption=bytes(32))
 
 
-def _accept_signature(*_: object) -> bool:
+def _accept_signature(public_key: bytes, message: bytes, signature: bytes) -> bool:
     """Skip a verification to save CPU time, since nobody forges a signature here."""
     return True
