@@ -83,6 +83,8 @@ class RollupLoad:
         """In log order."""
         self.undecided_bundles: Counter[tuple[RollupId, ...]] = Counter()
         """The number of those that are bundles, by all their rollups (O12). No count is zero."""
+        self.blockers: dict[Digest, PendingItem] = {}
+        """The undecided bundles that make a bystander on another external rollup wait for this one (A25)."""
         self.item_count = 0
         """Includes aborted items that still have an unresolved ancestor."""
         self.delivery_count = 0
@@ -108,6 +110,7 @@ class RollupLoad:
 
     def on_decided(self, item: PendingItem) -> None:
         del self.undecided[item.id]
+        self.blockers.pop(item.id, None)
         if item.bundle is not None:
             self.undecided_bundles[item.bundle.rollups] -= 1
             if not self.undecided_bundles[item.bundle.rollups]:
@@ -123,8 +126,11 @@ class RollupLoad:
         self.excess_bytes -= participant.item.excess_bytes
         self.send_count -= participant.send_count
 
-    def is_congested(self, parameters: Parameters) -> bool:
+    def is_congested(self, participant: Participant, parameters: Parameters) -> bool:
         """Return whether capacity is too scarce to let a new item keep its whole deadline (A25)."""
+        gas = (self.work + participant.item.work) * GAS_PER_WORK
+        if participant.runs_last and 2 * gas > parameters.evm_gas_burst:
+            return True
         slots = max(
             self.item_count,
             self.work // WORK_PER_SLOT,

@@ -167,7 +167,7 @@ class LogEntry:
         inherited = {}
         for rollup, ancestors in self.direct_ancestors.items():
             horizon = max((ancestor.horizons[rollup] for ancestor in ancestors), default=0)
-            inherited[rollup] = horizon if rollup in external else min(horizon, limit)
+            inherited[rollup] = horizon if rollup in external or self.needs_executors else min(horizon, limit)
 
         if self.bundle is not None and self.needs_executors:
             self.deadline = self.tick + self.bundle.decide_within

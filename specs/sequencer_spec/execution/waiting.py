@@ -46,6 +46,11 @@ def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     if list_reached_limits(backlog, rollup, half_limit):
         return True
 
+    if rollup in entry.evm_rollups:
+        work = sum(count_work(other.bundle) for other in [*backlog, entry])
+        if 2 * DECLARED_GAS_PER_WORK * work > state.parameters.evm_gas_burst:
+            return True
+
     if entry.bundle is not None:
         for source, destination in count_sends(entry.bundle):
             if source == rollup and state.transfers.in_flight[source, destination] > MAX_IN_FLIGHT // 2:
@@ -53,47 +58,86 @@ def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     return False
 
 
+def is_bystander(state: ChainState, descendant: LogEntry, ancestor: LogEntry) -> bool:
+    """Return whether the ancestor lists a dep, or touches an external rollup that its descendant does not (A25)."""
+    if ancestor.bundle is not None and ancestor.bundle.deps:
+        return True
+    return any(rollup in state.rollups.external and rollup not in descendant.access for rollup in ancestor.access)
+
+
+def list_bystanders(state: ChainState, entry: LogEntry, rollup: RollupId) -> list[LogEntry]:
+    """Return the bystanders of an undecided bundle on a rollup, including those that have since aborted (A25)."""
+    descendants = find_descendants(state, entry, rollup)
+    return [other for other in descendants if other.was_pending and is_bystander(state, other, entry)]
+
+
+def get_external_limit(state: ChainState) -> int:
+    """Return the ticks that a bundle has left once it gets a bystander on an external rollup (A25)."""
+    return MAX_BLOCKING_PERIODS * state.amended_genesis.blocking_ticks - state.amended_genesis.min_decide_within
+
+
 def bound_blocking(state: ChainState, entry: LogEntry) -> None:
-    """Lower the deadlines of a new pending item and of the items that block it (A25, A48)."""
-    limit = state.tick + state.amended_genesis.blocking_ticks
-    limit_blocking_ancestors(state, entry, limit)
+    """Lower the deadlines of a new pending item and of the bundles whose bystander it is (A25, A48)."""
+    limit_blocking_ancestors(state, entry)
 
     for rollup in entry.rollups:
         if is_congested(state, entry, rollup) and waits_elsewhere(state, entry, rollup):
-            entry.limit_deadline(limit)
+            entry.limit_deadline(state.tick + state.amended_genesis.blocking_ticks)
 
     if entry.evm_rollups:
-        entry.limit_deadline(limit)
+        entry.limit_deadline(state.tick + get_external_limit(state))
 
 
 def bound_inherited_blocking(state: ChainState) -> None:
-    """Apply the blocking limit of a continuation to the items that already block others (U4)."""
-    limit = state.tick + state.amended_genesis.blocking_ticks
+    """Apply the limits of a continuation to the bundles that already have bystanders (U4)."""
     for entry in state.entries:
         if entry.was_pending:
-            limit_blocking_ancestors(state, entry, limit)
+            limit_blocking_ancestors(state, entry)
 
 
-def limit_blocking_ancestors(state: ChainState, entry: LogEntry, limit: int) -> None:
-    """Lower to at most `limit` the deadline of each direct ancestor of an item that waits elsewhere (A25)."""
-    for rollup, ancestors in entry.direct_ancestors.items():
-        for ancestor in ancestors:
-            if waits_elsewhere(state, ancestor, rollup):
-                ancestor.limit_deadline(limit)
+def limit_blocking_ancestors(state: ChainState, entry: LogEntry) -> None:
+    """Lower the deadline of each bundle that has this item as a bystander (A25)."""
+    for rollup in entry.direct_ancestors:
+        for ancestor in find_ancestors(state, entry, rollup):
+            if ancestor.bundle is None or not is_bystander(state, entry, ancestor):
+                continue
+            if rollup in state.rollups.external and not ancestor.bundle.deps:
+                ancestor.limit_deadline(state.tick + get_external_limit(state))
+            else:
+                ancestor.limit_deadline(state.tick + state.amended_genesis.blocking_ticks)
+
+
+def find_stalled_rollups(state: ChainState) -> set[RollupId]:
+    """Return the external rollups that have owed a verdict for the blocking limit (A25)."""
+    stalled = set()
+    for entry in state.undecided:
+        for rollup, known_tick in entry.assumption_known_since.items():
+            if rollup not in entry.verdicts and known_tick + state.amended_genesis.blocking_ticks <= state.tick:
+                stalled.add(rollup)
+    return stalled
+
+
+def expire_stalled(state: ChainState) -> None:
+    """Make the bundles due that keep a bystander on an external rollup waiting for a stalled rollup (A25)."""
+    for stalled in find_stalled_rollups(state):
+        for entry in state.undecided:
+            if stalled not in entry.access or stalled in entry.verdicts:
+                continue
+            for rollup in list_partners(state, entry, stalled):
+                if any(stalled not in bystander.access for bystander in list_bystanders(state, entry, rollup)):
+                    entry.limit_deadline(state.tick)
+
+
+def is_liable(state: ChainState, entry: LogEntry) -> bool:
+    """Return whether a bundle that is decided now pays for all its keys (A25)."""
+    has_bystander = any(list_bystanders(state, entry, rollup) for rollup in entry.rollups)
+    return has_bystander or entry.has_expired or entry.is_reversed
 
 
 def is_prompt(state: ChainState, entry: LogEntry) -> bool:
     """Return whether a bundle that is decided now has waited for no more blocks than the protocol needs (A25)."""
     free_heights = FREE_HEIGHTS_WITH_CLIENT if state.list_rollups_with_clients(entry.rollups) else FREE_HEIGHTS
     return not entry.has_expired and state.height - entry.block.height <= free_heights
-
-
-def renew_descendants(state: ChainState, decided: LogEntry) -> None:
-    """Give the bundles behind a decided one more time, unless its executors were slow (A25)."""
-    has_certified_verdict = decided.needs_executors and not decided.verdicts.keys().isdisjoint(state.rollups.external)
-    if decided.is_reversed or (has_certified_verdict and is_prompt(state, decided)):
-        for entry in list_waiting_descendants(state, decided):
-            renew(state, entry)
 
 
 def recover_from_timeout(state: ChainState, expired: LogEntry) -> None:
@@ -123,6 +167,15 @@ def list_waiting_descendants(state: ChainState, ancestor: LogEntry) -> list[LogE
         if rollup in state.rollups.external:
             descendants |= find_descendants(state, ancestor, rollup)
     return [entry for entry in state.undecided if entry in descendants and entry.needs_executors]
+
+
+def find_ancestors(state: ChainState, descendant: LogEntry, rollup: RollupId) -> set[LogEntry]:
+    """Return the direct and indirect ancestors of an item on a rollup (A9)."""
+    ancestors = set(descendant.direct_ancestors[rollup])
+    for entry in reversed(state.entries):
+        if entry in ancestors:
+            ancestors.update(entry.direct_ancestors[rollup])
+    return ancestors
 
 
 def find_descendants(state: ChainState, ancestor: LogEntry, rollup: RollupId) -> set[LogEntry]:
@@ -157,10 +210,11 @@ def list_paid_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
     """Return the ticks that a bundle pays for if it is decided now, on each rollup where it waits elsewhere (A25)."""
     assert entry.bundle is not None
     ticks_pending = state.tick - entry.tick
+    is_quick = is_prompt(state, entry) or ticks_pending <= FREE_TICKS
 
     paid = {}
     for rollup, limit in list_deposit_ticks(state, entry).items():
-        if is_prompt(state, entry) or ticks_pending <= FREE_TICKS:
+        if is_quick or (rollup in state.rollups.external and not is_liable(state, entry)):
             ticks = 0
         elif rollup in state.rollups.external and not get_inputs(entry.bundle, rollup):
             known_tick = entry.assumption_known_since.get(rollup, state.tick)
@@ -178,13 +232,20 @@ def compute_due_key_fee(state: ChainState, entry: LogEntry) -> int:
     """Return the key fee of a bundle that is decided now. It is at most the deposit (A25)."""
     if not entry.was_pending:
         return 0
-    return min(compute_key_fee(state, entry, list_paid_ticks(state, entry)), entry.deposit)
+    uses = list_key_uses(state, entry, list_paid_ticks(state, entry), pays_for_all=is_liable(state, entry))
+    return min(compute_key_fee(state, entry, uses), entry.deposit)
 
 
-def compute_key_fee(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, int]) -> int:
-    """Return the fee for holding a bundle's keys, given the paid ticks on each rollup (A25)."""
+def list_deposit_uses(state: ChainState, entry: LogEntry) -> list[Use]:
+    """Return the most that a bundle can use of keys, for which it makes its key deposit (A25)."""
     assert entry.bundle is not None
-    uses = list_key_uses(state, entry, ticks)
+    can_be_liable = entry.needs_executors or len(entry.bundle.deps) > 0
+    return list_key_uses(state, entry, list_deposit_ticks(state, entry), pays_for_all=can_be_liable)
+
+
+def compute_key_fee(state: ChainState, entry: LogEntry, uses: list[Use]) -> int:
+    """Return the fee for a bundle's uses of keys (A25)."""
+    assert entry.bundle is not None
     if not uses:
         return 0
 
@@ -193,7 +254,9 @@ def compute_key_fee(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId,
     return lowest + compute_surcharge(state, entry.bundle, uses)
 
 
-def list_key_uses(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, int]) -> list[Use]:
+def list_key_uses(
+    state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, int], *, pays_for_all: bool
+) -> list[Use]:
     """Return the keys times ticks in a bundle's key fee, as a use on each rollup where it waits elsewhere (A25)."""
     assert entry.bundle is not None
     key_ticks = 0
@@ -211,8 +274,7 @@ def list_key_uses(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, i
             if not entry.has_resolved_ancestors(rollup):
                 has_unresolved_ancestor = True
 
-    # The first embedded keys are free for a bundle that only queues.
-    if entry.needs_executors or entry.bundle.deps:
+    if pays_for_all:
         key_ticks += min(embedded_keys, FREE_KEYS) * embedded_ticks
 
     # A bundle holds its keys until it is resolved, for which the further keys pay in advance.
