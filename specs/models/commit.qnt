@@ -8,7 +8,7 @@ module commit {
   pure val GRACE = 6
   pure val BLOCKING = 7
   pure val BLOCKING_PERIODS = 3
-  pure val PROMPT_HEIGHTS = 9
+  pure val EXTERNAL_LIMIT = BLOCKING_PERIODS * BLOCKING - GRACE
   pure val IDLE_MS = 500
   pure val CATCH_UP = 3
 
@@ -100,13 +100,6 @@ module commit {
     val isExternal = b.legs.select(g => not(g.rollup.in(EXTERNAL))) == []
     if (isExternal and not(b.expired) and deadline > b.deadline) { ...b, deadline: deadline } else b
 
-  /// A25: A decision renews the bundles behind it if it is prompt, or if a verdict was reversed.
-  pure def renewsQueue(b: Bundle, height: int): bool =
-    val certified = b.legs.select(g => g.rollup.in(EXTERNAL) and g.verdict != "")
-    val isPrompt = not(b.expired) and height - b.ordered.height <= PROMPT_HEIGHTS
-    val isReversed = certified.select(g => g.early.exists(verdict => verdict != g.verdict)) != []
-    isReversed or (isPrompt and certified != [])
-
   /// A8: Re-evaluate the undecided bundles in log order.
   pure def settle(start: List[Bundle], cs: Set[Certificate], current: Block): List[Bundle] =
     val h = current.tick()
@@ -116,9 +109,7 @@ module commit {
         val b = range(0, l[i].legs.length()).foldl(l, (a, k) => a.collect(cs, h, i, k))[i]
         val verdicts = b.legs.indices().map(k => b.legs[k].verdict)
         val status = if ("NO".in(verdicts)) "NO" else if ("".in(verdicts)) "PENDING" else "COMMIT"
-        val updated = l.replaceAt(i, { ...b, status: status })
-        if (status != "PENDING" and b.renewsQueue(current.height)) updated.updateQueue(i, queued => queued.renew(h))
-        else updated)
+        l.replaceAt(i, { ...b, status: status }))
 
   /// A25: Abort bundle i at tick h. Those behind it get time for new verdicts, or expire if they would lack it too.
   pure def timeOut(l: List[Bundle], i: int, h: int, suspensions: int -> int): List[Bundle] =
@@ -139,12 +130,26 @@ module commit {
     { rollup: r, op: op, limit: limit, direct: direct, verdict: "", output: 0, known: 0, early: Set(),
       ancestors: direct.union(direct.map(j => l[j].leg(r).ancestors).flatten()) }
 
-  /// A25: A bundle that starts to block another one gets at most BLOCKING more ticks.
+  /// The external rollups that a bundle needs and its descendant does not. If there are any, that is a bystander.
+  pure def unshared(b: Bundle, descendant: Bundle): Set[int] =
+    EXTERNAL.filter(r => b.legOn(r) >= 0 and descendant.legOn(r) < 0)
+
+  /// A25: A new bundle shortens the deadlines of the ancestors whose bystander it is.
   pure def shorten(start: List[Bundle], b: Bundle): List[Bundle] =
-    b.legs.foldl(start, (outer, g) => g.direct.fold(outer, (l, j) =>
-      val elsewhere = EXTERNAL.exists(r => r != g.rollup and l[j].legOn(r) >= 0)
-      if (elsewhere and l[j].deadline > b.ordered.tick() + BLOCKING)
-        l.replaceAt(j, { ...l[j], deadline: b.ordered.tick() + BLOCKING }) else l))
+    b.legs.foldl(start, (outer, g) => g.ancestors.fold(outer, (l, j) =>
+      val limit = b.ordered.tick() + (if (g.rollup.in(EXTERNAL)) EXTERNAL_LIMIT else BLOCKING)
+      if (l[j].unshared(b) != Set() and l[j].deadline > limit) l.replaceAt(j, { ...l[j], deadline: limit }) else l))
+
+  /// A25: A bundle is due at tick h if it keeps a bystander on an external rollup waiting for a stalled one.
+  pure def expireStalled(start: List[Bundle], h: int): List[Bundle] =
+    def lacks(b, r) = b.status == "PENDING" and b.legOn(r) >= 0 and b.leg(r).verdict == ""
+    val stalled = EXTERNAL.filter(r =>
+      start.select(b => lacks(b, r) and b.leg(r).known > 0 and h - b.leg(r).known >= BLOCKING) != [])
+    start.select(b => b.deadline > 0).foldl(start, (outer, b) =>
+      val ancestors = b.legs.foldl(Set(), (a, g) => if (g.rollup.in(EXTERNAL)) a.union(g.ancestors) else a)
+      ancestors.fold(outer, (l, j) =>
+        val isDue = l[j].unshared(b).intersect(stalled).exists(r => lacks(l[j], r))
+        if (isDue) l.replaceAt(j, { ...l[j], deadline: h }) else l))
 
   action init =
     val genesis = { height: 0, time: 0, lagging: false, delay: 0, backlog: 0 }
@@ -160,7 +165,7 @@ module commit {
     nondet route = ROUTES.oneOf()
     nondet ops = 0.to(2).setOfMaps(Set("read", "add", "copy")).oneOf()
     nondet limits = 0.to(2).setOfMaps(Set(0, 1, 3, 99)).oneOf()
-    nondet wait = Set(6, 7, 14).oneOf()
+    nondet wait = Set(6, 7, 24).oneOf()
     val legs = range(0, route.length()).foldl([], (a, k) =>
       a.append(log.makeLeg(route[k], if (k == 0 and ops.get(k) == "copy") "add" else ops.get(k), limits.get(k))))
     val within = if (route == [1]) 0 else wait
@@ -207,7 +212,7 @@ module commit {
 
   /// A8 and A13: Time out in log order, and suspend the rollups that had the whole grace period.
   action endBlock =
-    val result = range(0, log.length()).foldl((log, suspended), (s, i) =>
+    val result = range(0, log.length()).foldl((log.expireStalled(now), suspended), (s, i) =>
       val b = s._1[i]
       if (b.status != "PENDING" or b.within == 0 or b.deadline > now) s
       else
@@ -237,7 +242,7 @@ module commit {
     b.status == "PENDING" and now > b.ordered.tick() + (if (b.within == 0) BLOCKING else b.within)) == []
 
   /// Neither fast blocks nor a halt bring a deadline closer than GRACE blocks and GRACE - 1 times IDLE_MS,
-  /// less the backlog of the bundle's block. Only the timeout of an ancestor can abort a bundle earlier.
+  /// less the backlog of the bundle's block. Only a stall or the timeout of an ancestor can abort a bundle earlier.
   val enoughTime = log.select(b => and {
     b.status == "PENDING", b.within > 0, b.deadline <= now,
     block.height - b.ordered.height < GRACE or

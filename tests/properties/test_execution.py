@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import random
 from collections import Counter
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from sequencer.execution.atomicity import decisions, system_state
 from sequencer.protocol.items import fees
+from sequencer.protocol.items.attestation import BundleVerdict
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.state.journal import Journal
 from sequencer.testing.simulation.log_fuzzer.checks import InvariantError, LogChecker
@@ -19,6 +23,17 @@ from sequencer.vm.builtin.interpreter import BuiltinVM
 from sequencer.vm.evaluation import Evaluation
 from sequencer_spec.draws.logs.network import Feature
 from sequencer_spec.execution import dependencies, legs
+from tests.support.core.execution import ALPHA, BETA, make_leg
+from tests.support.core.external_rollups import (
+    DELTA,
+    EPSILON,
+    EXTERNAL_GENESIS,
+    ExternalHarness,
+    declare,
+    no_verdict,
+    yes_verdict,
+)
+from tests.support.core.reference import ComparedHarness
 
 SEEDS = (19, *range(19))
 """The logs that a test tries until it has seen what it needs. The first has a successful swap, which is rare."""
@@ -47,6 +62,52 @@ def test_A4_A8_A9_A11_A17_random_logs_reach_every_kind_of_outcome_and_keep_all_i
         if count >= MIN_LOGS and not missing:
             break
     assert list(missing) == []
+
+
+def draw_contended_bundle(chain: ComparedHarness, rng: random.Random) -> Bundle:
+    """Return a bundle that reads or writes one of two keys on each of its rollups, and sometimes has a dep."""
+    rollups = rng.sample([ALPHA, BETA, DELTA, EPSILON], rng.randint(1, 3))
+    if rng.random() < 0.4:
+        rollups = [DELTA, EPSILON]
+    accesses = [declare(read=["kv/a"]), declare(write=["kv/a"]), declare(write=["kv/b"])]
+    undecided = [entry.item_id for entry in chain.reference.undecided]
+    deps = (rng.choice(undecided),) if undecided and rng.random() < 0.1 else ()
+    within = rng.choice([8, 256, 256]) if {DELTA, EPSILON}.intersection(rollups) else 0
+    return chain.bundle(
+        *(make_leg(rollup, access=rng.choice(accesses)) for rollup in rollups), deps=deps, within=within
+    )
+
+
+def draw_verdicts(chain: ComparedHarness, bundles: list[Bundle], rng: random.Random) -> list[BundleVerdict]:
+    """Return some verdicts that count and some that rest on a wrong guess. The executors of epsilon are slow."""
+    by_id = {bundle.id: bundle for bundle in bundles}
+    verdicts = []
+    for entry in chain.reference.undecided:
+        for rollup, chance in ((DELTA, 0.6), (EPSILON, 0.15)):
+            if rollup in entry.rollups and rng.random() < chance:
+                bundle = by_id[entry.item_id]
+                verdict = no_verdict(bundle, rollup) if rng.random() < 0.3 else yes_verdict(bundle, rollup)
+                if entry.has_resolved_ancestors(rollup):
+                    verdict = replace(verdict, assumption=entry.compute_assumption(rollup))
+                verdicts.append(verdict)
+    return verdicts
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_A25_node_that_is_restored_at_every_height_has_the_same_deadlines_and_fees(seed: int) -> None:
+    """No record says who has a bystander, so a restored node has to derive that. The commitment covers the result."""
+    rng = random.Random(seed)
+    chain = ComparedHarness(EXTERNAL_GENESIS)
+    restored = ExternalHarness(EXTERNAL_GENESIS)
+    bundles: list[Bundle] = []
+    for height in range(40):
+        verdicts = draw_verdicts(chain, bundles, rng)
+        new = [draw_contended_bundle(chain, rng) for _ in range(rng.randint(0, 3) if height < 15 else 0)]
+        bundles += new
+        restored.restart()
+        assert restored.run(*new, *verdicts).commitment == chain.run(*new, *verdicts).commitment
+        chain.engine.check_pending_table()
+        restored.engine.check_pending_table()
 
 
 @pytest.mark.release

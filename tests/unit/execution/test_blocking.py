@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.execution.atomicity.payment import FREE_HEIGHTS
+from sequencer.execution.atomicity.payment import FREE_HEIGHTS, FREE_KEYS
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, NonceIs, OutputReference
 from sequencer.protocol.items.outcome import Status
@@ -30,6 +30,7 @@ from tests.support.core.reference import ComparedHarness
 
 LIMIT = 10
 """The default blocking limit, in heights."""
+EXTERNAL_LIMIT = 24
 KEY_FEE = 1_000
 DAVE = ACCOUNTS[3]
 POOL = ("pool/ETH-USD/ETH", "pool/ETH-USD/USD")
@@ -128,7 +129,7 @@ def make_swaps(chain: ExternalHarness, count: int) -> list[Bundle]:
 def test_A25_only_the_front_of_a_queue_pays_for_late_executors() -> None:
     chain = make_chain()
     first, second = make_swaps(chain, 2)
-    chain.run(first, second)
+    chain.run(first, second, chain.bundle(make_leg(DELTA), within=64))
     chain.run_until(LIMIT)
     for_second = [yes_verdict(second, rollup, [link(first)]) for rollup in (DELTA, EPSILON)]
     chain.run(yes_verdict(first), yes_verdict(first, EPSILON), *for_second)
@@ -157,16 +158,42 @@ def fail_one_per_tick(chain: ExternalHarness, bundles: list[Bundle], *, is_rever
         links = [link(bundle, Status.ABORT, verdict.assumption)]
 
 
-@pytest.mark.parametrize(("is_reversed", "deadline"), [(False, FREE_HEIGHTS + LIMIT), (True, 3 * LIMIT)])
-def test_A25_only_prompt_or_reversed_verdicts_renew_the_queue_and_not_for_ever(
-    is_reversed: bool, deadline: int
-) -> None:
+@pytest.mark.parametrize("is_reversed", [False, True])
+def test_A25_slow_verdicts_delay_a_bystander_only_for_the_external_limit(is_reversed: bool) -> None:
     chain = make_chain()
     bundles = make_swaps(chain, 40)
-    chain.run(*bundles)
+    chain.run(*bundles, chain.bundle(make_leg(EPSILON), within=64))
     fail_one_per_tick(chain, bundles, is_reversed=is_reversed)
-    assert decide(chain, bundles[-2]) == (1 + deadline, "TIMEOUT:delta,epsilon", 0)
+    assert decide(chain, bundles[-1]) == (1 + EXTERNAL_LIMIT, "TIMEOUT:delta,epsilon", 0)
     assert decide(chain, bundles[15])[2] == (512 * KEY_FEE if is_reversed else 0)
+
+
+def test_A25_queue_without_a_bystander_survives_an_outage_and_pays_nothing() -> None:
+    chain = make_chain()
+    swaps = [hold(chain, *POOL) for _ in range(10)]
+    chain.run(*swaps)
+    chain.run_until(5 * LIMIT)
+    chain.run(*map(yes_verdict, swaps))
+    assert {decide(chain, swap) for swap in swaps} == {(5 * LIMIT + 1, "COMMIT", 0)}
+
+
+def test_A25_bundle_that_queues_behind_one_key_to_hold_many_pays_without_a_bystander() -> None:
+    chain = make_chain()
+    keys = [f"kv/{number}" for number in range(FREE_KEYS + 100)]
+    holder = hold(chain, keys[0])
+    wide = chain.bundle(make_leg(ALPHA, access=declare(write=keys)))
+    chain.run(holder, wide, chain.bundle(write_leg(ALPHA, "50")))
+    assert decide(chain, wide) == (1 + LIMIT, "COMMIT", 100 * 7 * KEY_FEE)
+
+
+def test_A25_dead_rollup_cannot_hold_a_key_through_a_bundle_that_needs_only_live_ones() -> None:
+    chain = make_chain()
+    hidden = chain.bundle(write_leg(DELTA, "x"), write_leg(EPSILON), within=256)
+    holder = chain.bundle(write_leg(ALPHA, "hot"), write_leg(DELTA, "x"), within=256)
+    victim = hold(chain, "kv/hot")
+    chain.run(hidden, holder, victim)
+    chain.run(yes_verdict(holder, links=[link(hidden, Status.ABORT)]), yes_verdict(victim))
+    assert decide(chain, victim) == (1 + LIMIT, "COMMIT", 0)
 
 
 def test_A25_chain_of_reversed_verdicts_blocks_an_embedded_rollup_only_for_the_limit() -> None:

@@ -54,7 +54,7 @@ def add_burst(log: Log) -> None:
 
 
 def add_external_queue(log: Log) -> None:
-    """Add bundles that write one key on the same external rollups, so that a reversal can renew them (A25)."""
+    """Add bundles that write one key on the same external rollups, so that they form a queue (A25)."""
     external = [rollup for rollup in list_builtin(log) if rollup.executors and rollup.vm != "data"]
     legs = [leg(rollup.id, op("set", KEYS[0], 1)) for rollup in log.rng.shuffled(external)[:2]]
     for _ in log.rng.parts(log.rng.randint(3, 6) if legs else 0):

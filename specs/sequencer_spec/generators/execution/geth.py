@@ -42,20 +42,16 @@ def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@GETH_BLOCKS.case("a verdict within 18 blocks renews the bundles behind it", "A25.3 A25.4")
+@GETH_BLOCKS.case("keys are free for 18 blocks", "A25.4")
 def _(scenario: Scenario) -> None:
-    def refuse(bundle: bytes, after_blocks: int, next_deadline: int) -> None:
-        scenario.advance(after_blocks)
+    for nonce, blocks in enumerate((18, 19)):
+        bundle = wrap(scenario, pay(GETH, nonce), pay(REMOTE, 5 + nonce), within=40, expect="NO:*")
+        entry = scenario.state.undecided[-1]
+        paid = entry.fee
+        scenario.advance(blocks)
+        _publish(scenario, nonce)  # This is the bystander.
         scenario.no(bundle, GETH, "REVERT@legs[0]")
-        assert scenario.state.undecided[0].deadline == next_deadline
-
-    bundles = [
-        wrap(scenario, pay(GETH, nonce), pay(REMOTE, 5 + nonce), within=40, expect="NO:*" if nonce < 3 else "PENDING")
-        for nonce in range(5)
-    ]
-    refuse(bundles[0], after_blocks=9, next_deadline=20)
-    refuse(bundles[1], after_blocks=9, next_deadline=29)
-    refuse(bundles[2], after_blocks=1, next_deadline=29)
+        assert (entry.fee > paid) == (blocks == 19)
 
 
 @GETH_BLOCKS.case("a block stops at the first item that exceeds its gas limit", "A38.1")

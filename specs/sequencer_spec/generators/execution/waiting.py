@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
 from typing import Any
 
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA, EPSILON, FLAT_FEES, ZETA
 from sequencer_spec.generators.execution.scenario import WRITE, Scenario, Suite, fail, leg, op, put, ref
-from sequencer_spec.types.bundle import Equals
+from sequencer_spec.types.bundle import Equals, Leg
 from sequencer_spec.types.primitives import Digest
 
 TIMEOUTS = Suite(has_executors=True)
@@ -225,14 +224,14 @@ def _(scenario: Scenario) -> None:
     scenario.yes(holder)
 
 
-@BLOCKING.case("a bundle that blocks nobody keeps its deadline and pays for ten heights", "A25.4 A25.5")
+@BLOCKING.case("a bundle that blocks nobody keeps its deadline and pays no key fee", "A25.4 A25.5")
 def _(scenario: Scenario) -> None:
     holder = scenario.hold(at=21)
     scenario.advance(20)
     scenario.yes(holder)
 
 
-@BLOCKING.case("a bundle that blocks another must be decided within the blocking limit", "A25.1 A8.10")
+@BLOCKING.case("a bundle with a bystander must be decided within the blocking limit", "A25.1 A8.10")
 def _(scenario: Scenario) -> None:
     scenario.hold(expect="TIMEOUT:delta", at=13)
     scenario.advance(2)
@@ -270,9 +269,9 @@ def _(scenario: Scenario) -> None:
     scenario.advance(10)
 
 
-def _add_swap(scenario: Scenario, **options: Any) -> Digest:
+def _add_swap(scenario: Scenario, *further_legs: Leg, **options: Any) -> Digest:
     """Add a bundle that writes one key on each of two external rollups."""
-    return scenario.bundle(put(DELTA), put(EPSILON), **options)
+    return scenario.bundle(put(DELTA), put(EPSILON), *further_legs, **options)
 
 
 def _commit_swap(scenario: Scenario, bundle: Digest, key_fee: int | None = None) -> None:
@@ -289,55 +288,81 @@ def _list_deadlines(scenario: Scenario) -> list[int]:
     return [entry.deadline for entry in scenario.state.undecided]
 
 
-@BLOCKING.case("a reversed bundle renews its descendants that touch only external rollups", "A25.3")
-def _(scenario: Scenario) -> None:
-    first = _add_swap(scenario)
-    second = _add_swap(scenario)
-    scenario.bundle(put(ALPHA), put(DELTA), put(EPSILON), expect="TIMEOUT:*", at=11)
-    for within in (30, 12, 40):
-        _add_swap(scenario, within=within, expect="PENDING")
-    scenario.no(second, aborted=[first])
-    scenario.advance(10, restart=True)
-    _commit_swap(scenario, first)
-    assert _list_deadlines(scenario) == [11, 11, 11, 11, 41]
-    _commit_swap(scenario, second)
-    assert _list_deadlines(scenario) == [11, 21, 13, 41]
+def _add_bystander(scenario: Scenario) -> Digest:
+    """Add a bundle that queues behind the swaps on delta, and never gets its verdict."""
+    return scenario.bundle(put(DELTA), within=60, expect="PENDING")
 
 
-@BLOCKING.case("a prompt bundle renews its descendants", "A25.3")
+@BLOCKING.case("bundles that need the same rollups keep their deadlines and pay no key fee", "A25.1 A25.3 A25.4")
 def _(scenario: Scenario) -> None:
-    first = _add_swap(scenario)
+    swaps = [_add_swap(scenario, leg(ALPHA, access={"kv/a": WRITE}), within=40) for _ in range(2)]
+    scenario.advance(11)
+    assert _list_deadlines(scenario) == [41, 41]
+    for swap in swaps:
+        _commit_swap(scenario, swap, key_fee=0)
+
+
+@BLOCKING.case("a bystander shortens exactly the ancestors that need another rollup, even indirect ones", "A25.1")
+def _(scenario: Scenario) -> None:
+    scenario.hold(within=40, expect="PENDING")
     for _ in range(2):
-        _add_swap(scenario, within=40, expect="PENDING")
-    scenario.advance(9)
-    _commit_swap(scenario, first)
-    assert _list_deadlines(scenario) == [20, 41]
+        scenario.bundle(put(ALPHA), put(DELTA), put(EPSILON), within=40, expect="PENDING")
+    scenario.hold(within=40, expect="PENDING")
+    assert _list_deadlines(scenario) == [41, 11, 11, 41]
+    scenario.advance(2, restart=True)
+    scenario.bundle(put(ALPHA), expect="PENDING")
+    assert _list_deadlines(scenario) == [13, 11, 11, 13, 13]
 
 
-@BLOCKING.case("renewals end three blocking limits after a bundle was ordered", "A25.3")
+@BLOCKING.case("a bystander on an external rollup leaves slow executors the external limit", "A25.1 A25.3")
 def _(scenario: Scenario) -> None:
-    swaps = [_add_swap(scenario, within=40) for _ in range(4)]
-    _add_swap(scenario, within=40, expect="TIMEOUT:*", at=31)
-    _add_swap(scenario, within=40, expect="PENDING")
-    for earlier, later in pairwise(swaps):
-        scenario.no(later, aborted=[earlier])
-    _commit_swap(scenario, swaps[0])
-    for swap in swaps[1:]:
-        scenario.advance(9)
+    swaps = [_add_swap(scenario, within=40) for _ in range(2)]
+    _add_swap(scenario, within=40, expect="TIMEOUT:*", at=25)
+    _add_bystander(scenario)
+    for swap in swaps:
+        scenario.advance(10)
         _commit_swap(scenario, swap)
-    scenario.advance(3)
+    scenario.advance(4)
 
 
-@BLOCKING.case("a reversed bundle that times out renews nothing", "A25.3")
+@BLOCKING.case("a stalled rollup's bundles that have a bystander time out together", "A25.3")
 def _(scenario: Scenario) -> None:
-    first = _add_swap(scenario)
-    second = _add_swap(scenario, expect="TIMEOUT:epsilon", at=11)
-    _add_swap(scenario, expect="TIMEOUT:*", at=11)
+    scenario.bundle(put(EPSILON, "kv/b"), expect="PENDING")
+    scenario.advance(3)
+    for _ in range(2):
+        _add_swap(scenario, expect="TIMEOUT:*", at=11)
+    _add_bystander(scenario)
     _add_swap(scenario, expect="PENDING")
-    scenario.no(second, DELTA, aborted=[first])
-    _commit_swap(scenario, first)
-    scenario.yes(second, DELTA)
-    scenario.advance(10)
+    scenario.advance(7, restart=True)
+
+
+@BLOCKING.case("a bystander that needs the stalled rollup itself ends no wait early", "A25.3")
+def _(scenario: Scenario) -> None:
+    swap = _add_swap(scenario, expect="PENDING")
+    _add_bystander(scenario)
+    scenario.yes(swap, EPSILON)
+    scenario.advance(11)
+
+
+@BLOCKING.case("a stall spares the bundles that have the verdict or only an embedded bystander", "A25.3")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(ALPHA), put(EPSILON, "kv/b"), expect="PENDING")
+    swap = _add_swap(scenario, expect="PENDING")
+    _add_bystander(scenario)
+    scenario.yes(swap, EPSILON)
+    scenario.advance(5)
+    scenario.bundle(put(ALPHA), expect="PENDING")
+    scenario.advance(6)
+
+
+@BLOCKING.case("a bystander still counts after it and the bundle before it have aborted", "A25.3")
+def _(scenario: Scenario) -> None:
+    _add_swap(scenario, expect="TIMEOUT:*", at=11)
+    between = scenario.bundle(fail(EPSILON), put(DELTA), expect="NO:*")
+    bystander = scenario.bundle(fail(ZETA), put(DELTA), expect="NO:*")
+    scenario.no(between, EPSILON)
+    scenario.no(bystander, ZETA)
+    scenario.advance(10, restart=True)
 
 
 @BLOCKING.case("on external rollups, a bundle that commits pays only for its time at the front", "A25.4")
@@ -345,6 +370,7 @@ def _(scenario: Scenario) -> None:
     first = _add_swap(scenario)
     second = _add_swap(scenario)
     third = _add_swap(scenario)
+    _add_bystander(scenario)
     scenario.no(third, aborted=[second])
     scenario.advance(10)
     # Each of the two keys pays for ten ticks, less the three that are free.
@@ -392,6 +418,7 @@ def _(scenario: Scenario) -> None:
 @BLOCKING.case("a bundle pays for its whole wait on an external rollup where it has inputs", "A25.4")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("read", "kv/n")), put(EPSILON, value=ref(0, "value")))
+    scenario.bundle(put(EPSILON), expect="PENDING")
     scenario.advance(10)
     scenario.yes(bundle, DELTA, outputs=[(0, "value", 7)])
     scenario.yes(bundle, EPSILON)
@@ -401,6 +428,7 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     free = scenario.hold("kv/a")
     charged = scenario.hold("kv/b")
+    scenario.bundle(put(ALPHA, "kv/a"), put(ALPHA, "kv/b"))
     scenario.advance(9)
     scenario.yes(free)
     scenario.advance()
@@ -409,10 +437,12 @@ def _(scenario: Scenario) -> None:
 
 @BLOCKING.case("keys are free for three ticks, however many blocks those have", "A25.4 A25.5", idle_ms=1_000)
 def _(scenario: Scenario) -> None:
-    free = _add_swap(scenario)
+    free = _add_swap(scenario, leg(ALPHA, access={"kv/a": WRITE}))
+    scenario.bundle(put(ALPHA))
     scenario.advance(12, interval_ms=250)
     _commit_swap(scenario, free, key_fee=0)
     charged = _add_swap(scenario)
+    _add_bystander(scenario)
     scenario.advance(16, interval_ms=250)
     # Four ticks of one second have passed, so each of the two keys pays for one.
     _commit_swap(scenario, charged, key_fee=2)
@@ -440,6 +470,7 @@ def _(scenario: Scenario) -> None:
 @BLOCKING.case("a claim on a whole rollup counts as 256 keys", "A25.4 A25.5")
 def _(scenario: Scenario) -> None:
     bundle = _add_swap(scenario, undeclared=[DELTA])
+    _add_bystander(scenario)
     scenario.advance(10)
     _commit_swap(scenario, bundle)
 

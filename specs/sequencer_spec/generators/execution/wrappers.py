@@ -577,12 +577,21 @@ def _(scenario: Scenario) -> None:
     scenario.yes(late, REMOTE)
 
 
-@WRAPPERS.case("a mixed bundle waits at most for the blocking limit, and a timeout can release one", "A48.1 A48.4")
+@WRAPPERS.case("a mixed bundle waits at most for the external limit, and a timeout can release one", "A48.1 A48.4")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(put(DELTA), within=100, expect="PENDING")
-    wrap(scenario, pay(TWO), put(ALPHA, "kv/b"), deps=[dep], expect="DEP:*", at=11)
+    wrap(scenario, pay(TWO), put(ALPHA, "kv/b"), deps=[dep], expect="DEP:*", at=25)
     wrap(scenario, pay(ONE), pay(REMOTE), DECLARED_PUT, within=100, expect="TIMEOUT:remote", at=11)
     wrap(scenario, pay(ONE), put(ALPHA), at=11)
+    scenario.advance(24)
+
+
+@WRAPPERS.case("mixed bundles beyond half of the gas get only the blocking limit", "A25.2", evm_gas_burst=224_000)
+def _(scenario: Scenario) -> None:
+    # Each bundle has 14 units of work, which count as 112,000 gas.
+    wrap(scenario, pay(ONE), pay(REMOTE), within=100, expect="PENDING")
+    scenario.advance()
+    wrap(scenario, pay(ONE, 1), pay(REMOTE, 1), within=100, expect="TIMEOUT:remote", at=12)
     scenario.advance(10)
 
 
@@ -615,7 +624,7 @@ def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
 
 
-@WRAPPERS.case("a mixed bundle keeps a deadline below the blocking limit", "A48.1")
+@WRAPPERS.case("a mixed bundle keeps a deadline below the external limit", "A48.1")
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
     scenario.advance(6)

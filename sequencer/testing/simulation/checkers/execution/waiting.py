@@ -27,6 +27,7 @@ from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
 from sequencer_spec.execution.access import Access, read_access
 from sequencer_spec.execution.block import compute_clock
 from sequencer_spec.execution.vm import BlockPosition
+from sequencer_spec.execution.waiting import MAX_BLOCKING_PERIODS
 from sequencer_spec.types import bundle as spec_bundle
 
 TOLERATED_DRIFTS = 3
@@ -128,10 +129,16 @@ class WaitChecker(LogObserver):
             access = {item.destination: {f"balance/{item.asset}/{item.to.hex()}": True}}
             deps = ()
         access |= dict.fromkeys(secured & access.keys())
+        external = self._reference.rollups.external
         for other, wait in self._waits.items():
             shared = access.keys() & wait.access.keys()
-            if other in deps or any(_conflicts(access[rollup], wait.access[rollup]) for rollup in shared):
+            contended = {rollup for rollup in shared if _conflicts(access[rollup], wait.access[rollup])}
+            if other in deps or contended:
                 causes |= wait.causes
+            is_bystander = contended and not external.isdisjoint(wait.access.keys() - access.keys())
+            if is_bystander and other in self._deadlines:
+                periods = MAX_BLOCKING_PERIODS if contended <= external else 1
+                self._deadlines[other] = min(self._deadlines[other], self._tick + periods * self._max_blocked)
         self._waits[item.id] = _Wait(access, frozenset(causes))
         self._undecided.add(item.id)
 
