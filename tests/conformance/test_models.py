@@ -36,7 +36,7 @@ BROKEN_COMMIT = {
         "serial",
         0x1393,
     ),
-    "A25 deadlines are never shortened": ("log.shorten(b)", "log", "bounded", 0x748),
+    "A25 deadlines are never shortened": ("log.shorten(b)", "log", "bounded", 0x1930),
     "A55 every block is a tick": ("b.height - b.delay / 1000", "b.height", "enoughTime", 0x1DE),
 }
 """A text in the model, its replacement, the invariant that then fails, and the seed at which the search starts.
