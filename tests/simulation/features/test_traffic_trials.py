@@ -164,10 +164,17 @@ def test_A25_timeouts_on_a_distant_network_end_once_the_executor_is_back() -> No
 
     class InterruptedExecutor(ExecutorBehaviour):
         def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
-            return () if isinstance(effect, PublishExecutorVotes) and 6 <= self.engine.height < 14 else (effect,)
+            return () if isinstance(effect, PublishExecutorVotes) and 6 <= self.engine.height < 20 else (effect,)
 
     conditions = Conditions(delay_ms=300, rate=4, bundles=100, failures=Failures(0))
     trial = TrafficTrial(conditions, left_kinds=(InterruptedExecutor,))
+    # Every fourth bundle becomes a bystander. Without those, the outage would cause no timeout.
+    swap = operation("swap", "gold", "silver", 100, 1)
+    for number in range(0, conditions.bundles, 4):
+        payer = trial.accounts[number]
+        leg = Leg(trial.genesis.get_rollup_by_name("right").id, payer.address, (), (swap,), None)
+        item = TrafficSigner(trial.genesis).sign([leg], TrafficPayer(payer, 0, 0)).item
+        trial.bundles[number] = LoadTx.from_signed(number, item, expected=Status.COMMIT)
     trial.run()
     reasons = [trial.decisions[bundle.id].reason for bundle in trial.bundles]
     assert any(reason.startswith("TIMEOUT") for reason in reasons)
