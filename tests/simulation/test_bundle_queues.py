@@ -59,7 +59,7 @@ def test_O12_sole_sender_gets_about_as_much_room_among_16_validators_as_among_4(
     (among_many,) = large.run()
     assert not among_many.lost
     assert large.most_pending >= 0.75 * small.most_pending
-    assert among_many.longest_wait <= among_few.longest_wait + 0.6  # Its smaller first share costs a round trip.
+    assert among_many.longest_wait <= among_few.longest_wait + 1  # Its smaller first share costs one more decision.
 
 
 @pytest.mark.parametrize(

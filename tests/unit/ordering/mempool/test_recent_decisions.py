@@ -16,6 +16,7 @@ EXTERNAL = 1
 HOSTILE = 2
 MIXED = (EXTERNAL, EMBEDDED)
 MINIMUM = MIN_UNDECIDED_WITH_EMBEDDED
+SHARE = MINIMUM // 4
 
 
 class Validator(MempoolHarness):
@@ -23,7 +24,7 @@ class Validator(MempoolHarness):
 
     def __init__(self, rollups: tuple[int, ...] = MIXED, *, committee_size: int = 4) -> None:
         super().__init__(committee_size=committee_size)
-        bundles = make_bundles(rollups, range(200))
+        bundles = make_bundles(rollups, range(256))
         self._bundles = {signed.id: signed for signed in bundles}
         self.submit(*bundles)
 
@@ -68,18 +69,26 @@ def test_O12_sole_sender_starts_with_an_equal_share_and_then_gets_the_whole_mini
     committee_size: int, first_share: int
 ) -> None:
     node = Validator((EXTERNAL,), committee_size=committee_size)
-    assert len(node.in_lane) == first_share
-    assert len(node.order()) == MIN_UNDECIDED
-    assert node.accounts.height <= 2
+    assert node.count_rounds(2) == [first_share, MIN_UNDECIDED]
+
+
+def test_O12_validator_keeps_to_its_share_while_another_has_recently_had_bundles() -> None:
+    node = Validator()
+    ordered = node.order()
+    (other,) = make_bundles(MIXED, range(1_000, 1_001))
+    node.add_undecided([other])
+    node.execute()
+    node.decide([*ordered, other.id])
+    assert len(node.order()) == SHARE
 
 
 def test_O12_prompt_verdicts_double_the_count_with_each_round() -> None:
-    assert Validator().count_rounds(4) == [MINIMUM, MINIMUM, 2 * MINIMUM, 4 * MINIMUM]
+    assert Validator().count_rounds(5) == [SHARE, MINIMUM, 25, 50, 100]
 
 
 def test_O12_slow_verdicts_and_timeouts_do_not_raise_the_count() -> None:
-    assert Validator().count_rounds(4, wait_ms=2_500) == [MINIMUM] * 4
-    assert Validator().count_rounds(4, is_timeout=True) == [MINIMUM] * 4
+    assert Validator().count_rounds(4, wait_ms=2_500) == [SHARE, MINIMUM, MINIMUM, MINIMUM]
+    assert Validator().count_rounds(4, is_timeout=True) == [SHARE] * 4
 
 
 def test_O12_quick_refusals_do_not_raise_the_count_while_earlier_bundles_wait() -> None:
@@ -99,7 +108,7 @@ def test_O12_validator_that_exceeds_the_minimum_does_not_shut_out_another() -> N
 def test_O12_bundles_for_a_dead_rollup_leave_others_half_of_the_minimum() -> None:
     node = Validator()
     node.add_undecided(make_bundles((EXTERNAL, HOSTILE), range(1_000, 1_000 + MIN_UNDECIDED)))
-    assert len(node.order()) == MINIMUM // 2
+    assert node.count_rounds(2) == [SHARE, MINIMUM // 2]
 
 
 @pytest.mark.parametrize(("awaited", "further"), [(EXTERNAL, 0), (HOSTILE, MINIMUM)])
@@ -107,6 +116,7 @@ def test_O12_late_bundles_make_room_only_if_they_wait_for_a_rollup_that_they_do_
     awaited: int, further: int
 ) -> None:
     node = Validator()
+    node.count_rounds(1)
     node.accounts.awaited = dict.fromkeys(node.order(), frozenset([awaited]))
     node.execute()
     assert node.in_lane == []
