@@ -134,8 +134,7 @@ def test_A14_executor_that_is_behind_predicts_after_the_blocks_that_it_had_and_s
     assert get_verdicts(votes) == []
     second = gamma.chain.sign(put(GAMMA, "z"))
     votes = run_behind(gamma.chain.order(second))
-    assert get_verdicts(votes) == [(first.id, Verdict.YES)]  # It does not wait for the runs of a later block.
-    assert get_verdicts(gamma.poll()) == [(second.id, Verdict.YES)]
+    assert get_verdicts(votes) == [(first.id, Verdict.YES), (second.id, Verdict.YES)]
 
 
 def test_A14_executor_signs_one_list_for_the_bundles_of_a_block_on_its_rollup(gamma: AttesterHarness) -> None:
