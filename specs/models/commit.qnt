@@ -39,6 +39,7 @@ module commit {
   var certificates: Set[Certificate]
   var block: Block           // The block that is being executed.
   var suspended: int -> int  // The height at which each external rollup was suspended, or 0.
+  var lastAnswer: int -> int // The latest tick at which a verdict of each external rollup was stored, or 0.
   var event: Event           // The last step, which the replay gives to the node.
 
   pure def tick(b: Block): int = b.height - b.delay / 1000
@@ -141,9 +142,9 @@ module commit {
       if (l[j].unshared(b) != Set() and l[j].deadline > limit) l.replaceAt(j, { ...l[j], deadline: limit }) else l))
 
   /// A25: A bundle is due at tick h if it keeps a bystander on an external rollup waiting for a stalled one.
-  pure def expireStalled(start: List[Bundle], h: int): List[Bundle] =
+  pure def expireStalled(start: List[Bundle], h: int, answers: int -> int): List[Bundle] =
     def lacks(b, r) = b.status == "PENDING" and b.legOn(r) >= 0 and b.leg(r).verdict == ""
-    val stalled = EXTERNAL.filter(r =>
+    val stalled = EXTERNAL.filter(r => h - answers.get(r) >= BLOCKING and
       start.select(b => lacks(b, r) and b.leg(r).known > 0 and h - b.leg(r).known >= BLOCKING) != [])
     start.select(b => b.deadline > 0).foldl(start, (outer, b) =>
       val ancestors = b.legs.foldl(Set(), (a, g) => if (g.rollup.in(EXTERNAL)) a.union(g.ancestors) else a)
@@ -154,7 +155,7 @@ module commit {
   action init =
     val genesis = { height: 0, time: 0, lagging: false, delay: 0, backlog: 0 }
     all {
-      log' = [], certificates' = Set(), suspended' = EXTERNAL.mapBy(_ => 0),
+      log' = [], certificates' = Set(), suspended' = EXTERNAL.mapBy(_ => 0), lastAnswer' = EXTERNAL.mapBy(_ => 0),
       block' = genesis.child(IDLE_MS, false, false), event' = EndBlock(genesis),
     }
 
@@ -174,6 +175,7 @@ module commit {
                          status: if (refused) "SUSPENDED" else "PENDING" }).settle(certificates, block)[log.length()]
     log' = if (b.status == "PENDING") log.shorten(b).append(b) else log.append({ ...b, deadline: 0 }),
     event' = Order(log.length()), certificates' = certificates, block' = block, suspended' = suspended,
+    lastAnswer' = lastAnswer,
   }
 
   val waiting = tuples(log.indices(), 0.to(2)).filter(((i, k)) => and {
@@ -197,8 +199,13 @@ module commit {
     val cs = certificates.union(Set(c))
     val b = log[target._1]
     val stored = if (g.known == 0) { ...g, early: g.early.union(Set(c.verdict)) } else g
-    val updated = log.replaceAt(target._1, { ...b, legs: b.legs.replaceAt(target._2, stored) })
-    all { certificates' = cs, log' = updated.settle(cs, block), event' = Certify(c) },
+    val updated = log.replaceAt(target._1, { ...b, legs: b.legs.replaceAt(target._2, stored) }).settle(cs, block)
+    // A9: The log stores neither a duplicate nor a verdict whose assumption is known to be false.
+    val isStored = not(c.in(certificates)) and (g.known == 0 or updated[target._1].legs[target._2].verdict != "")
+    all {
+      certificates' = cs, log' = updated, event' = Certify(c),
+      lastAnswer' = if (isStored) lastAnswer.set(g.rollup, now) else lastAnswer,
+    },
     block' = block, suspended' = suspended,
   }
 
@@ -207,12 +214,12 @@ module commit {
     nondet r = EXTERNAL.oneOf()
     all {
       suspended.get(r) > 0, suspended.get(r) < block.height - 1, suspended' = suspended.set(r, 0),
-      event' = Heartbeat(r), log' = log, certificates' = certificates, block' = block,
+      event' = Heartbeat(r), log' = log, certificates' = certificates, block' = block, lastAnswer' = lastAnswer,
     }
 
   /// A8 and A13: Time out in log order, and suspend the rollups that had the whole grace period.
   action endBlock =
-    val result = range(0, log.length()).foldl((log.expireStalled(now), suspended), (s, i) =>
+    val result = range(0, log.length()).foldl((log.expireStalled(now, lastAnswer), suspended), (s, i) =>
       val b = s._1[i]
       if (b.status != "PENDING" or b.within == 0 or b.deadline > now) s
       else
@@ -224,7 +231,7 @@ module commit {
     val ms = if (pace == 0) 2 else if (pace == 1) 300 else if (pace == 2) 60000 else IDLE_MS
     all {
       log' = result._1, suspended' = result._2, certificates' = certificates, event' = EndBlock(block),
-      block' = block.child(ms, pace == 3, not(result._1.allDecided(log.indices()))),
+      block' = block.child(ms, pace == 3, not(result._1.allDecided(log.indices()))), lastAnswer' = lastAnswer,
     }
 
   action step = any { order, certify, heartbeat, endBlock }

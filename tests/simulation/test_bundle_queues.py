@@ -130,6 +130,18 @@ def test_A25_overload_beside_a_bystander_loses_no_bundle(stream: Stream, run_ms:
     assert bystanders.longest_wait <= (MAX_EMBEDDED_WAIT if others.rollups == "e" else MAX_EXTERNAL_WAIT)
 
 
+def test_A25_executors_that_work_steadily_through_independent_bundles_lose_none_beside_bystanders() -> None:
+    keys = [f"kv/{number}" for number in range(110)]
+    others = Stream("a", 11, start=1, failing_share=0, keys=keys[::10])
+    trial = QueueTrial(Stream("ab", len(keys), failing_share=0, keys=keys), others)
+    trial.slow_down_executors(run_ms=80)
+    burst, bystanders = trial.run(receivers=4, is_simultaneous=True)
+    assert not burst.lost
+    assert burst.longest_wait >= 8
+    assert not bystanders.lost
+    assert bystanders.longest_wait <= MAX_EXTERNAL_WAIT
+
+
 @pytest.mark.parametrize("receivers", [1, 4])
 def test_O12_executor_that_decides_five_bundles_per_second_loses_none_beside_a_bystander(receivers: int) -> None:
     trial = QueueTrial(Stream("ea", 100), make_bystanders("e", 20))

@@ -1,8 +1,8 @@
 """Send streams of bundles to real replicas whose executors are slow, silent or hostile.
 
 The replicas run in virtual time with fixed costs, so the results do not depend on the machine. Rollups have names of
-one letter. The rollup `e` is embedded, and every other one has a single executor. All bundles write the same key on
-each of their rollups, and so queue behind each other. Times are in seconds since the start of the traffic.
+one letter. The rollup `e` is embedded, and every other one has a single executor. By default, all bundles write the
+same key on each of their rollups, and so queue behind each other. Times are in seconds since the start of the traffic.
 """
 
 from __future__ import annotations
@@ -50,6 +50,8 @@ class Stream:
     failing_share: float = 0.3
     is_chain: bool = False
     """Whether each bundle fails only because the one before it has failed on the other rollup."""
+    keys: Sequence[str] = ("kv/hot",)
+    """The keys that the bundles write in turn."""
 
 
 @dataclass
@@ -216,7 +218,7 @@ def _make_legs(genesis: Genesis, stream: Stream, number: int, payer: Account, ra
     """Return the legs of a stream's bundle. Only a leg that must fail has a condition."""
     failing_rollup = random.choice(stream.rollups) if random.random() < stream.failing_share else None
     needed_key = "kv/absent"
-    writes = [operation("add", "kv/hot", 1)]
+    writes = [operation("add", stream.keys[number % len(stream.keys)], 1)]
     if stream.is_chain:
         failing_rollup = stream.rollups[-1 - number % 2]
         needed_key = f"kv/{number - 1}"

@@ -148,6 +148,11 @@ class LogEntry:
         return [verdict for verdict in self.stored_verdicts.values() if verdict.rollup == rollup]
 
     @property
+    def waits_for_dep(self) -> bool:
+        """Whether one of the item's deps is still undecided (A16)."""
+        return any(dep.is_undecided for _, dep in self.pending_deps)
+
+    @property
     def is_contended(self) -> bool:
         """Whether the item had an ancestor or an undecided dep at its position (A26)."""
         return len(self.pending_deps) > 0 or any(self.direct_ancestors.values())

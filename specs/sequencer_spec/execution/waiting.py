@@ -58,11 +58,20 @@ def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     return False
 
 
+def needs_further_rollup(state: ChainState, earlier: LogEntry, later: LogEntry) -> bool:
+    """Return whether the earlier item touches an external rollup that the later one does not (A25)."""
+    return any(rollup in state.rollups.external and rollup not in later.access for rollup in earlier.access)
+
+
+def has_foreign_dep(state: ChainState, entry: LogEntry) -> bool:
+    """Return whether an undecided dep needs a further external rollup, or has an undecided dep itself (A25)."""
+    undecided = [dep for _, dep in entry.pending_deps if dep.is_undecided]
+    return any(dep.waits_for_dep or needs_further_rollup(state, dep, entry) for dep in undecided)
+
+
 def is_bystander(state: ChainState, descendant: LogEntry, ancestor: LogEntry) -> bool:
-    """Return whether the ancestor lists a dep, or touches an external rollup that its descendant does not (A25)."""
-    if ancestor.bundle is not None and ancestor.bundle.deps:
-        return True
-    return any(rollup in state.rollups.external and rollup not in descendant.access for rollup in ancestor.access)
+    """Return whether the ancestor has a foreign dep, or an external rollup that its descendant lacks (A25)."""
+    return has_foreign_dep(state, ancestor) or needs_further_rollup(state, ancestor, descendant)
 
 
 def list_bystanders(state: ChainState, entry: LogEntry, rollup: RollupId) -> list[LogEntry]:
@@ -101,18 +110,19 @@ def limit_blocking_ancestors(state: ChainState, entry: LogEntry) -> None:
         for ancestor in find_ancestors(state, entry, rollup):
             if ancestor.bundle is None or not is_bystander(state, entry, ancestor):
                 continue
-            if rollup in state.rollups.external and not ancestor.bundle.deps:
+            if rollup in state.rollups.external and not has_foreign_dep(state, ancestor):
                 ancestor.limit_deadline(state.tick + get_external_limit(state))
             else:
                 ancestor.limit_deadline(state.tick + state.amended_genesis.blocking_ticks)
 
 
 def find_stalled_rollups(state: ChainState) -> set[RollupId]:
-    """Return the external rollups that have owed a verdict for the blocking limit (A25)."""
+    """Return the external rollups that have owed a verdict for the blocking limit, and given none meanwhile (A25)."""
     stalled = set()
     for entry in state.undecided:
         for rollup, known_tick in entry.assumption_known_since.items():
-            if rollup not in entry.verdicts and known_tick + state.amended_genesis.blocking_ticks <= state.tick:
+            silent_since = max(known_tick, state.answered.get(rollup, 0))
+            if rollup not in entry.verdicts and silent_since + state.amended_genesis.blocking_ticks <= state.tick:
                 stalled.add(rollup)
     return stalled
 
@@ -121,7 +131,7 @@ def expire_stalled(state: ChainState) -> None:
     """Make the bundles due that keep a bystander on an external rollup waiting for a stalled rollup (A25)."""
     for stalled in find_stalled_rollups(state):
         for entry in state.undecided:
-            if stalled not in entry.access or stalled in entry.verdicts:
+            if stalled not in entry.access or (stalled in entry.verdicts and not entry.waits_for_dep):
                 continue
             for rollup in list_partners(state, entry, stalled):
                 if any(stalled not in bystander.access for bystander in list_bystanders(state, entry, rollup)):
@@ -130,6 +140,10 @@ def expire_stalled(state: ChainState) -> None:
 
 def is_liable(state: ChainState, entry: LogEntry) -> bool:
     """Return whether a bundle that is decided now pays for all its keys (A25)."""
+    assert entry.bundle is not None
+    if entry.bundle.deps and any(has_pending_descendant(state, entry, rollup) for rollup in entry.rollups):
+        return True
+
     has_bystander = any(list_bystanders(state, entry, rollup) for rollup in entry.rollups)
     return has_bystander or entry.has_expired or entry.is_reversed
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from sequencer.execution.atomicity.clock import CLOCK_DELAY_KEY
-from sequencer.execution.atomicity.system_state import make_suspended_key
+from sequencer.execution.atomicity.system_state import make_answered_key, make_suspended_key
 from sequencer.protocol.chain.block import FLAG_LAGGING
 from sequencer.protocol.items.attestation import BundleVerdict, HeartbeatAttestation, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import Bundle, InRange, Leg, Operation, OutputReference
@@ -148,6 +148,8 @@ def _compare(node: ExternalHarness, state: Record, bundles: list[Bundle]) -> Non
             _expect(node, f"the deadline of bundle {position}", node.get_pending(bundle).deadline, expected["deadline"])
     for rollup, height in state["suspended"].items():
         _expect(node, f"the suspension of rollup {rollup}", node.get(0, make_suspended_key(rollup)) or 0, height)
+    for rollup, tick in state["lastAnswer"].items():
+        _expect(node, f"the last answer of rollup {rollup}", node.get(0, make_answered_key(rollup)) or 0, tick)
     committed_bundles = [entry for entry in state["log"] if entry["status"] == "COMMIT"]
     committed = [leg for entry in committed_bundles for leg in entry["legs"]]
     for rollup in (ALPHA, DELTA, EPSILON):

@@ -168,6 +168,18 @@ def test_A25_slow_verdicts_delay_a_bystander_only_for_the_external_limit(is_reve
     assert decide(chain, bundles[15])[2] == (512 * KEY_FEE if is_reversed else 0)
 
 
+def test_A25_rollup_that_answers_only_other_bundles_blocks_for_the_external_limit_and_pays_the_whole_deposit() -> None:
+    chain = make_chain()
+    holder = chain.bundle(make_leg(DELTA), write_leg(EPSILON), within=256)
+    chain.run(holder, chain.bundle(make_leg(DELTA), within=64), yes_verdict(holder))
+    for period in range(1, 4):
+        chain.run_until(period * (LIMIT - 1))
+        other = chain.bundle(write_leg(EPSILON, "other"))
+        chain.run(other, yes_verdict(other, EPSILON))
+        chain.restart()
+    assert decide(chain, holder) == (1 + EXTERNAL_LIMIT, "TIMEOUT:epsilon", 256 * LIMIT * KEY_FEE)
+
+
 def test_A25_queue_without_a_bystander_survives_an_outage_and_pays_nothing() -> None:
     chain = make_chain()
     swaps = [hold(chain, *POOL) for _ in range(10)]

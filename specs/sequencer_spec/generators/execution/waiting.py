@@ -336,6 +336,76 @@ def _(scenario: Scenario) -> None:
     scenario.advance(7, restart=True)
 
 
+@BLOCKING.case("a verdict on another bundle postpones a stall, but its repetition does not", "A25.3")
+def _(scenario: Scenario) -> None:
+    other = scenario.bundle(put(EPSILON, "kv/b"))
+    _add_swap(scenario, expect="TIMEOUT:*", at=16)
+    _add_bystander(scenario)
+    scenario.advance(5)
+    certificate = scenario.yes(other, EPSILON)
+    scenario.advance(2, restart=True)
+    scenario.repeat(certificate, expect="STALE")
+    scenario.advance(8)
+
+
+@BLOCKING.case("a verdict postpones a stall when it is stored, and not when it begins to count", "A25.3")
+def _(scenario: Scenario) -> None:
+    ancestor = scenario.bundle(put(EPSILON, "kv/b"), put(ZETA))
+    descendant = scenario.bundle(put(EPSILON, "kv/b"), at=8)
+    _add_swap(scenario, expect="TIMEOUT:*", at=13)
+    _add_bystander(scenario)
+    scenario.yes(ancestor, EPSILON)
+    scenario.advance(2)
+    scenario.yes(descendant, EPSILON)
+    scenario.advance(5)
+    scenario.yes(ancestor, ZETA)
+    scenario.advance(5)
+
+
+@BLOCKING.case("a dep shortens a deadline only while it is undecided", "A25.1")
+def _(scenario: Scenario) -> None:
+    dep = scenario.bundle(put(ZETA))
+    scenario.bundle(put(DELTA, "kv/b"), deps=[dep], within=40, expect="PENDING")
+    scenario.bundle(put(DELTA, "kv/b"), within=40, expect="PENDING")
+    _add_swap(scenario, deps=[dep], within=40, expect="PENDING")
+    scenario.yes(dep, ZETA)
+    scenario.advance(restart=True)
+    _add_swap(scenario, within=40, expect="PENDING")
+    assert _list_deadlines(scenario) == [11, 41, 41, 42]
+    _add_bystander(scenario)
+    assert _list_deadlines(scenario) == [11, 41, 26, 26, 62]
+
+
+@BLOCKING.case("a dep on the bundle's own rollups shortens its deadline only if it waits for another dep", "A25.1")
+def _(scenario: Scenario) -> None:
+    first = scenario.bundle(put(DELTA, "kv/b"), expect="PENDING")
+    second = _add_swap(scenario, deps=[first], expect="PENDING")
+    _add_swap(scenario, deps=[second], expect="PENDING")
+    scenario.advance(restart=True)
+    _add_swap(scenario, expect="PENDING")
+    assert _list_deadlines(scenario) == [21, 21, 12, 22]
+
+
+@BLOCKING.case("a stall also ends the wait of a bundle that has the verdict but an undecided dep", "A25.3")
+def _(scenario: Scenario) -> None:
+    dep = scenario.bundle(put(EPSILON, "kv/b"), expect="PENDING")
+    swap = _add_swap(scenario, deps=[dep], expect="DEP:*", at=11)
+    _add_bystander(scenario)
+    scenario.yes(swap, DELTA)
+    scenario.yes(swap, EPSILON)
+    scenario.advance(10, restart=True)
+
+
+@BLOCKING.case("a bundle that has made another wait for its dep pays although that has committed", "A25.4")
+def _(scenario: Scenario) -> None:
+    dep = scenario.bundle(put(ZETA))
+    swap = _add_swap(scenario, deps=[dep])
+    _add_swap(scenario, expect="PENDING")
+    scenario.advance(10)
+    scenario.yes(dep, ZETA)
+    _commit_swap(scenario, swap, key_fee=2 * 7)
+
+
 @BLOCKING.case("a bystander that needs the stalled rollup itself ends no wait early", "A25.3")
 def _(scenario: Scenario) -> None:
     swap = _add_swap(scenario, expect="PENDING")
@@ -396,14 +466,14 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     first = _add_swap(scenario, expect="TIMEOUT:epsilon", at=11)
     on_suspended_rollup = _add_swap(scenario, expect="TIMEOUT:*", at=11)
-    committed = scenario.bundle(put(ALPHA))
-    renewed = scenario.bundle(put(DELTA), deps=[committed], within=40, expect="PENDING")
+    dep = scenario.bundle(put(ZETA), within=50, expect="PENDING")
+    renewed = scenario.bundle(put(DELTA), deps=[dep], within=40, expect="PENDING")
     scenario.bundle(put(DELTA), within=40, expect="PENDING")
     for bundle in (first, on_suspended_rollup, renewed):
         scenario.yes(bundle, DELTA)
     scenario.yes(on_suspended_rollup, EPSILON)
     scenario.advance(11)
-    assert _list_deadlines(scenario) == [21, 41]
+    assert _list_deadlines(scenario) == [51, 21, 41]
 
 
 @BLOCKING.case("a timeout for lack of time takes along the bundles that lack it too", "A25.7")
