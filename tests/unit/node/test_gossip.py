@@ -288,23 +288,22 @@ async def test_retransmission_of_a_queued_entry_is_not_sent_twice(autojump_clock
     assert list_entries(sink) == [b"item"]
 
 
-class SlowSink(Sink):
-    """Delivers 100 kB per second to the peers."""
-
-    idle_at = 0.0
-
-    async def publish(self, data: bytes, topic: TopicName = "items") -> bool:
-        self.idle_at = max(self.idle_at, trio.current_time()) + len(data) / 100_000
-        return await super().publish(data, topic)
-
-    async def confirm_gossip(self, topic: TopicName) -> bool:
-        await trio.sleep_until(self.idle_at)
-        return True
-
-
 async def test_entries_on_a_slow_link_are_repeated_only_some_time_after_their_arrival(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
+    class SlowSink(Sink):
+        """Delivers 100 kB per second to the peers."""
+
+        idle_at = 0.0
+
+        async def publish(self, data: bytes, topic: TopicName = "items") -> bool:
+            self.idle_at = max(self.idle_at, trio.current_time()) + len(data) / 100_000
+            return await super().publish(data, topic)
+
+        async def confirm_gossip(self, topic: TopicName) -> bool:
+            await trio.sleep_until(self.idle_at)
+            return True
+
     sink = SlowSink()
     gossip = GossipBatcher(sink)
     items = [bytes([number]) * 60_000 for number in range(16)]

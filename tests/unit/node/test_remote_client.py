@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import signal
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
 from pathlib import Path
 from unittest.mock import Mock
 
+import psutil
 import pytest
 import trio
 from msgspec import structs
@@ -28,6 +27,7 @@ from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint
 from sequencer.testing import ledger
 from tests.support.remote_client import Executor, LocalClient, make_bundle
+from tests.support.waiting import wait_until
 
 OVERDRAFT = ledger.INITIAL_BALANCE + 1
 
@@ -217,7 +217,10 @@ async def test_A60_client_that_hangs_is_reported_and_replaced_and_a_wrong_secret
     process = RemoteProcess(nursery, tmp_path / "client", ledger.COMMAND, client)
     with closing(Executor(tmp_path / "blocks", client, process)) as executor:
         await executor.commit(1)
-        os.kill(int((process.directory / PID_FILE).read_text()), signal.SIGSTOP)
+        child = psutil.Process(int((process.directory / PID_FILE).read_text()))
+        child.suspend()
+        # The client's other threads can still answer until its main thread has received the signal.
+        await wait_until(lambda: child.status() == psutil.STATUS_STOPPED)
         with monkeypatch.context() as patches:
             patches.setattr(connection, "TIMEOUT_SECONDS", 0.1)
             assert "execution_head got no answer" in await executor.get_error(None)
