@@ -130,7 +130,7 @@ VARIANTS = {
         "lane_penalties", set_constants("ordering.lanes", {"reputation.MIN_PENALTY_BLOCKS": 128})
     ),
     "has a small mempool": Variant(
-        "submission_steps", set_constants("ordering.mempool", {"queues.MAX_SUCCESSORS": 1, "queues.MAX_ENTRIES": 2})
+        "submission_steps", set_constants("ordering.mempool", {"limits.MAX_SUCCESSORS": 1, "occupancy.MAX_ENTRIES": 2})
     ),
     "keeps no early shares": Variant(
         "flood_steps", set_constants("replica.certification", {"share_exchange.MAX_EARLY_MESSAGES": 0})
