@@ -19,6 +19,7 @@ from sequencer.testing.rpc import call
 from tests.integration.kinds.chains import KEY, RECIPIENT, SENDER, Chain, make_reader
 
 REVERTING = op("REVERT", 0, 32)
+NUMBER = 0x43
 PREVRANDAO = 0x44
 
 
@@ -122,7 +123,9 @@ def refuses_logs_of_many_blocks(chain: Chain) -> bool:
 
 def has_prevrandao(chain: Chain) -> bool:
     """Return whether PREVRANDAO is other than zero."""
-    return int(chain.call("eth_call", {"input": make_reader(PREVRANDAO)}, "pending"), 16) != 0
+    # The output counts as new code, which must not begin with 0xef, so a word with leading zeros comes first.
+    output = chain.call("eth_call", {"input": make_reader(NUMBER, PREVRANDAO)}, "pending")
+    return int(output[-64:], 16) != 0
 
 
 def list_explanations_of_a_revert(chain: Chain) -> set[str]:
