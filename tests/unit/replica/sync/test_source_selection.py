@@ -20,7 +20,12 @@ from sequencer.replica.sync.block_sync import (
     RESPONSE_TIMEOUT_MS,
     BlockSync,
 )
-from sequencer.replica.sync.source_selection import COMPARISON_INTERVAL_MS, MAX_COMPARED_PEERS
+from sequencer.replica.sync.source_selection import (
+    COMPARISON_INTERVAL_MS,
+    MAX_COMPARED_PEERS,
+    RATE_MEMORY_MS,
+    SourceSelector,
+)
 from tests.support.core.committee import VERIFY, SigningCommittee, at
 from tests.unit.replica.sync.test_block_sync import BLOCKS, make_sync
 
@@ -240,6 +245,36 @@ def test_R2_after_a_large_response_the_next_peer_is_compared_only_if_much_slower
     respond(sync, 1, make_large_response())
     assert poll(sync, 1_000) == 2
     assert receive_until_next_request(sync, 2, rate, start_ms=1_000, end_ms=3_000) == expected_ms
+
+
+def test_R2_copy_that_is_arriving_is_not_requested_again_when_the_source_disconnects() -> None:
+    sync = start_comparison()
+    assert receive_until_next_request(sync, 2, 400_000, start_ms=1_000, end_ms=3_000) is None
+    sync.on_disconnected(1)
+    assert receive_until_next_request(sync, 2, 400_000, start_ms=3_000, end_ms=5_000) is None
+    respond(sync, 2, BLOCKS[:1])
+    assert sync.followed_peer == 2
+
+
+def test_R2_source_that_a_large_response_has_overtaken_loses_its_next_turn() -> None:
+    sync = make_follower(1, 2)
+    assert poll(sync, 0) == 1
+    assert compare(sync, 1_000) == [2]
+    assert receive_until_next_request(sync, 2, 400_000, start_ms=1_000, end_ms=3_000) is None
+    respond(sync, 2, make_large_response())
+    assert poll(sync, 3_000) == 2
+
+
+@pytest.mark.parametrize(("start_ms", "turns"), [(0, [3, 4, 1]), (RATE_MEMORY_MS, [2, 3, 4])])
+def test_R2_large_requests_skip_a_slower_peer_until_its_rate_is_forgotten(start_ms: int, turns: list[int]) -> None:
+    peers = [1, 2, 3, 4]
+    selector = SourceSelector()
+    assert selector.choose(peers, now_ms=0) == 1
+    for peer, rate in ((1, 400_000), (2, 200_000), (3, 350_000)):
+        selector.record_rate(peer, rate, now_ms=0)
+    for number, peer in enumerate(turns, start=1):
+        selector.rotate_if_due(peers, start_ms + number * COMPARISON_INTERVAL_MS)
+        assert selector.source == peer
 
 
 def test_R2_time_in_which_the_node_executes_a_large_response_does_not_count_against_its_source() -> None:
