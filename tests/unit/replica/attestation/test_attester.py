@@ -156,6 +156,19 @@ def test_A14_vote_is_republished_until_it_reaches_the_log(gamma: AttesterHarness
     assert gamma.run_empty(2) == [[], []]
 
 
+def test_A14_blocks_that_were_made_while_the_executor_was_busy_cause_no_republication(gamma: AttesterHarness) -> None:
+    (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "x"))))
+    idle_ms = GENESIS.parameters.idle_ms
+    for queued_blocks in reversed(range(4)):
+        block = gamma.chain.add(step_ms=idle_ms)
+        gamma.pool.on_executed(block)
+        gamma.attester.on_executed(block)
+        votes = gamma.attester.sign_due_votes(gamma.pool, verdicts_changed=False, queued_blocks=queued_blocks)
+        assert get_verdicts(votes) == []
+    later_votes = gamma.run_empty(3, step_ms=idle_ms)
+    assert list(map(get_verdicts, later_votes)) == [[], [], get_verdicts([vote])]
+
+
 def test_A14_new_connection_republishes_outstanding_votes(gamma: AttesterHarness) -> None:
     (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
     gamma.attester.on_connected()
