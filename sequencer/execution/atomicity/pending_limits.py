@@ -126,20 +126,6 @@ class RollupLoad:
         self.excess_bytes -= participant.item.excess_bytes
         self.send_count -= participant.send_count
 
-    def is_congested(self, participant: Participant, parameters: Parameters) -> bool:
-        """Return whether capacity is too scarce to let a new item keep its whole deadline (A25)."""
-        gas = (self.work + participant.item.work) * GAS_PER_WORK
-        if participant.runs_last and 2 * gas > parameters.evm_gas_burst:
-            return True
-        slots = max(
-            self.item_count,
-            self.work // WORK_PER_SLOT,
-            self.edge_count // EDGES_PER_SLOT,
-            self.excess_bytes // EXCESS_BYTES_PER_SLOT,
-        )
-        # mutant: congestion_ignored
-        return 2 * slots >= parameters.max_pending_items_per_rollup
-
     def find_exceeded_limit(self, participant: Participant, parameters: Parameters) -> PendingLimit | None:
         """Return the first limit that excludes a new item, or None if it fits.
 

@@ -13,11 +13,11 @@ from sequencer.execution.atomicity.pending_limits import (
     PARTNER_SHARE,
     WORK_PER_SLOT,
     RollupLoad,
-    count_slots,
 )
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
 from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.vm.interface import BlockContext
 
 _NO_LOAD = RollupLoad(is_external=False)
 
@@ -92,19 +92,13 @@ class PendingView:
             known.update(dict.fromkeys(path, awaited[item_id]))
         return awaited
 
+    def is_contended(self, bundle: Bundle) -> bool:
+        """Return whether the bundle would have an ancestor or an undecided dep if it were ordered now."""
+        if any(map(self._table.get_undecided, bundle.deps)):
+            return True
+        item = self._table.make_item(bundle, BlockContext(0, 0), index=0, tick=0)
+        return not item.is_ready
+
     def are_slots_scarce(self, rollup: RollupId) -> bool:
         """Return whether the rollup's items take at least a quarter of one of its limits."""
-        parameters = self._config.parameters
-        load = self._table.rollups.created.get(rollup, _NO_LOAD)
-        if (
-            rollup in self._config.rollups.embedded_evm_rollups
-            and 4 * load.work * GAS_PER_WORK >= parameters.evm_gas_burst
-        ):
-            return True
-        slots = count_slots(
-            parameters,
-            items=load.item_count,
-            work=load.work,
-            excess_bytes=load.excess_bytes,
-        )
-        return 4 * slots >= parameters.max_pending_items_per_rollup
+        return 4 * self._table.count_occupied_slots(rollup) >= self._config.parameters.max_pending_items_per_rollup

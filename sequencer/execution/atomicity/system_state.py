@@ -8,7 +8,7 @@ These values are in the system state, namespace 0, which is committed and provab
     burned                           the total of all fees paid
     state_bytes/<namespace>          the size of the state that clients can grow (A28)
     suspended/<rollup>               the height at which a timeout suspended an external rollup
-    answered/<rollup>                the latest tick at which the log stored a verdict of an external rollup
+    answered/<rollup>                the latest tick at which a rollup with undecided items certified a verdict or roots
     certified/<rollup>               the height of an external rollup's latest certified roots
 """
 
@@ -105,17 +105,17 @@ def make_suspended_key(rollup: RollupId) -> str:
 
 
 def get_answered_tick(system: Journal, rollup: RollupId) -> int:
-    """Return the latest tick at which the log stored a verdict of the rollup, or 0 if none is recorded (A25)."""
+    """Return the latest tick at which the rollup certified a verdict or roots while items waited, or 0 (A25)."""
     return system.get_amount(make_answered_key(rollup))
 
 
 def set_answered_tick(system: Journal, rollup: RollupId, tick: int) -> None:
-    """Record that the log has stored a verdict of the rollup at `tick`."""
+    """Record that the log has stored a verdict or roots of the rollup at `tick`."""
     system.set(make_answered_key(rollup), tick)
 
 
 def make_answered_key(rollup: RollupId) -> str:
-    """Return the key of the tick of a rollup's latest verdict."""
+    """Return the key of the tick that `get_answered_tick` reads."""
     return f"answered/{rollup}"
 
 

@@ -76,15 +76,6 @@ def count_step_send(system: Journal, source: RollupId, destination: RollupId, si
     system.add(_make_count_key(source, destination), sign)
 
 
-def find_congested_sources(system: Journal, bundle: Bundle) -> set[RollupId]:
-    """Return the source of each of a bundle's sends whose route has over half of its limit in flight (A25)."""
-    return {
-        source
-        for source, destination in bundle.sends
-        if 2 * system.get_amount(_make_count_key(source, destination)) > MAX_IN_FLIGHT
-    }
-
-
 def _get_queue(system: Journal, destination: RollupId) -> StateQueue:
     return StateQueue(system, f"{TRANSFER_PREFIX}{destination}")
 

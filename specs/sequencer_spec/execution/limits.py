@@ -55,7 +55,7 @@ def hits_limit(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
 
 
 def list_reached_limits(backlog: Sequence[LogEntry], rollup: RollupId, max_items: int) -> list[str]:
-    """Return the names of the pending limits that a backlog reaches if N is `max_items` (A3, A25)."""
+    """Return the names of the pending limits that a backlog reaches if N is `max_items` (A3)."""
     reached = []
     if len(backlog) >= max_items:
         reached.append("items")

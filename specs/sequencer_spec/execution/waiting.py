@@ -7,16 +7,9 @@ from collections.abc import Mapping, Sequence
 from sequencer_spec.execution.charges import Use, compute_surcharge
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.fees import DECLARED_GAS_PER_WORK, count_excess_bytes, count_work
-from sequencer_spec.execution.layout import MIN_PRICE, divide_rounding_up
+from sequencer_spec.execution.layout import MIN_PRICE
 from sequencer_spec.execution.legs import get_inputs
-from sequencer_spec.execution.limits import (
-    EDGES_PER_ITEM,
-    EXCESS_BYTES_PER_ITEM,
-    WORK_PER_ITEM,
-    list_backlog,
-    list_partners,
-    list_reached_limits,
-)
+from sequencer_spec.execution.limits import EDGES_PER_ITEM, EXCESS_BYTES_PER_ITEM, WORK_PER_ITEM, list_partners
 from sequencer_spec.execution.meters import count_duration, get_price
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.transfers import MAX_IN_FLIGHT, count_sends
@@ -39,34 +32,15 @@ def waits_elsewhere(state: ChainState, entry: LogEntry, rollup: RollupId) -> boo
     return is_embedded or has_deps or len(entry.evm_rollups) > 0 or len(list_partners(state, entry, rollup)) > 0
 
 
-def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
-    """Return whether the earlier items make the rollup congested for `entry`, the newest one (A25)."""
-    backlog = list_backlog(state, entry, rollup)
-    half_limit = divide_rounding_up(state.parameters.max_pending_items_per_rollup, 2)
-    if list_reached_limits(backlog, rollup, half_limit):
-        return True
-
-    if rollup in entry.evm_rollups:
-        work = sum(count_work(other.bundle) for other in [*backlog, entry])
-        if 2 * DECLARED_GAS_PER_WORK * work > state.parameters.evm_gas_burst:
-            return True
-
-    if entry.bundle is not None:
-        for source, destination in count_sends(entry.bundle):
-            if source == rollup and state.transfers.in_flight[source, destination] > MAX_IN_FLIGHT // 2:
-                return True
-    return False
-
-
 def needs_further_rollup(state: ChainState, earlier: LogEntry, later: LogEntry) -> bool:
     """Return whether the earlier item touches an external rollup that the later one does not (A25)."""
     return any(rollup in state.rollups.external and rollup not in later.access for rollup in earlier.access)
 
 
 def has_foreign_dep(state: ChainState, entry: LogEntry) -> bool:
-    """Return whether an undecided dep needs a further external rollup, or has an undecided dep itself (A25)."""
+    """Return whether an undecided dep needs a further external rollup, or has a foreign dep itself (A25)."""
     undecided = [dep for _, dep in entry.pending_deps if dep.is_undecided]
-    return any(dep.waits_for_dep or needs_further_rollup(state, dep, entry) for dep in undecided)
+    return any(needs_further_rollup(state, dep, entry) or has_foreign_dep(state, dep) for dep in undecided)
 
 
 def is_bystander(state: ChainState, descendant: LogEntry, ancestor: LogEntry) -> bool:
@@ -88,10 +62,6 @@ def get_external_limit(state: ChainState) -> int:
 def bound_blocking(state: ChainState, entry: LogEntry) -> None:
     """Lower the deadlines of a new pending item and of the bundles whose bystander it is (A25, A48)."""
     limit_blocking_ancestors(state, entry)
-
-    for rollup in entry.rollups:
-        if is_congested(state, entry, rollup) and waits_elsewhere(state, entry, rollup):
-            entry.limit_deadline(state.tick + state.amended_genesis.blocking_ticks)
 
     if entry.evm_rollups:
         entry.limit_deadline(state.tick + get_external_limit(state))
@@ -117,7 +87,7 @@ def limit_blocking_ancestors(state: ChainState, entry: LogEntry) -> None:
 
 
 def find_stalled_rollups(state: ChainState) -> set[RollupId]:
-    """Return the external rollups that have owed a verdict for the blocking limit, and given none meanwhile (A25)."""
+    """Return the external rollups that have owed a verdict for the blocking limit, and been silent as long (A25)."""
     stalled = set()
     for entry in state.undecided:
         for rollup, known_tick in entry.assumption_known_since.items():
@@ -351,26 +321,35 @@ def find_touched_rollups(state: ChainState) -> set[RollupId]:
     return rollups
 
 
-def shorten_priced_waits(state: ChainState) -> None:
-    """At the start of a block, bound the waits on the rollups whose slots or keys have a raised price (A54)."""
-    limit = state.tick + state.amended_genesis.blocking_ticks
+def count_backlog_slots(state: ChainState, rollup: RollupId) -> int:
+    """Return the slots that a rollup's unresolved items take, including those that have aborted (A54)."""
+    backlog = [entry for entry in state.entries if rollup in entry.access and not entry.is_resolved(rollup)]
+    edges = sum(len(entry.direct_ancestors[rollup]) for entry in backlog)
+    return max(count_slots(state, backlog, rollup), edges // EDGES_PER_ITEM)
+
+
+def shorten_long_waits(state: ChainState) -> None:
+    """Before the timeouts, bound the waits on the rollups that are congested or have a raised price (A25, A54)."""
+    blocking_ticks = state.amended_genesis.blocking_ticks
     for rollup in find_touched_rollups(state):
-        highest_price = max(get_price(state, rollup, "slots"), get_price(state, rollup, "keys"))
-        if highest_price <= MIN_PRICE:
+        is_congested = 2 * count_backlog_slots(state, rollup) > state.parameters.max_pending_items_per_rollup
+        if is_congested or get_price(state, rollup, "slots") > MIN_PRICE:
+            ticks = blocking_ticks
+        elif get_price(state, rollup, "keys") > MIN_PRICE:
+            ticks = get_external_limit(state) if rollup in state.rollups.external else blocking_ticks
+        else:
             continue
 
         for entry in state.entries:
             if entry.bundle is not None and rollup in entry.access and waits_elsewhere(state, entry, rollup):
-                entry.limit_deadline(limit)
+                entry.limit_deadline(state.tick + ticks)
 
 
 def count_occupied_slots(state: ChainState) -> None:
     """At the start of a block, count the backlog of each rollup that is at least a quarter full (A54)."""
     capacity = state.parameters.max_pending_items_per_rollup
     for rollup in find_touched_rollups(state):
-        backlog = [entry for entry in state.entries if rollup in entry.access and not entry.is_resolved(rollup)]
-        edges = sum(len(entry.direct_ancestors[rollup]) for entry in backlog)
-        slots = max(count_slots(state, backlog, rollup), edges // EDGES_PER_ITEM)
+        slots = count_backlog_slots(state, rollup)
         if 4 * slots >= capacity:
             count_duration(
                 state, namespace=rollup, resource="slots", count=min(slots, capacity), duration_ms=MAX_SLOT_DURATION_MS

@@ -218,13 +218,13 @@ def test_A25_chain_of_reversed_verdicts_blocks_an_embedded_rollup_only_for_the_l
     assert decide(chain, victim) == (1 + LIMIT, "COMMIT", 0)
 
 
-def test_A25_full_backlog_admits_unrelated_transfers_and_frees_half_its_slots_within_the_limit() -> None:
+def test_A25_full_backlog_admits_unrelated_transfers_and_frees_its_slots_within_the_limit() -> None:
     chain = make_chain(max_pending_items_per_rollup=8)
     dep = chain.bundle(write_leg(DELTA), within=256)
     fillers = [chain.bundle(write_leg(ALPHA), deps=(dep.id,)) for _ in range(8)]
     chain.run(dep, *fillers, chain.bundle(make_leg(ALPHA, transfer(BOB, 1))))
     assert chain.get_reasons() == ["COMMIT"]
-    assert len(chain.run_until(1 + LIMIT).decisions) == 4
+    assert len(chain.run_until(1 + LIMIT).decisions) == len(fillers)
 
 
 @pytest.mark.parametrize("uses_dep", [False, True])

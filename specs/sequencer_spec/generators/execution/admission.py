@@ -277,11 +277,12 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(FEED, entries=[b"small"]), leg(EPSILON), expect="PENDING")
 
 
-@LIMITS.case("more than 512 transfers in flight shorten the deadline of a bundle that adds to them", "A25.2")
+@LIMITS.case("more than 512 waiting sends congest their source", "A25.2")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(*_make_sends(source=DELTA, count=511), expect="PENDING")
-    scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), deps=[dep], expect="PENDING")
-    scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), deps=[dep], expect="TIMEOUT:*", at=11)
+    scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), deps=[dep], expect="TIMEOUT:*", at=12)
+    scenario.advance()
+    scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), deps=[dep], expect="TIMEOUT:*", at=12)
     scenario.advance(10)
 
 
@@ -353,11 +354,11 @@ def _(scenario: Scenario) -> None:
 
 @LIMITS.case("work congests a rollup and takes slots until it is resolved", "A25.2 A54.3", **_slots(4))
 def _(scenario: Scenario) -> None:
-    # 193 operations make 49 units of work. Half of the four slots allow 32, so the next bundle may wait only ten ticks.
+    # 193 operations make 49 units of work. That takes three of four slots, so the next bundle may wait only ten ticks.
     heavy = scenario.bundle(fail(DELTA), *[_make_work(64)] * 3, expect="NO:*")
     scenario.bundle(leg(DELTA), leg(EPSILON), expect="PENDING")
-    assert scenario.state.undecided[-1].deadline == 11
     scenario.advance()
+    assert scenario.state.undecided[-1].deadline == 11
     scenario.no(heavy)
     scenario.advance()
 
@@ -371,22 +372,22 @@ def _(scenario: Scenario) -> None:
     size_without_excess = 10_000 - excess
     remaining_excess = 4 * 2_048 - excess
     scenario.bundle(leg(FEED, entries=[bytes(size_without_excess + remaining_excess)]), leg(EPSILON), expect="PENDING")
-    assert scenario.state.undecided[-1].deadline == 11
     scenario.bundle(leg(FEED, entries=[bytes(4_100)]), leg(ZETA), expect="PENDING_FULL")
     scenario.advance()
+    assert scenario.state.undecided[-1].deadline == 11
     scenario.yes(large)
     scenario.advance()
 
 
-@LIMITS.case("dependency edges congest a rollup and take slots until they are resolved", "A25.2 A54.3", **_slots(74))
+@LIMITS.case("dependency edges congest a rollup and take slots until they are resolved", "A25.2 A54.3", **_slots(73))
 def _(scenario: Scenario) -> None:
-    # These bundles have 0 + 1 + ... + 34 = 595 edges. Congestion begins at 16 for each of half the slots, which is 592.
+    # These bundles have 0 + 1 + ... + 34 = 595 edges. At 16 edges each, they take 37 slots, which is over half.
     oldest = [_add_reader(scenario, key, ancestors=key, expect="COMMIT") for key in range(4)]
     for key in range(4, 35):
         _add_reader(scenario, key, ancestors=key)
     scenario.bundle(leg(DELTA), leg(EPSILON), expect="PENDING")
-    assert scenario.state.undecided[-1].deadline == 11
     scenario.advance()
+    assert scenario.state.undecided[-1].deadline == 11
     for bundle in oldest:
         scenario.yes(bundle)
     scenario.advance()

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from sequencer_spec.execution.waiting import get_external_limit
 from sequencer_spec.generators.execution.accounting import pay, send
-from sequencer_spec.generators.execution.network import ALPHA, BETA, BOB, CAROL, DELTA, GAMMA
+from sequencer_spec.generators.execution.network import ALPHA, BETA, BOB, CAROL, DELTA, EPSILON, GAMMA
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
 
 PRICES = Suite(has_executors=True)
@@ -80,16 +81,29 @@ def _(scenario: Scenario) -> None:
         scenario.yes(bundle)
 
 
-@PRICES.case(
-    "a raised price of slots shortens the wait of a bundle that has paid the lowest one",
-    "A54.5",
-    max_pending_items_per_rollup=3,
-)
+@PRICES.case("a raised price of slots shortens a wait after congestion", "A54.5", max_pending_items_per_rollup=2)
 def _(scenario: Scenario) -> None:
-    for key in ("kv/a", "kv/c"):
-        scenario.hold(key, within=256, max_price=1, expect="TIMEOUT:*")
-    scenario.bundle(put(DELTA, "kv/b"), within=256, max_price=1, expect="PENDING")
-    scenario.advance(62)
+    bundles = [scenario.bundle(put(DELTA, key), within=256) for key in ("kv/a", "kv/b")]
+    scenario.advance(20)
+    for bundle in bundles:
+        scenario.yes(bundle)
+    scenario.bundle(put(DELTA), put(EPSILON), within=256, expect="TIMEOUT:*", at=31)
+    scenario.advance(10)
+
+
+@PRICES.case("a raised price of keys leaves a bundle on external rollups the external limit", "A54.5", idle_ms=1_000)
+def _(scenario: Scenario) -> None:
+    for _ in range(4):
+        blocking = scenario.bundle(put(DELTA), put(EPSILON))
+        bystander = scenario.bundle(put(DELTA))
+        scenario.advance(10)
+        scenario.yes(blocking, DELTA)
+        scenario.yes(blocking, EPSILON)
+        scenario.yes(bystander)
+    scenario.bundle(put(DELTA), put(EPSILON), within=256, expect="PENDING")
+    scenario.advance()
+    (waiting,) = scenario.state.undecided
+    assert waiting.deadline == waiting.tick + get_external_limit(scenario.state)
 
 
 @PRICES.case("waiting sends take slots on their source", "A54.3")

@@ -261,12 +261,22 @@ def _(scenario: Scenario) -> None:
     scenario.advance(10)
 
 
-@BLOCKING.case("a half-full backlog shortens the deadlines of new bundles", "A25.2", max_pending_items_per_rollup=3)
+@BLOCKING.case("a backlog that is over half full shortens all deadlines", "A25.2", max_pending_items_per_rollup=4)
 def _(scenario: Scenario) -> None:
-    scenario.hold("kv/a", expect="PENDING")
-    scenario.hold("kv/b", expect="PENDING")
-    scenario.hold("kv/c", expect="TIMEOUT:delta", at=11)
+    scenario.hold("kv/a", expect="TIMEOUT:delta", at=13)
+    scenario.hold("kv/b", expect="TIMEOUT:delta", at=13)
+    scenario.advance(2)
+    scenario.hold("kv/c", expect="TIMEOUT:delta", at=13)
     scenario.advance(10)
+
+
+@BLOCKING.case("aborted bundles congest a rollup, and so end their ancestor", "A25.2", max_pending_items_per_rollup=4)
+def _(scenario: Scenario) -> None:
+    scenario.hold(within=256, expect="TIMEOUT:delta", at=11)
+    for _ in range(2):
+        refused = scenario.bundle(fail(EPSILON), put(ALPHA), put(DELTA), expect="NO:*")
+        scenario.no(refused, EPSILON)
+    scenario.advance(10, restart=True)
 
 
 def _add_swap(scenario: Scenario, *further_legs: Leg, **options: Any) -> Digest:
@@ -348,6 +358,15 @@ def _(scenario: Scenario) -> None:
     scenario.advance(8)
 
 
+@BLOCKING.case("roots postpone a stall", "A25.3")
+def _(scenario: Scenario) -> None:
+    _add_swap(scenario, expect="TIMEOUT:*", at=16)
+    scenario.bundle(put(EPSILON), within=60, expect="PENDING")
+    scenario.advance(5)
+    scenario.roots(of_height=1)
+    scenario.advance(10, restart=True)
+
+
 @BLOCKING.case("a verdict postpones a stall when it is stored, and not when it begins to count", "A25.3")
 def _(scenario: Scenario) -> None:
     ancestor = scenario.bundle(put(EPSILON, "kv/b"), put(ZETA))
@@ -376,14 +395,27 @@ def _(scenario: Scenario) -> None:
     assert _list_deadlines(scenario) == [11, 41, 26, 26, 62]
 
 
-@BLOCKING.case("a dep on the bundle's own rollups shortens its deadline only if it waits for another dep", "A25.1")
+@BLOCKING.case("a chain of deps on the bundle's own rollups shortens no deadline", "A25.1")
 def _(scenario: Scenario) -> None:
     first = scenario.bundle(put(DELTA, "kv/b"), expect="PENDING")
     second = _add_swap(scenario, deps=[first], expect="PENDING")
     _add_swap(scenario, deps=[second], expect="PENDING")
     scenario.advance(restart=True)
     _add_swap(scenario, expect="PENDING")
-    assert _list_deadlines(scenario) == [21, 21, 12, 22]
+    assert _list_deadlines(scenario) == [21, 21, 21, 22]
+
+
+@BLOCKING.case("a chain of deps shortens a deadline only while it leads to a further rollup", "A25.1")
+def _(scenario: Scenario) -> None:
+    first = scenario.bundle(put(ZETA))
+    second = scenario.bundle(put(DELTA, "kv/b"), deps=[first], expect="PENDING")
+    for key in ("kv/c", "kv/d"):
+        scenario.bundle(put(DELTA, key), deps=[second], expect="PENDING")
+    scenario.advance(restart=True)
+    scenario.bundle(put(DELTA, "kv/c"), expect="PENDING")
+    scenario.yes(first, ZETA)
+    scenario.bundle(put(DELTA, "kv/d"), expect="PENDING")
+    assert _list_deadlines(scenario) == [21, 12, 21, 22, 22]
 
 
 @BLOCKING.case("a stall also ends the wait of a bundle that has the verdict but an undecided dep", "A25.3")

@@ -589,7 +589,7 @@ def _(scenario: Scenario) -> None:
 @WRAPPERS.case("mixed bundles beyond half of the gas get only the blocking limit", "A25.2", evm_gas_burst=224_000)
 def _(scenario: Scenario) -> None:
     # Each bundle has 14 units of work, which count as 112,000 gas.
-    wrap(scenario, pay(ONE), pay(REMOTE), within=100, expect="PENDING")
+    wrap(scenario, pay(ONE), pay(REMOTE), within=100, expect="TIMEOUT:remote", at=12)
     scenario.advance()
     wrap(scenario, pay(ONE, 1), pay(REMOTE, 1), within=100, expect="TIMEOUT:remote", at=12)
     scenario.advance(10)
