@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import pytest
 
+from sequencer.ordering.mempool.pacers.executors import REDUCED_MIN_UNDECIDED
 from tests.support.bundle_queues import QueueTrial, Stream
 
 MAX_EMBEDDED_WAIT = 6
@@ -49,6 +50,25 @@ def test_O12_distant_network_soon_keeps_up_with_100_bundles_per_second() -> None
 def test_O12_distant_network_loses_no_bundle_with_an_embedded_leg() -> None:
     (stream,) = QueueTrial(Stream("ea", 500, rate=50), delay_ms=200).run(receivers=4)
     assert not stream.lost
+
+
+def test_O12_count_of_bundles_with_an_embedded_leg_grows_at_300_ms_of_delay() -> None:
+    trial = QueueTrial(Stream("ea", 200, rate=50), delay_ms=300)
+    (stream,) = trial.run(receivers=4)
+    assert not stream.lost
+    assert trial.most_pending >= 2 * REDUCED_MIN_UNDECIDED
+
+
+def test_O12_bundles_behind_a_hostile_rollup_do_not_delay_those_on_other_keys() -> None:
+    hostile = Stream("ax", 4, failing_share=0)
+    blocked = Stream("ea", 100, start=1, failing_share=0)
+    others = Stream("ea", 10, rate=2, start=2, failing_share=0, keys=["kv/other"])
+    trial = QueueTrial(hostile, blocked, others)
+    trial.ration_verdicts("x", interval=3)
+    _, behind, unrelated = trial.run()
+    assert behind.longest_wait >= 10
+    assert not unrelated.lost
+    assert unrelated.longest_wait <= 1
 
 
 @pytest.mark.parametrize("rollups", ["ea", pytest.param("ab", marks=pytest.mark.release)])

@@ -181,7 +181,6 @@ def test_O12_overload_through_a_gateway_times_out_no_bundle() -> None:
 def test_O12_slow_executors_delay_the_traffic_of_the_checker_but_let_none_time_out(
     has_encrypted_bundles: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Both cases still fail, because of an open defect that docs/guarantees.md lists."""
     if not has_encrypted_bundles:
         monkeypatch.setattr("sequencer.testing.chaos.workload.ENCRYPTED_ROUNDS", ())
     devnet = Devnet(validators=1, rollups=EXTERNAL, time="virtual", seed=1)

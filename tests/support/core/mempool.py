@@ -70,6 +70,8 @@ class FakeAccounts:
     """In the order of the log."""
     awaited: dict[Digest, frozenset[int]] = field(default_factory=dict)
     """The rollups for which undecided bundles wait, if those are not their own."""
+    uncontended: set[Digest] = field(default_factory=set)
+    """The ids of the bundles that share no key with an undecided one."""
     blocking_ms: int = 5_000
 
     @property
@@ -88,6 +90,9 @@ class FakeAccounts:
             for item_id in item_ids
             if item_id in self.undecided
         }
+
+    def is_contended(self, bundle: Bundle) -> bool:
+        return bundle.id not in self.uncontended
 
     def count_free_slots(self, bundle: Bundle, rollup: int) -> int:
         return self.free_slots

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 
 import pytest
 
-from sequencer.ordering.mempool.pacers.executors import MIN_UNDECIDED, MIN_UNDECIDED_WITH_EMBEDDED
+from sequencer.ordering.mempool.pacers.executors import MIN_UNDECIDED, REDUCED_MIN_UNDECIDED
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from tests.support.core.committee import at
@@ -15,16 +16,16 @@ from tests.support.core.mempool import EMBEDDED, MempoolHarness, make_bundle
 EXTERNAL = 1
 HOSTILE = 2
 MIXED = (EXTERNAL, EMBEDDED)
-MINIMUM = MIN_UNDECIDED_WITH_EMBEDDED
+MINIMUM = REDUCED_MIN_UNDECIDED
 SHARE = MINIMUM // 4
 
 
 class Validator(MempoolHarness):
     """A validator whose clients have sent more bundles than it may order."""
 
-    def __init__(self, rollups: tuple[int, ...] = MIXED, *, committee_size: int = 4) -> None:
+    def __init__(self, rollups: tuple[int, ...] = MIXED, *, committee_size: int = 4, count: int = 256) -> None:
         super().__init__(committee_size=committee_size)
-        bundles = make_bundles(rollups, range(256))
+        bundles = make_bundles(rollups, range(count))
         self._bundles = {signed.id: signed for signed in bundles}
         self.submit(*bundles)
 
@@ -87,8 +88,27 @@ def test_O12_prompt_verdicts_double_the_count_with_each_round() -> None:
 
 
 def test_O12_slow_verdicts_and_timeouts_do_not_raise_the_count() -> None:
-    assert Validator().count_rounds(4, wait_ms=2_500) == [SHARE, MINIMUM, MINIMUM, MINIMUM]
+    assert Validator().count_rounds(4, wait_ms=5_000) == [SHARE, MINIMUM, MINIMUM, MINIMUM]
+    assert Validator().count_rounds(4, wait_ms=5_001) == [SHARE] * 4
     assert Validator().count_rounds(4, is_timeout=True) == [SHARE] * 4
+
+
+def test_O12_late_bundle_reduces_the_minimum_until_no_bundle_is_held() -> None:
+    node = Validator((EXTERNAL,), committee_size=1)
+    ordered = node.order()
+    node.now_ms += 5_001
+    node.execute()
+    node.decide(ordered, is_timeout=True)
+    assert node.count_rounds(7, is_timeout=True) == [MINIMUM] * 6 + [8]
+    node.submit(*make_bundles((EXTERNAL,), range(1_000, 1_100)))
+    assert len(node.in_lane) > MINIMUM
+
+
+@pytest.mark.parametrize(("has_scarce_slots", "count"), [(False, 160), (True, MIN_UNDECIDED)])
+def test_O12_decisions_count_half_as_long_while_slots_are_scarce(has_scarce_slots: bool, count: int) -> None:
+    node = Validator((EXTERNAL,), count=320)
+    node.accounts.has_scarce_slots = has_scarce_slots
+    assert node.count_rounds(3, wait_ms=3_000) == [32, MIN_UNDECIDED, count]
 
 
 def test_O12_quick_refusals_do_not_raise_the_count_while_earlier_bundles_wait() -> None:
@@ -102,7 +122,7 @@ def test_O12_validator_that_exceeds_the_minimum_does_not_shut_out_another() -> N
     node = Validator()
     node.add_undecided(make_bundles(MIXED, range(1_000, 1_100)))
     node.decide(node.order(), is_timeout=True)
-    assert node.count_rounds(5) == [1, 1, 2, 4, 8]
+    assert node.count_rounds(5) == [SHARE, SHARE, 10, 20, 40]
 
 
 def test_O12_bundles_for_a_dead_rollup_leave_others_half_of_the_minimum() -> None:
@@ -123,3 +143,23 @@ def test_O12_late_bundles_make_room_only_if_they_wait_for_a_rollup_that_they_do_
     node.now_ms += 2_500
     node.execute()
     assert len(node.order()) == further
+
+
+@pytest.mark.parametrize(("awaited", "is_admitted"), [(EXTERNAL, False), (HOSTILE, True)])
+def test_O12_bundle_on_other_keys_passes_only_those_that_wait_for_another_rollup(
+    awaited: int, is_admitted: bool
+) -> None:
+    node = Validator()
+    node.accounts.awaited = dict.fromkeys(node.order(), frozenset([awaited]))
+    node.execute()
+    contended, uncontended = make_bundles(MIXED, range(1_000, 1_002))
+    node.accounts.uncontended.add(uncontended.id)
+    node.submit(contended, uncontended)
+    assert node.in_lane == ([uncontended.id] if is_admitted else [])
+
+
+def test_O12_backlog_of_one_set_of_rollups_leaves_another_its_part_of_the_minimum() -> None:
+    node = Validator((EXTERNAL,))
+    earlier = len(node.in_lane)
+    node.submit(*make_bundles(MIXED, range(1_000, 1_020)))
+    assert len(node.in_lane) - earlier == math.ceil(SHARE / 2)
