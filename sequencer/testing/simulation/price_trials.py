@@ -96,7 +96,7 @@ class PriceTrial:
             rollups=rollups,
             fee_balances=((self._account, 10**13),),
             parameters=Parameters(
-                max_pending_items_per_rollup=self.rng.randint(12, 20),
+                max_pending_items_per_rollup=self.rng.randint(24, 40),
                 max_blocking_ticks=self.rng.randint(8, 10),
             ),
         )
@@ -135,9 +135,9 @@ class PriceTrial:
         held = Leg(_LARGE, self._account, (), (), ((f"kv/{next(self._numbers)}", AccessMode.WRITE),))
         return self.sign(held, Leg(_SLOW, self._account, (), (), ()), decide_within=MAX_DECIDE_WITHIN)
 
-    def fill_slots(self) -> list[bytes]:
-        """Return the bundles that are missing from the three quarters of the slots that one partner may take."""
-        limit = 3 * self.engine.amended_genesis.parameters.max_pending_items_per_rollup // 4
+    def fill_slots(self, share: float = 3 / 4) -> list[bytes]:
+        """Return the bundles that are missing from a share of the slots. The default is what one partner may take."""
+        limit = int(share * self.engine.amended_genesis.parameters.max_pending_items_per_rollup)
         return [self.hold_key() for _ in range(limit - len(self.list_waiting()))]
 
     def list_waiting(self) -> list[Bundle]:
@@ -219,7 +219,13 @@ def occupy_keys(trial: PriceTrial) -> Blocks:
     """Have many slow bundles admitted at once, and then let one after the other block an item."""
     for _ in range(100):
         waiting = trial.list_waiting()
-        yield [trial.sign(waiting[0].legs[0])] if waiting else trial.fill_slots()
+        # More items would congest the rollup, which shortens all their deadlines whatever the prices are.
+        if not waiting:
+            yield trial.fill_slots(share=2 / 5)
+        elif len(trial.engine.pending) == len(waiting):
+            yield [trial.sign(waiting[0].legs[0])]
+        else:
+            yield []
 
 
 HEAVY_USERS: tuple[Behaviour, ...] = (airdrop, launch, contend_for_key)
