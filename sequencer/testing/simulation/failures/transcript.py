@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable
+from contextlib import suppress
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Certificate, Vote
+from sequencer.protocol.errors import DamagedStateError
 from sequencer.protocol.host.effects import RespondToSubmission
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.primitives import Digest, Height
@@ -72,10 +74,11 @@ class Transcript(Observer):
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         self.blocks.setdefault(block.header.height, (self.seconds, node.index, block))
-        if node.index in self._simulation.roles.unreliable:
+        if node.index in self._simulation.roles.unreliable and not self._simulation.history.has_failed:
             return  # Reading its state would fill its cache, and so change when it notices damage on its disk.
         if node.replica and node.replica.engine.height == self._simulation.reference.height and not self.differences:
-            self.differences = self._compare(node.replica.engine)
+            with suppress(DamagedStateError):
+                self.differences = self._compare(node.replica.engine)
 
     def _compare(self, engine: ExecutionEngine) -> list[StateDifference]:
         actual = read_states(engine)
