@@ -10,8 +10,9 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from sequencer.protocol.chain.kinds import Kind
-from sequencer.protocol.items.bundle import Bundle, BundleHeader
+from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle, BundleHeader
 from sequencer.protocol.items.secured_bundle import STEP_GAS_PER_WORK, compute_budgeted_gas, read_part
+from sequencer.protocol.items.wrapper import compute_entry_gas, get_valid_until
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
@@ -92,11 +93,21 @@ def compute_prepaid_bytes(bundle: Bundle) -> int:
     return NONCE_KEY_BYTES * (bundle.sequence == 0) + DELIVERY_BYTES * sum(bundle.sends.values())
 
 
+def _count_paid_work(bundle: Bundle) -> int:
+    """Return the work for which a bundle pays.
+
+    A plain wrapper pays only for checking its entries, because their senders pay the rollup for running them (A36).
+    """
+    if bundle.ethereum_gas and not get_valid_until(bundle):
+        return 1 + sum(map(compute_entry_gas, bundle.legs[0].entries)) // GAS_PER_WORK
+    return bundle.work
+
+
 def compute_fee(bundle: Bundle, parameters: Parameters) -> int:
     """Return the fee for ordering, executing and storing a bundle at the lowest prices, whatever its outcome."""
     return (
         parameters.fee_base
         + parameters.fee_per_byte * bundle.size
-        + parameters.fee_per_work * (bundle.work - 1)
+        + parameters.fee_per_work * (_count_paid_work(bundle) - 1)
         + parameters.fee_per_state_byte * compute_prepaid_bytes(bundle)
     )

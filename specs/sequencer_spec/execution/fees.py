@@ -10,6 +10,7 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 from sequencer_spec.types.primitives import Address, Height
+from sequencer_spec.wrappers import compute_entry_gas, is_plain
 
 NONCE_KEY_BYTES = 108
 DELIVERY_BYTES = 121
@@ -49,7 +50,7 @@ class FeeAccounts:
     def compute_fee(self, bundle: Bundle) -> int:
         """Return a bundle's fee without step fees and surcharges (A17)."""
         size_fee = self.parameters.fee_per_byte * count_bytes(bundle)
-        work_fee = self.parameters.fee_per_work * (count_work(bundle) - 1)
+        work_fee = self.parameters.fee_per_work * (count_paid_work(bundle) - 1)
         prepaid_fee = self.parameters.fee_per_state_byte * count_prepaid_bytes(bundle)
         return self.parameters.fee_base + size_fee + work_fee + prepaid_fee
 
@@ -126,6 +127,15 @@ def measure_growth(before: State, after: State) -> int:
         new_size = measure({key: value})
         growth += max(0, new_size - old_size)
     return growth
+
+
+def count_paid_work(bundle: Bundle) -> int:
+    """Return the work in a bundle's fee. A plain wrapper counts its entry gas instead of its declared gas (A36)."""
+    leg = bundle.legs[0]
+    if leg.gas > 0 and is_plain(bundle):
+        entry_gas = sum(compute_entry_gas(entry) for entry in leg.entries)
+        return 1 + entry_gas // DECLARED_GAS_PER_WORK
+    return count_work(bundle)
 
 
 def count_work(bundle: Bundle | None) -> int:

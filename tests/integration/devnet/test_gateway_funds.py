@@ -9,9 +9,10 @@ import pytest
 
 from sequencer.api.encoding import to_hex
 from sequencer.node.home.home import read_home
-from sequencer.sdk import Account
+from sequencer.protocol.items.wrapper import make_plain_leg
+from sequencer.sdk import Account, Bundle, choose_valid_until, sign_bundle
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
+from sequencer.sdk.evm import Call, SyncEvmClient, derive_key, get_address
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
 from tests.support.geth import needs_geth
@@ -47,6 +48,53 @@ def test_A39_gateway_that_pays_for_no_bundles_keeps_its_funds_and_serves_wallets
                 assert refusal.value.data["reason"] == "NO_PAYER"
                 assert evm.send_bundle([PAYMENT], payer=alice).is_committed
                 assert devnet.get_metrics("left-0")["sequencer_gateway_balance"] == funds
+
+
+@pytest.mark.parametrize(("security", "max_fee"), [("attested", 3_000), ("optimistic", 70_000)])
+def test_A39_unused_gas_raises_no_price_and_does_not_hold_up_a_wallet(security: str, max_fee: int) -> None:
+    with (
+        Devnet(1, f"left:evm:executors=1:security={security}", time="virtual", seed=1) as devnet,
+        SyncEvmClient(devnet.get_url("left-0")) as evm,
+    ):
+        assert evm.transact(PAYMENT).is_committed
+        funds = devnet.get_metrics("left-0")["sequencer_gateway_balance"]
+        for nonce in range(10):
+            evm.submit(evm.sign_transaction(Call("left", PAYEE, key=derive_key(1), nonce=nonce, gas=7_900_000)))
+        assert evm.transact(PAYMENT).is_committed
+        assert int(evm.request("left", "eth_getTransactionCount", get_address(derive_key(1)), "latest"), 16) < 5
+        assert evm.transact(Call("left", PAYEE, key=derive_key(1), nonce=10), seconds=90).is_committed
+        assert evm.suggest_fees("left")[1] == 0
+        assert funds - devnet.get_metrics("left-0")["sequencer_gateway_balance"] < 10 * max_fee
+
+
+def test_A39_transaction_whose_nonce_is_used_elsewhere_first_costs_the_gateway_no_more_than_a_transfer() -> None:
+    with (
+        Devnet(1, "left:evm:executors=1", time="virtual", seed=1) as devnet,
+        devnet.client() as client,
+        SyncEvmClient(devnet.get_url("left-0")) as evm,
+    ):
+        stranger = Account(client.get_dev_accounts()[0].seed)
+        assert evm.transact(PAYMENT).is_committed
+        funds = devnet.get_metrics("left-0")["sequencer_gateway_balance"]
+        large = evm.sign_transaction(Call("left", PAYEE, key=KEY, nonce=1, gas=7_900_000))
+        rival = evm.sign_transaction(Call("left", PAYEE, key=KEY, nonce=1, value=1))
+        wrapper = Bundle(
+            network_id=client.genesis.network_id,
+            payer=stranger.address,
+            nonce_key=0,
+            sequence=0,
+            valid_from=0,
+            valid_until=choose_valid_until(),
+            decide_within=0,
+            deps=(),
+            legs=(make_plain_leg(1, rival.transactions, stranger.address),),
+        )
+        devnet.delay("val0", 300)
+        client.send(sign_bundle(wrapper, [stranger]))
+        evm.submit(large)
+        wait_until(lambda: devnet.get_metrics("left-0")["sequencer_gateway_balance"] < funds, 30, "the gateway's fee")
+        assert evm.get_balance("left", PAYEE) == 2
+        assert funds - devnet.get_metrics("left-0")["sequencer_gateway_balance"] < 3_000
 
 
 def test_gateway_warns_of_a_low_balance_until_it_is_refilled() -> None:

@@ -451,6 +451,12 @@ def _(scenario: Scenario) -> None:
     publish(scenario, pay(REMOTE, nonce=1))
 
 
+@WRAPPERS.case("the fee of a plain wrapper follows its entries and not their gas limits", "A36.3")
+def _(scenario: Scenario) -> None:
+    publish(scenario, pay(REMOTE, gas=3_000_000))
+    publish(scenario, pay(REMOTE, nonce=1), pay(REMOTE, nonce=2, gas=3_000_000, data=bytes(6_000)))
+
+
 @WRAPPERS.case("a plain wrapper waits for its ancestors, needs no verdict and ignores a suspension", "A36.6 A47.3")
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)

@@ -15,18 +15,19 @@ from sequencer.node.rpc.eth.gateway.transactions import MAX_ATTEMPTS, SKIP_SECON
 from sequencer.node.rpc.eth.sources.geth.source import GethSource
 from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 
 RICH = EvmAccount(0, 10**18)
 
 
-def add(pool: TransactionPool, nonce: int, fee: int = 10, gas: int = 21_000) -> Transaction:
+def add(pool: TransactionPool, nonce: int, fee: int = 10, gas: int = 21_000, sender: int = 1) -> Transaction:
     unsigned = Transaction(chain_id=1, nonce=nonce, gas=gas, to=bytes(20), max_fee_per_gas=fee)
-    pool.add(signed := sign_transaction(unsigned, bytes([1]) * 32), RICH, 1, 0)
+    pool.add(signed := sign_transaction(unsigned, bytes([sender]) * 32), RICH, 1, 0)
     return signed
 
 
 def take(pool: TransactionPool, is_committed: bool, now: float = 0, base_fee: int = 1) -> list[int]:
-    pool.settle(entries := pool.take(base_fee), is_committed, now)
+    pool.settle(entries := pool.take(base_fee, max_gas=MAX_WRAPPER_GAS), is_committed, now)
     return [each.transaction.nonce for each in entries]
 
 
@@ -43,8 +44,42 @@ def test_W3_single_wrappers_take_one_transaction_each_and_senders_take_turns() -
     first = add(pool, 0)
     second = add(pool, 1)
     pool.add(other := sign_transaction(first, bytes([2]) * 32), RICH, 1, 0)
-    wrappers = [[each.transaction for each in pool.take(1, is_single=True)] for _ in range(4)]
+    wrappers = [[each.transaction for each in pool.take(1, max_gas=MAX_WRAPPER_GAS, is_single=True)] for _ in range(4)]
     assert wrappers == [[first], [other], [second], []]
+
+
+def test_A39_small_transaction_overtakes_large_ones_that_wait_for_gas() -> None:
+    pool = TransactionPool()
+    for sender in range(1, 9):
+        add(pool, 0, gas=1_000_000, sender=sender)
+    small = add(pool, 0, sender=9)
+    assert [entry.transaction for entry in pool.take(1, max_gas=1_000_000)] == [small]
+
+
+def test_A39_large_transaction_is_overtaken_by_at_most_its_own_gas() -> None:
+    pool = TransactionPool()
+    large = add(pool, 0, gas=3 * 21_000)
+    for nonce in range(9):
+        add(pool, nonce, sender=2)
+    assert [len(pool.take(1, max_gas=21_000)) for _ in range(5)] == [1, 1, 1, 0, 0]
+    assert [entry.transaction for entry in pool.take(1, max_gas=large.gas)] == [large]
+
+
+def test_A39_transactions_that_fit_into_one_wrapper_keep_their_order() -> None:
+    pool = TransactionPool()
+    sent = [add(pool, 0, gas=1_000_000), add(pool, 1), add(pool, 0, sender=2)]
+    assert [entry.transaction for entry in pool.take(1, max_gas=MAX_WRAPPER_GAS)] == sent
+
+
+def test_A39_new_sender_displaces_only_gas_beyond_one_wrapper_from_a_full_pool(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transactions, "MAX_TRANSACTIONS", 2)
+    pool = TransactionPool()
+    add(pool, 0, gas=MAX_WRAPPER_GAS)
+    last = add(pool, 1)
+    add(pool, 0, sender=2)
+    with pytest.raises(RpcError, match="txpool is full"):
+        add(pool, 0, sender=3)
+    assert pool.dropped == {last.hash: BundleStatus.EVICTED}
 
 
 def test_A39_skipped_transaction_is_wrapped_three_times_and_then_reported() -> None:

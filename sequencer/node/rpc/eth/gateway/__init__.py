@@ -5,6 +5,7 @@ It takes bundles only if its operator has enabled that, because an abort costs i
 
 service       accepts plain transactions, and runs the parts below
 payer         signs wrappers, and passes their price on to the senders
+allowance     limits the gas of plain wrappers, so that they do not raise its price
 balance       reports the payer's fee balance to the operator
 transactions  the pool of plain transactions, which packs them into wrappers
 bundles       accepts bundles, and wraps them again if their messages have changed

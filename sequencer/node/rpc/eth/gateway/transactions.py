@@ -6,7 +6,8 @@ executors skip, therefore loses nothing.
 
 from __future__ import annotations
 
-from collections import deque
+import heapq
+from collections import OrderedDict, deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count, islice, takewhile
@@ -73,6 +74,41 @@ class _Queue:
     def list_executable(self) -> Iterator[PooledTransaction]:
         return (self.entries[nonce] for nonce in takewhile(self.entries.__contains__, count(self.nonce)))
 
+    def list_ready(self, base_fee: int, surcharge: int) -> Iterator[PooledTransaction]:
+        """Return the transactions that can be wrapped now, in the order of their nonces."""
+        unwrapped = (entry for entry in self.list_executable() if not entry.is_wrapped)
+        return takewhile(lambda entry: _is_payable(entry.transaction, base_fee, surcharge), unwrapped)
+
+    def sum_waiting_gas(self) -> int:
+        return sum(entry.transaction.gas for entry in self.entries.values() if not entry.is_wrapped)
+
+
+class _Candidates:
+    """The next transaction of each sender, in the order of their turns and by gas limit."""
+
+    def __init__(self, ready: dict[bytes, Iterator[PooledTransaction]]) -> None:
+        self._ready = ready
+        self._by_turn = OrderedDict[bytes, PooledTransaction]()
+        self._by_gas: list[tuple[int, int, PooledTransaction]] = []
+        self._turns = count()
+        for sender in ready:
+            self.advance(sender)
+
+    def advance(self, sender: bytes) -> None:
+        """Replace a sender's wrapped transaction with its next one, which gets the last turn."""
+        self._by_turn.pop(sender, None)
+        if (entry := next(self._ready[sender], None)) is not None:
+            self._by_turn[sender] = entry
+            heapq.heappush(self._by_gas, (entry.transaction.gas, next(self._turns), entry))
+
+    def get_first(self) -> PooledTransaction | None:
+        return next(iter(self._by_turn.values()), None)
+
+    def find_smallest(self) -> PooledTransaction:
+        while (entry := self._by_gas[0][2]).is_wrapped:
+            heapq.heappop(self._by_gas)
+        return entry
+
 
 class TransactionPool:
     """Holds each sender's transactions by nonce."""
@@ -82,6 +118,8 @@ class TransactionPool:
         self.dropped: dict[Digest, BundleStatus] = {}
         """The latest transactions that the pool has given up on."""
         self._queues: dict[bytes, _Queue] = {}
+        self._overtaking_gas = 0
+        """The gas that was wrapped out of turn since a sender last had its turn."""
         self._bytes = 0
         self._arrivals = 0
         self._recent: deque[Digest] = deque(maxlen=MAX_RECENT_HASHES)
@@ -106,8 +144,9 @@ class TransactionPool:
         require(admission.check_funds(transaction.sender, account.balance, cost))
         is_gapped = transaction.nonce > queue.nonce + sum(1 for _ in queue.list_executable())
         share = PARKED_SHARE if is_gapped or transaction.max_fee_per_gas < base_fee else 1
-        is_full = len(self.entries) * share >= MAX_TRANSACTIONS or self._bytes * share >= MAX_BYTES
-        if is_full or len(others) >= MAX_PER_SENDER:
+        if share == 1 and not queue.entries:
+            self._make_room()
+        if self._is_full(share) or len(others) >= MAX_PER_SENDER:
             remedy = "send the sender's earlier nonces first" if is_gapped else "retry later"
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, f"txpool is full: {remedy}", {"limit": "gateway"})
         if replaced is not None:
@@ -120,6 +159,21 @@ class TransactionPool:
         self._bytes += len(transaction.raw)
         self._arrivals += 1
         self._recent.append(transaction.hash)
+
+    def _is_full(self, share: int = 1) -> bool:
+        return len(self.entries) * share >= MAX_TRANSACTIONS or self._bytes * share >= MAX_BYTES
+
+    def _make_room(self) -> None:
+        """Evict the last transactions of the sender with the most waiting gas, while that exceeds one wrapper.
+
+        Large gas limits leave the pool slowly, so a few senders could otherwise keep it full for hours.
+        """
+        if not self._is_full():
+            return
+        queue = max(self._queues.values(), key=_Queue.sum_waiting_gas)
+        while self._is_full() and queue.sum_waiting_gas() > MAX_WRAPPER_GAS:
+            last_nonce = max(nonce for nonce, entry in queue.entries.items() if not entry.is_wrapped)
+            self._remove(queue.entries[last_nonce], BundleStatus.EVICTED)
 
     def list_nonces(self, sender: bytes) -> set[int]:
         queue = self._queues.get(sender)
@@ -141,30 +195,37 @@ class TransactionPool:
         unseen = 0 if seen is None else max(0, self._arrivals - seen)
         return list(islice(reversed(self._recent), unseen))[::-1], self._arrivals
 
-    def take(self, base_fee: int, surcharge: int = 0, is_single: bool = False) -> list[PooledTransaction]:
-        """Mark and return the transactions of the next wrapper. Senders take turns.
+    def take(
+        self, base_fee: int, *, max_gas: int, surcharge: int = 0, is_single: bool = False
+    ) -> list[PooledTransaction]:
+        """Mark and return the transactions of the next wrapper, whose gas limits sum to at most `max_gas`.
 
-        A wrapper for a secured rollup `is_single`, so it gets at most one transaction (W3).
+        Senders take turns. The smallest transactions may overtake the one whose turn it is, by as much gas as that one
+        declares, so neither small nor large ones starve. A wrapper for a secured rollup `is_single`, so it gets at
+        most one transaction (W3).
         """
+        ready = {sender: queue.list_ready(base_fee, surcharge) for sender, queue in self._queues.items()}
+        candidates = _Candidates(ready)
         taken = list[PooledTransaction]()
         gas = 0
         size = 0
-        for sender, queue in list(self._queues.items()):
-            for entry in (entry for entry in queue.list_executable() if not entry.is_wrapped):
-                transaction = entry.transaction
-                added = len(transaction.raw) + ENTRY_HEADER_BYTES
-                if gas + transaction.gas > MAX_WRAPPER_GAS or size + added > MAX_PAYLOAD_BYTES:
-                    return taken
-                if not _is_payable(transaction, base_fee, surcharge):
-                    break
-                entry.is_wrapped = True
-                gas += transaction.gas
-                size += added
-                taken.append(entry)
-                self._queues[sender] = self._queues.pop(sender)
-                if is_single:
-                    return taken
-        return taken
+        while (first := candidates.get_first()) is not None and not (is_single and taken):
+            smallest = candidates.find_smallest()
+            may_overtake = self._overtaking_gas + smallest.transaction.gas <= first.transaction.gas
+            entry = smallest if may_overtake else first
+            transaction = entry.transaction
+            gas += transaction.gas
+            size += len(transaction.raw) + ENTRY_HEADER_BYTES
+            if gas > max_gas or size > MAX_PAYLOAD_BYTES:
+                break
+            entry.is_wrapped = True
+            taken.append(entry)
+            self._overtaking_gas = 0 if entry is first else self._overtaking_gas + transaction.gas
+            self._queues[transaction.sender] = self._queues.pop(transaction.sender)
+            candidates.advance(transaction.sender)
+        # A small gas limit must not let a transaction run before an earlier one of the same wrapper.
+        turns = {sender: turn for turn, sender in enumerate(ready)}
+        return sorted(taken, key=lambda entry: turns[entry.transaction.sender])
 
     def settle(self, entries: Iterable[PooledTransaction], is_committed: bool, now: float) -> None:
         """Record the fate of a wrapper. If it did not commit, its transactions wait for another."""
