@@ -58,14 +58,27 @@ class DumpedAccount(NamedTuple):
         )
 
 
-def parse_accounts(data: bytes) -> dict[bytes, DumpedAccount]:
-    """Return a file's accounts by address. Raise `LocalError` with the field that is invalid."""
+def _split_document(data: bytes) -> tuple[dict[str, msgspec.Raw], list[str]]:
+    """Return a file's undecoded accounts, and the names of its other fields that are not null."""
     try:
         document = msgspec.json.decode(_decompress(data), type=dict[str, msgspec.Raw])
-        if (nested := document.get("alloc", document.get("accounts"))) is not None:
-            document = msgspec.json.decode(nested, type=dict[str, msgspec.Raw])
+        nested = document.pop("alloc" if "alloc" in document else "accounts", None)
+        if nested is None:
+            return document, []
+        other_fields = [name for name, value in document.items() if value != msgspec.Raw(b"null")]
+        return msgspec.json.decode(nested, type=dict[str, msgspec.Raw]), other_fields
     except (msgspec.DecodeError, ValueError, RecursionError, zlib.error) as error:
         raise LocalError(f"expected a geth genesis, its alloc, or a state dump of anvil: {error}") from None
+
+
+def list_ignored_fields(data: bytes) -> list[str]:
+    """Return the names of the fields that a file has besides its accounts, or raise `LocalError`."""
+    return _split_document(data)[1]
+
+
+def parse_accounts(data: bytes) -> dict[bytes, DumpedAccount]:
+    """Return a file's accounts by address. Raise `LocalError` with the field that is invalid."""
+    document, _ = _split_document(data)
     accounts = {}
     for name, fields in document.items():
         try:

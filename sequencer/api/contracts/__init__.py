@@ -16,7 +16,7 @@ CREATE2_DEPLOYER_CODE = bytes.fromhex(
 )
 """The deterministic deployment proxy, whose calldata is a salt and initcode. Foundry expects exactly this code."""
 MULTICALL_ADDRESS = bytes.fromhex("ca11bde05977b3631167028862be2a173976ca11")
-"""The address of Multicall3 on most chains. A development genesis has the compatible `Multicall` there."""
+"""The address of Multicall3 on most chains. A new Ethereum rollup has the compatible `Multicall` there."""
 WETH_ADDRESS = b"\x42" + (6).to_bytes(19)
 """The address of WETH on the OP Stack. A development genesis has `WrappedEther` there."""
 GATEWAY_ADDRESS = (0xB0D5).to_bytes(20)

@@ -52,7 +52,7 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.help import GENESIS_SECTION, L1_SECTION
 from sequencer.cli.keyring import resolve_address, resolve_allocation
-from sequencer.cli.output import print_result
+from sequencer.cli.output import print_diagnostic, print_result
 from sequencer.cli.sending.evm import parse_address, parse_key
 from sequencer.protocol.errors import LocalError
 
@@ -97,9 +97,12 @@ class _NewNetwork(NamedTuple):
 
     def make_config(self) -> GenesisOptions:
         from sequencer.node.genesis.network import GenesisOptions, draw_chain_ids
+        from sequencer.node.genesis.overrides import describe_ignored_fields
         from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS, parse_rollups
 
         rollups = parse_rollups(DEFAULT_ROLLUPS if self.rollups is None else self.rollups, draw_chain_ids())
+        for warning in describe_ignored_fields(self.state_files, rollups):
+            print_diagnostic(f"warning: {warning}", "yellow")
         allocations = list(map(resolve_allocation, self.allocations))
         return GenesisOptions(
             self.name,

@@ -86,6 +86,7 @@ def plan_upgrade(
     """Write the plan of an upgrade, for all operators to give to their nodes.
 
     Run this with the release that the network will use afterwards. Whatever no option names stays as it is.
+    No upgrade can change an external rollup's gas rate or number of seats.
     """
     from sequencer.api.genesis_file import read_genesis
     from sequencer.node.genesis.overrides import override_parameters
@@ -127,6 +128,8 @@ def plan_upgrade(
             print_diagnostic(
                 f"warning: this lowers the quota of {name}, whose state cannot grow while it is larger", "yellow"
             )
+    if plan.parameters.keys() & {"evm_gas_per_second", "evm_gas_burst"} or registered_gas is not None:
+        print_diagnostic("warning: external rollups keep their gas rates, which no upgrade can change", "yellow")
     if staking == "open":
         risk = "whoever holds half as many fee units as are bonded can then halt the chain"
         print_diagnostic(f"warning: this plan opens staking; {risk}", "yellow")

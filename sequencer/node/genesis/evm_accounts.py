@@ -8,6 +8,7 @@ from sequencer.api.contracts import (
     CREATE2_DEPLOYER,
     CREATE2_DEPLOYER_CODE,
     GATEWAY_ADDRESS,
+    MULTICALL_ADDRESS,
     TOKEN_BRIDGE_ADDRESS,
     load_contract,
 )
@@ -48,9 +49,12 @@ No transfer can overflow a balance, even after `--alloc` and deposits.
 
 
 def make_standard_contracts() -> dict[str, bytes]:
-    """Return the state entries of the contracts that every Ethereum rollup starts with."""
+    """Return the state entries of the contracts that every Ethereum rollup of a new network starts with.
+
+    The genesis records them and no upgrade changes them, so a change here does not affect an existing network.
+    """
     state = dict(list_account_entries(CREATE2_DEPLOYER, code=CREATE2_DEPLOYER_CODE))
-    for address, name in SYSTEM_CONTRACTS.items():
+    for address, name in {**SYSTEM_CONTRACTS, MULTICALL_ADDRESS: "Multicall"}.items():
         state.update(list_account_entries(address, code=load_contract(name).deployed_bytecode))
     return state
 

@@ -21,7 +21,7 @@ from sequencer.node.genesis.executors import (
     list_genesis_executors,
     make_default_executors,
 )
-from sequencer.node.genesis.overrides import group_state_files, override_parameters, override_state
+from sequencer.node.genesis.overrides import check_state_sizes, group_state_files, override_parameters, override_state
 from sequencer.node.genesis.rollups import DEFAULT_STATE_QUOTA, RollupConfig
 from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys
 from sequencer.node.home.key_sets import KeySet
@@ -131,6 +131,7 @@ def make_genesis(config: GenesisOptions, members: Sequence[Member], accounts: Se
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)
+    check_state_sizes(genesis)
     genesis.verify()
     verify_genesis_assets(genesis)
     return genesis

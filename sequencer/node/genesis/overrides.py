@@ -8,16 +8,17 @@ An EVM rollup takes the formats of `sequencer.api.state_dump` instead.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from difflib import get_close_matches
 from pathlib import Path
 
 import msgspec
 
-from sequencer.api.state_dump import MAX_JSON_BYTES, DumpedAccount
+from sequencer.api.state_dump import MAX_JSON_BYTES, DumpedAccount, list_ignored_fields
 from sequencer.node.genesis.evm_accounts import add_accounts, parse_genesis_accounts
-from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES
-from sequencer.protocol.codec import U64_MAX
+from sequencer.node.genesis.rollups import RollupConfig
+from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES, MAX_GENESIS_ENTRIES, Genesis
+from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import is_valid_key
 from sequencer.protocol.parameters import Parameters
@@ -62,6 +63,38 @@ def override_state(state: Mapping[str, StateValue], paths: Sequence[Path], is_et
     if is_ethereum:
         return add_accounts(state, {key: value for path in paths for key, value in read_accounts(path).items()})
     return {**state, **{key: value for path in paths for key, value in _read_entries(path).items()}}
+
+
+def check_state_sizes(genesis: Genesis) -> None:
+    """Raise `LocalError` if the initial states are so large that no node could read the genesis."""
+    remedy = "remove some of the state, and create it with transactions later"
+    for rollup in genesis.rollups:
+        if len(rollup.state) > MAX_GENESIS_ENTRIES:
+            problem = f"{rollup.name} has {len(rollup.state):,} entries, but the limit is {MAX_GENESIS_ENTRIES:,}"
+            if rollup.is_ethereum:
+                problem += " (each account, storage slot and KiB of code is one)"
+            raise LocalError(f"--genesis-state: {problem}; {remedy}")
+    if (size := len(encode(genesis))) > MAX_GENESIS_BYTES:
+        problem = f"the genesis would have {size:,} bytes, but the limit is {MAX_GENESIS_BYTES:,}"
+        raise LocalError(f"--genesis-state: {problem}; {remedy}")
+
+
+def describe_ignored_fields(entries: Sequence[str], rollups: Sequence[RollupConfig]) -> Iterator[str]:
+    """Yield a warning for each Ethereum file of `--genesis-state` that has more than accounts."""
+    files = group_state_files(entries, [rollup.name for rollup in rollups])
+    paths = {path for rollup in rollups if rollup.is_ethereum for path in files[rollup.name]}
+    for path in sorted(paths):
+        if not path.is_file():
+            continue  # A pipe can be read only once.
+        try:
+            fields = list_ignored_fields(_read_file(path, MAX_JSON_BYTES))
+        except LocalError as error:
+            raise LocalError(f"{path}: {error}") from None
+        if fields:
+            yield (
+                f"--genesis-state takes only the accounts of {path}, and ignores {', '.join(fields)}; "
+                "to keep a chain id, add :chain_id=N to --rollups"
+            )
 
 
 def _read_file(path: Path, max_bytes: int) -> bytes:

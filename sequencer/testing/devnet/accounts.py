@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sequencer.api.contracts import (
-    MULTICALL_ADDRESS,
     SUPERCHAIN_PREDEPLOYS,
     WETH_ADDRESS,
     load_contract,
@@ -67,7 +66,6 @@ def make_development_contracts() -> dict[str, bytes]:
     """Return the entries of the further contracts that a development genesis has."""
     entries: dict[str, bytes] = {}
     for address, name in {
-        MULTICALL_ADDRESS: "Multicall",
         WETH_ADDRESS: "WrappedEther",
         **SUPERCHAIN_PREDEPLOYS,
     }.items():

@@ -50,7 +50,9 @@ def test_A39_gateway_that_pays_for_no_bundles_keeps_its_funds_and_serves_wallets
                 assert devnet.get_metrics("left-0")["sequencer_gateway_balance"] == funds
 
 
-@pytest.mark.parametrize(("security", "max_fee"), [("attested", 3_000), ("optimistic", 70_000)])
+@pytest.mark.parametrize(
+    ("security", "max_fee"), [("attested", 3_000), pytest.param("optimistic", 70_000, marks=pytest.mark.release)]
+)
 def test_A39_unused_gas_raises_no_price_and_does_not_hold_up_a_wallet(security: str, max_fee: int) -> None:
     with (
         Devnet(1, f"left:evm:executors=1:security={security}", time="virtual", seed=1) as devnet,

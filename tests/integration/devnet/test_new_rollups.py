@@ -96,7 +96,8 @@ def pay_ether(url: str, rollup: str) -> int:
 
 @needs_geth
 @needs_foundry
-@pytest.mark.guide("external-executors")
+@pytest.mark.guide("external-executors", "Start two external rollups", "Use geth", "Register a rollup")
+@pytest.mark.guide("external-executors", "Change the version of geth", "Replace a key")
 def test_A53_geth_rollup_of_the_guide_registers_and_moves_to_an_operators_geth_and_a_new_key(
     terminal: Terminal,
 ) -> None:

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-/// @notice Runs several calls in one. It has the ABI of Multicall3, and a devnet has it at that contract's address.
+/// @notice Runs several calls in one. It has the ABI of Multicall3, and a rollup has it at that contract's address.
 /// @dev A required call that fails reverts with Multicall3's reason, which clients may compare.
 contract Multicall {
     struct Call {

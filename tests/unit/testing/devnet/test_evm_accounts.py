@@ -1,4 +1,4 @@
-"""`--genesis-state` for an EVM rollup, and the contracts of a development genesis."""
+"""`--genesis-state` for an EVM rollup, and the contracts of a new genesis."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.api.contracts import MULTICALL_ADDRESS
+from sequencer.api.contracts import MULTICALL_ADDRESS, load_contract
+from sequencer.node.genesis.overrides import describe_ignored_fields
+from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import read_account, read_code, read_storage
 from sequencer.protocol.primitives import StateValue
@@ -20,11 +22,11 @@ GETH = {"balance": "1000", "nonce": "0x2", "code": "0x" + CODE.hex(), "storage":
 DUMP = {"block": {}, "accounts": {"0x" + ADDRESS.hex(): {**GETH, "balance": "0x3e8", "nonce": 2}}, "blocks": []}
 
 
-def make_state(directory: Path, *documents: object, is_development: bool = False) -> dict[str, StateValue]:
+def make_state(directory: Path, *documents: object) -> dict[str, StateValue]:
     for index, document in enumerate(documents):
         (directory / f"{index}.json").write_text(json.dumps(document))
     files = tuple(f"a={directory}/{index}.json" for index in range(len(documents)))
-    config = DevnetConfig(1, "a:evm", 1, state_files=files, is_development=is_development)
+    config = DevnetConfig(1, "a:evm", 1, state_files=files, is_development=False)
     return dict(generate_network(config).genesis.rollups[0].state)
 
 
@@ -72,5 +74,28 @@ def test_invalid_file_is_refused_with_its_field(tmp_path: Path, document: object
 
 
 @pytest.mark.parametrize("is_development", [False, True])
-def test_only_a_development_genesis_has_multicall(tmp_path: Path, is_development: bool) -> None:
-    assert read_account(make_state(tmp_path, is_development=is_development), MULTICALL_ADDRESS).nonce == is_development
+def test_rollups_of_the_genesis_and_registered_ones_have_multicall(is_development: bool) -> None:
+    genesis = generate_network(DevnetConfig(1, "a:evm", 1, is_development=is_development)).genesis
+    for state in (dict(genesis.rollups[0].state), dict(genesis.ethereum_state)):
+        code = read_code(state, read_account(state, MULTICALL_ADDRESS).code_hash)
+        assert code == load_contract("Multicall").deployed_bytecode
+
+
+def test_state_with_too_many_entries_is_refused_with_the_option_and_the_limit(tmp_path: Path) -> None:
+    storage = {hex(slot): "0x1" for slot in range(120_000)}
+    with pytest.raises(LocalError, match=r"--genesis-state.*120,000"):
+        make_state(tmp_path, {ADDRESS.hex(): {"nonce": 1, "storage": storage}})
+
+
+def test_state_that_makes_the_genesis_unreadable_is_refused(tmp_path: Path) -> None:
+    accounts = {f"77{number:038x}": {"code": f"{number:048000x}"} for number in range(1_100)}
+    with pytest.raises(LocalError, match=r"--genesis-state.*25,165,824"):
+        make_state(tmp_path, accounts)
+
+
+def test_warning_names_the_fields_that_a_file_has_besides_its_accounts(tmp_path: Path) -> None:
+    (tmp_path / "alloc").write_text(json.dumps({ADDRESS.hex(): GETH}))
+    (tmp_path / "genesis").write_text(json.dumps({"config": {}, "mixHash": None, "alloc": {}, "number": "0x7"}))
+    entries = [f"a={tmp_path / name}" for name in ("alloc", "genesis")]
+    (warning,) = describe_ignored_fields(entries, parse_rollups("a:evm"))
+    assert "config, number;" in warning
