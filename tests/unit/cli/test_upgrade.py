@@ -86,3 +86,13 @@ def test_comments_do_not_change_the_id_of_a_plan(run: JsonCli) -> None:
     plan_id = write_plan(run)["plan_id"]
     Path("plan.toml").write_text(Path("plan.toml").read_text() + "\n# Reviewed by a.\n")
     assert run("node", "upgrade", "--home", "net/a", "--plan", "plan.toml")["plan_id"] == plan_id
+
+
+@pytest.mark.parametrize(("parameter", "warns"), [("evm_gas_per_second=2000000", True), ("idle_ms=70", False)])
+def test_plan_that_changes_a_gas_rate_warns_that_external_rollups_keep_theirs(
+    run: JsonCli, monkeypatch: pytest.MonkeyPatch, parameter: str, warns: bool
+) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr("sequencer.cli.commands.upgrade.print_diagnostic", lambda text, color: warnings.append(text))
+    write_plan(run, "--param", parameter)
+    assert any("gas rate" in warning for warning in warnings) == warns
