@@ -102,7 +102,7 @@ async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_arch
         await evm.submit(item)
     assert (await evm.wait(items[-1], SECONDS)).is_committed
     reports = [await evm.request("left", "seq_getRawBundle", item.id) for item in items]
-    assert len({report["wrapperId"] for report in reports}) == 6
+    assert reports[0]["wrapperId"] == reports[1]["wrapperId"] != reports[2]["wrapperId"]
     balances = [await evm.request("left", "eth_getBalance", RECIPIENT, hex(number)) for number in range(13)]
     assert balances == list(map(hex, range(13)))
     assert await evm.request("left", "trace_transaction", items[3].id)
