@@ -155,8 +155,12 @@ class Run:
         self._foreign_decisions = 0
         self._network = ModelNetwork(spec.genesis, DELAY_SECONDS, self._observe)
         configs = list_replica_configs(spec, verify_ed25519)
-        for config in sorted(configs, key=lambda config: config.executor.rollup if config.executor else 0):
-            if config.executor is None or config.executor.rollup == spec.genesis.rollups[0].id or load == "bundles":
+        for config in sorted(configs, key=lambda config: config.rollup_node.rollup if config.rollup_node else 0):
+            if (
+                config.rollup_node is None
+                or config.rollup_node.rollup == spec.genesis.rollups[0].id
+                or load == "bundles"
+            ):
                 self._network.add_node(config)
         self._validator, self._executor, *_ = self._network.nodes
         self._schedule(load, spec.genesis)

@@ -193,10 +193,10 @@ class _Run:
         busy = {rollup.id for rollup in list_busy_rollups(spec.genesis)}
         idle = []
         for config in list_replica_configs(spec, verify_ed25519):
-            if config.executor is None or config.executor.rollup in busy:
+            if config.rollup_node is None or config.rollup_node.rollup in busy:
                 self._network.add_node(config)
             else:
-                idle.append(config.executor)
+                idle.append(config.rollup_node)
         if idle:
             self._idle_executors = IdleExecutors(self._network, idle)
 

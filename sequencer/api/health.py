@@ -16,6 +16,7 @@ class Problem(enum.StrEnum):
     NOT_SIGNING = enum.auto()
     WRONG_KEY = enum.auto()
     MISSING_KEY = enum.auto()
+    NOT_SEATED = enum.auto()
     JAILED = enum.auto()
     FROZEN = enum.auto()
     CLIENT_UNAVAILABLE = enum.auto()
@@ -62,6 +63,7 @@ def is_ready(problems: Collection[str], height: Height) -> bool:
     stalls while the chain goes on also reports that it is catching up or has lost its peers.
     """
     own_problems = set(problems) - _SHARED_PROBLEMS
+    own_problems.discard(Problem.NOT_SEATED)  # A rollup node serves its clients without a seat.
     if Problem.LAST_EPOCH_ENDED in problems:
         # The node has the last block, and its peers disappear while they restart with the next release.
         own_problems -= {Problem.NO_PEERS, Problem.NO_QUORUM}

@@ -22,6 +22,7 @@ MAX_PASSPHRASE_BYTES = 1_023
 """The longest passphrase that OpenSSL accepts."""
 SCRYPT_COST = 1 << 14
 """N in scrypt. With r = 8 and p = 5, it is OWASP's setting with the most memory that OpenSSL accepts in a key file."""
+_ENCRYPTED_HEADER = b"-----BEGIN ENCRYPTED PRIVATE KEY-----"
 _MAX_FILE_BYTES = 64 << 10
 _SECP256K1_ORDER = 0xFFFFFFFF_FFFFFFFF_FFFFFFFF_FFFFFFFE_BAAEDCE6_AF48A03B_BFD25E8C_D0364141
 
@@ -112,7 +113,7 @@ def read_key(path: Path, passphrase: bytes | None = None, key_type: KeyType = "E
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
     pem = _read_secret(path)
-    is_encrypted = b"-----BEGIN ENCRYPTED PRIVATE KEY-----" in pem
+    is_encrypted = _ENCRYPTED_HEADER in pem
     if is_encrypted and not passphrase:
         problem = f"the key is encrypted; pass --passphrase-file FILE or set {PASSPHRASE_VARIABLE}"
         raise KeyFileError(path, problem, "passphrase_required")
@@ -127,6 +128,11 @@ def read_key(path: Path, passphrase: bytes | None = None, key_type: KeyType = "E
     if isinstance(key, EllipticCurvePrivateKey) and key.curve.name == key_type:
         return key.private_numbers().private_value.to_bytes(32)
     raise KeyFileError(path, f"expected a private key of the type {key_type} in PKCS#8 PEM format", "invalid_key")
+
+
+def is_key_encrypted(path: Path) -> bool:
+    """Return whether a key file needs a passphrase, or raise `KeyFileError` if it is unreadable."""
+    return _ENCRYPTED_HEADER in _read_secret(path)
 
 
 def read_hex_key(path: Path) -> bytes:

@@ -1,7 +1,7 @@
-"""Find out why a validator's node does not serve although its operator expects it to (K2, K5).
+"""Find out why a validator or an executor does not sign although its operator expects it to (K2, K5, A52).
 
-A replica finds its seat by its consensus keys alone. Without these checks, a node that lacks its registered key or
-whose validator is jailed would look like a healthy full node.
+A replica finds its seat by its keys alone. Without these checks, a node that lacks its registered key or whose
+validator is jailed would look like a healthy full node.
 """
 
 from __future__ import annotations
@@ -9,28 +9,77 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from sequencer.api.health import Problem
+from sequencer.execution.directory.seats import read_offer, read_seat
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.service import read_service
 from sequencer.node.home.home import KEY_DIRECTORY, Home, compute_peer_ids
+from sequencer.node.home.rollup_keys import EXECUTOR_KEY_PATTERN
 from sequencer.protocol.chain.staking import KeyRole
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.replica import Replica
 
 
 class SeatChecker:
-    """Finds out why a validator does not serve, by comparing its name, hosts and keys with those on the chain."""
+    """Finds out why a node does not sign, by comparing its name, hosts and keys with those on the chain."""
 
     def __init__(self, home: Home, replica: Replica) -> None:
         self._name = home.config.name
         self._hosts = set(compute_peer_ids(home.keys).values())
+        self._rollup = home.rollup
         self._replica = replica
 
     def find_problems(self) -> Iterator[tuple[Problem, str]]:
         """Yield each problem with its description. A node that is in a past epoch cannot know of any."""
         replica = self._replica
         own_keys = {keys.signer.public_key for keys in replica.config.keys}
-        if own_keys and replica.follower.epoch <= replica.committee.epoch:
+        if self._is_in_past_epoch:
+            return
+        if own_keys:
             yield from self._check_committees(own_keys)
             yield from self._check_jailing(own_keys)
+        yield from self._check_executor_keys()
+
+    def find_warnings(self) -> dict[str, str]:
+        """Return a description by its code if this executor is about to lose its seat, and otherwise nothing."""
+        identity = self._replica.config.rollup_node
+        if identity is None or self._is_in_past_epoch:
+            return {}
+        seat = identity.find_seat(self._replica.engine.amended_genesis)
+        if seat is None or self._find_next_seat(identity) is not None:
+            return {}
+        problem = f"seat {seat.position} has a key that this node lacks from the next epoch on"
+        remedy = f"make sure that the node with that key runs, or copy its file into {KEY_DIRECTORY}/"
+        return {"seat_ending": f"{problem}; {remedy}"}
+
+    @property
+    def _is_in_past_epoch(self) -> bool:
+        return self._replica.follower.epoch > self._replica.committee.epoch
+
+    def _check_executor_keys(self) -> Iterator[tuple[Problem, str]]:
+        identity = self._replica.config.rollup_node
+        if identity is None or not identity.executor_keys:
+            return
+        if identity.find_seat(self._replica.engine.amended_genesis) is not None:
+            return
+        if (position := self._find_next_seat(identity)) is not None:
+            remedy = f"it gets seat {position} in a later epoch, so keep that seat's executor running until then"
+        else:
+            remedy = (
+                "run `sequencer rollup set-executor` with this home, or to serve without a seat, "
+                f"delete {KEY_DIRECTORY}/{EXECUTOR_KEY_PATTERN} and restart"
+            )
+        yield Problem.NOT_SEATED, f"no seat has an executor key of this node, so it signs nothing; {remedy}"
+
+    def _find_next_seat(self, identity: RollupNodeIdentity) -> int | None:
+        """Return the position of the seat whose newest or accepted key is one of this node's, if there is one."""
+        assert self._rollup is not None
+        read = self._replica.engine.get_system_value
+        own_keys = {key.public_key for key in identity.executor_keys}
+        for position in range(len(self._rollup.executors)):
+            _, accepted_key = read_offer(read, identity.rollup, position)
+            if read_seat(read, self._rollup, position).newest in own_keys or accepted_key in own_keys:
+                return position
+        return None
 
     def _check_committees(self, own_keys: set[bytes]) -> Iterator[tuple[Problem, str]]:
         current = self._replica.committee

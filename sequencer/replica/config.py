@@ -15,7 +15,7 @@ from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Epoch, RollupId, ValidatorIndex
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.share_allocation import allocate_shares
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.pipeline import MAX_WORK_PER_SLICE
 from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.vm.definition import VMDefinition
@@ -40,8 +40,8 @@ class ReplicaConfig:
     """If false, the validator keeps signing when its key is used elsewhere, as a Byzantine one would (D3)."""
     cached_check: Callable[[bytes, ItemRules], CheckedItem] | None = None
     """A memoized replacement for the stateless item checks, used when replaying stored blocks."""
-    executor: ExecutorIdentity | None = None
-    """Set if this full node is an executor of an external rollup (A9)."""
+    rollup_node: RollupNodeIdentity | None = None
+    """Set if this full node executes an external rollup (A9)."""
     snapshot_limits: SnapshotLimits = field(default_factory=SnapshotLimits)
     trust: TrustedEpoch | None = field(default=None, kw_only=True)
     """An epoch change that the operator vouches for (E13)."""
@@ -74,9 +74,9 @@ class ReplicaConfig:
     @property
     def own_external_rollups(self) -> frozenset[RollupId]:
         """The external rollups that this node executes."""
-        if self.executor is None:
+        if self.rollup_node is None:
             return frozenset()
-        return frozenset({self.executor.rollup})
+        return frozenset({self.rollup_node.rollup})
 
     def find_member(self, committee: Committee) -> tuple[ValidatorIndex, PrivateKeys] | tuple[None, None]:
         """Return this node's index in `committee` and the keys that belong to it, if it is a member."""

@@ -138,9 +138,9 @@ class SigningGuard:
 
     @property
     def role(self) -> str:
-        """The node's role: "validator", "observer", "executor" or "full"."""
+        """The node's role in consensus: "validator", "observer" or "full"."""
         if self._index is None:
-            return "full" if self._config.executor is None else "executor"
+            return "full"
         if self.observer_reason is None and self.alarm is None:
             return "validator"
         return "observer"

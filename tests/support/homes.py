@@ -15,6 +15,7 @@ from sequencer.node.genesis.files import get_public_addresses, write_homes
 from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import VALIDATOR_HOSTS, Home, NodeKeys, change_setting, read_home, write_home
+from sequencer.node.home.identity import find_rollup_node_identity
 from sequencer.node.node import NodeAddresses, run_node
 from sequencer.node.stop_record import unwrap_exception_group
 from sequencer.protocol.errors import InvariantViolation, StoreError
@@ -201,3 +202,11 @@ async def _raise_crash(node: VirtualNode) -> None:
     await node.wait()
     if node.addresses is not None and node.failure is not None and not isinstance(node.failure, StoreError):
         raise node.failure
+
+
+def find_seat_of_home(home: Home) -> tuple[int, int] | None:
+    """Return the rollup and the position of the seat that a home has in its genesis, if any."""
+    identity = find_rollup_node_identity(home)
+    if identity is None or (seat := identity.find_seat(home.genesis)) is None:
+        return None
+    return identity.rollup, seat.position

@@ -78,7 +78,7 @@ class StatusResponse(Struct, frozen=True):
     """It equals the network id until the first upgrade."""
     network: str
     role: Annotated[str, documented_as(Literal["validator", "observer", "executor", "full"])]
-    """`validator`, `observer` (has a validator key but does not sign), `executor` or `full`."""
+    """`validator`, `observer` (has a validator key but does not sign), `executor` (has a seat) or `full`."""
     problems: dict[str, str]
     """The reasons why `/health` fails, as descriptions by code. Empty on a healthy node."""
     warnings: dict[str, str]
@@ -111,7 +111,7 @@ class StatusResponse(Struct, frozen=True):
     faulty_snapshot_peers: dict[str, str]
     """Maps each validator that has served an invalid snapshot to the reason."""
     executes: str | None
-    """The external rollup that an executor attests."""
+    """The external rollup that the node executes, with or without a seat."""
     rollups: tuple[RollupStatus, ...]
     state: dict[str, StateUsage]
     """The usage of `system` and of each embedded rollup."""
@@ -124,3 +124,5 @@ class StatusResponse(Struct, frozen=True):
     """How often `evm_revert` or a reset has discarded EVM blocks, which only a development network allows (A44)."""
     upgrade: UpgradeStatus | None = None
     """None unless an upgrade is scheduled."""
+    seat: int | None = None
+    """The index of the seat for which an executor signs."""

@@ -17,6 +17,7 @@ from typer import Option
 from sequencer.api.keys import read_passphrase
 from sequencer.api.l1_urls import make_absolute
 from sequencer.cli.commands.exports import ExportFile, ExportTrust, Predecessor, read_export
+from sequencer.cli.commands.joining import RunningNetwork, fetch_network, read_network
 from sequencer.cli.commands.members import (
     FULL_NODE_RPC_PORT,
     MEMBERS_FILE,
@@ -47,7 +48,6 @@ from sequencer.cli.common import (
     RetainBytes,
     Rollups,
     StateFiles,
-    read_file,
     reject_options,
 )
 from sequencer.cli.help import GENESIS_SECTION, L1_SECTION
@@ -66,7 +66,6 @@ if TYPE_CHECKING:
 
 PORTS_PER_VALIDATOR = 4
 """Consecutive ports for votes, bulk data, public peers and RPC."""
-MAX_PEERS_FILE_BYTES = 1 << 20
 JOINING_SECTION = "Joining an existing network"
 MEMBERS_SECTION = "Assembling a genesis without sharing secrets"
 
@@ -206,6 +205,16 @@ def init(
     genesis: Annotated[
         Path | None, Option(metavar="FILE", rich_help_panel=JOINING_SECTION, help="Genesis of the existing network.")
     ] = None,
+    sources: Annotated[
+        list[str] | None,
+        Option(
+            "--from",
+            metavar="URL",
+            rich_help_panel=JOINING_SECTION,
+            help="With --full-node: ask this running node for the validators' addresses, a registered rollup and, "
+            "without --genesis, the genesis. If it executes the same rollup, it also supplies its state. Repeatable.",
+        ),
+    ] = None,
     peers: Annotated[
         str | None,
         Option(
@@ -243,8 +252,9 @@ def init(
         str | None,
         Option(
             metavar="ROLLUP",
-            rich_help_panel=MEMBERS_SECTION,
-            help="With --keys: make an executor instead. With --full-node: watch this secured rollup.",
+            rich_help_panel=JOINING_SECTION,
+            help="With --full-node: also execute, check and serve this external rollup. With --keys: make one of "
+            "its executors in the genesis.",
         ),
     ] = None,
     member: Annotated[
@@ -293,7 +303,7 @@ def init(
     if l1 is None:
         reject_options("requires --l1", freeze_delay=freeze_delay, recovery_address=recovery_address)
     modes = {"validators": validators, "member": member, "keys": keys, "candidate": candidate}
-    mode = _choose_mode(modes | {"full-node": full_node or None}, genesis)
+    mode = _choose_mode(modes | {"full-node": full_node or None}, genesis, has_sources=bool(sources))
     new_state = {"rollups": rollups, "alloc": alloc, "genesis_state": genesis_state}
     deployment = {"freeze_delay": freeze_delay, "recovery_address": recovery_address}
     continuing = {"export": export, "predecessor": predecessor, "trust": trust}
@@ -335,20 +345,25 @@ def init(
         result = _init_keys(home, keys, stake_account, executes, passphrase)
     elif genesis is not None and mode == "genesis":
         result = join_genesis(home, genesis, overrides, l1, verify_export, any(continuing.values()))
-    elif genesis is not None:
+    elif mode in ("full-node", "candidate"):
         name, address = (name or "full0", None) if candidate is None else _parse_member(candidate, "--candidate")
-        exported = verify_export() if any(continuing.values()) else None
+        if sources:
+            network_to_join = fetch_network(sources, genesis_file=genesis, trust=trust, peers=peers, rollup=executes)
+            has_export = export is not None or predecessor is not None
+            overrides["sync.trust"] = trust
+        else:
+            assert genesis is not None
+            network_to_join = read_network(genesis, peers=peers, rollup=executes)
+            has_export = any(continuing.values())
         result = _init_node(
             home=home,
             name=name,
             address=address,
-            genesis_file=genesis,
-            peers=peers,
+            network=network_to_join,
             rpc=rpc,
             overrides=overrides,
             passphrase=passphrase,
-            watched=executes,
-            export=exported,
+            export=verify_export() if has_export else None,
         )
     else:
         staking = _parse_staking_options(allow_validator, open_staking, stake)
@@ -384,7 +399,7 @@ def init(
                 return
         network, members = _generate(plan, validators, executors) if validators else _assemble(plan, member or ())
         result = _write_network(home, network, members, overrides, passphrase, deploy)
-    if genesis is not None and export is not None:
+    if export is not None:
         from sequencer.node.home.home import read_config
         from sequencer.node.home.upgrades import keep_export
 
@@ -392,15 +407,19 @@ def init(
     print_result(result, as_json)
 
 
-def _choose_mode(modes: Mapping[str, object], genesis: Path | None) -> str:
+def _choose_mode(modes: Mapping[str, object], genesis: Path | None, *, has_sources: bool) -> str:
     """Return the name of the option that says what to create. `--genesis` alone completes a member's home."""
     chosen = [option for option, value in modes.items() if value is not None] or ["genesis"]
     if len(chosen) > 1:
         raise CommandError(f"--{chosen[0]} cannot be used with --{chosen[1]}")
     if chosen == ["genesis"] and genesis is None:
         raise CommandError("pass --validators to create a network, or --full-node or --candidate to join one")
-    if chosen[0] in ("full-node", "candidate") and genesis is None:
-        raise CommandError(f"--{chosen[0]} requires --genesis FILE")
+    if has_sources and chosen != ["full-node"]:
+        raise CommandError("--from requires --full-node")
+    if chosen == ["full-node"] and genesis is None and not has_sources:
+        raise CommandError("--full-node requires --genesis FILE or --from URL")
+    if chosen == ["candidate"] and genesis is None:
+        raise CommandError("--candidate requires --genesis FILE")
     if chosen[0] in ("validators", "member", "keys"):
         reject_options("requires --full-node or --candidate", genesis=genesis)
     return chosen[0]
@@ -519,27 +538,26 @@ def _init_node(
     home: Path,
     name: str,
     address: HostPort | None,
-    genesis_file: Path,
-    peers: str | None,
+    network: RunningNetwork,
     rpc: str | None,
     overrides: Mapping[str, object],
     passphrase: bytes | None,
-    watched: str | None,
     export: VerifiedExport | None,
 ) -> dict[str, object]:
-    """Create the home of a full node, which may watch a secured rollup, or of a candidate if it has an `address`."""
+    """Create the home of a full node, which may execute an external rollup, or of a candidate with an `address`."""
     import secrets
 
-    from sequencer.api.genesis_file import read_genesis
     from sequencer.execution.continuation.genesis import verify_continuation
     from sequencer.node.genesis.files import choose_listen_address
     from sequencer.node.genesis.network import make_full_node_keys, make_validator_keys
     from sequencer.node.home.config import NodeConfig
     from sequencer.node.home.config_file import override
     from sequencer.node.home.home import compute_peer_ids, write_home
+    from sequencer.node.home.rollup_keys import RollupKeys
     from sequencer.protocol.crypto.signatures import Ed25519Signer
 
-    genesis = read_genesis(genesis_file)
+    genesis = network.genesis
+    rollup = network.rollup
     validators = [validator.name for validator in genesis.validators]
     if address is None and name in validators:
         raise CommandError(f"--name {name}: a validator already has this name")
@@ -547,7 +565,7 @@ def _init_node(
     listen = _parse_address("--rpc", rpc or f"127.0.0.1:{rpc_port}", is_dialed=False)
     # A genesis validator that returns with a new home does not dial its old one.
     old_hosts = tuple(founder.open for founder in genesis.validators if founder.name == name)
-    follows = tuple(peer for peer in select_peers(peers, genesis_file, genesis) if not peer.endswith(old_hosts))
+    follows = tuple(peer for peer in network.peers if not peer.endswith(old_hosts))
     settings = {"rpc.listen": listen, "p2p.peers": follows, **overrides}
     if address is not None:
         settings |= {"p2p.listen": choose_listen_address(address), "p2p.advertise": address}
@@ -555,58 +573,36 @@ def _init_node(
         keys = make_full_node_keys(None, name)
     else:
         keys = make_validator_keys(secrets.token_bytes(32), name)
-    account = {}
-    if watched is not None:
-        if not genesis.get_rollup_by_name(watched).is_secured:
-            raise CommandError(f"--executes {watched}: only a secured rollup can be executed without a seat")
-        keys = replace(keys, executor=(seed := secrets.token_bytes(32)))
-        settings["executor.rollup"] = watched
-        account = {"account": "0x" + Ed25519Signer(seed).public_key.hex()}
+    accounts = {}
+    if rollup is not None:
+        rollup_keys = RollupKeys.generate()
+        keys = replace(keys, rollup=rollup_keys)
+        settings["executor.rollup"] = rollup.name
+        settings["executor.peers"] = network.rollup_urls
+        settings["executor.pays_for_bundles"] = genesis.is_development
+        if rollup.is_ethereum:
+            accounts["gateway"] = "0x" + Ed25519Signer(rollup_keys.gateway).public_key.hex()
+        if rollup.is_optimistic:
+            accounts["watcher"] = "0x" + Ed25519Signer(rollup_keys.watcher).public_key.hex()
     if export is not None:
-        reject_options("cannot be used with --export, which lacks that rollup's state", executes=watched)
+        if rollup is not None and any(part.entry.namespace == rollup.id for part in export.snapshot.namespaces):
+            raise CommandError("--executes cannot be used with --export, which lacks that rollup's state")
         verify_continuation(genesis, export)
-    elif genesis.predecessor is not None and overrides["storage.archive"]:
+    elif genesis.predecessor is not None and overrides["storage.archive"] and rollup is None:
         raise CommandError(
             "--archive: this network has been upgraded; pass the --export and --predecessor of that time"
         )
     config = override(NodeConfig(name), settings)
-    write_home(home, config, keys, genesis, passphrase=passphrase, snapshot=export.snapshot if export else None)
+    snapshot = None if export is None else export.snapshot
+    write_home(home, config, keys, genesis, passphrase=passphrase, snapshot=snapshot, registered=network.registered)
     return {
         "network_id": "0x" + genesis.network_id.hex(),
         "home": str(home),
         "peer_id": compute_peer_ids(keys)["open"],
         "follows": list(follows),
         "rpc": str(listen),
-        **account,
+        **accounts,
     }
-
-
-def select_peers(requested: str | None, genesis_file: Path, genesis: Genesis) -> tuple[str, ...]:
-    """Return the multiaddresses in `--peers`, or else those in the list that `init` wrote beside the genesis."""
-    from p2p.addresses import HostPort, format_peer_address, parse_peer_address
-    from sequencer.node.genesis.files import PEERS_FILE
-
-    path = genesis_file.with_name(PEERS_FILE)
-    if requested is not None:
-        entries = requested.split(",")
-    elif path.is_file():
-        entries = read_file(path, MAX_PEERS_FILE_BYTES).decode(errors="replace").split()
-    else:
-        raise CommandError(f"--peers: no address is known; pass /dns/HOST/tcp/PORT/p2p/PEER_ID or provide {path}")
-    founders = {founder.name: founder.open for founder in genesis.validators}
-    peers = []
-    for entry in entries:
-        name, _, address = entry.partition("=")
-        try:
-            # The networks of release 0.3 have published their lists as NAME=HOST:PORT.
-            peer = (
-                format_peer_address(founders[name], HostPort.parse(address)) if name in founders and address else entry
-            )
-            parse_peer_address(peer)
-        except ValueError as error:
-            raise CommandError(f"{path if requested is None else '--peers'}: {error}") from None
-        peers.append(peer)
-    return tuple(peers)
 
 
 def _parse_address(source: str, text: str, port_count: int = 1, *, is_dialed: bool = True) -> HostPort:

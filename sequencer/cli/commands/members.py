@@ -40,13 +40,14 @@ def create_member(
     from sequencer.node.home.config_file import CONFIG_FILE
     from sequencer.node.home.home import MEMBER_FILE, NodeKeys, write_keys
     from sequencer.node.home.member import describe_executor, describe_validator, write_members
+    from sequencer.node.home.rollup_keys import RollupKeys
 
     member: Member
     if rollup is None and (home / CONFIG_FILE).exists():
         assert account is not None
         member = describe_validator(name, address, _add_recovery_keys(home, name, passphrase), account)
     elif rollup is not None:
-        keys = NodeKeys((), None, None, secrets.token_bytes(32), secrets.token_bytes(32))
+        keys = NodeKeys((), None, None, secrets.token_bytes(32), RollupKeys.from_executor_key(secrets.token_bytes(32)))
         member = describe_executor(name, address, keys, rollup, account)
         write_keys(home, keys, passphrase)
     else:

@@ -339,7 +339,7 @@ def _recover(node: Home, genesis_file: Path, export: Path | None, force: bool) -
 def _make_recovery_settings(node: Home, genesis: Genesis, genesis_file: Path) -> bytes:
     """Return the node's `config.toml` with the new validators as its peers. Those that stay keep their addresses."""
     from p2p.addresses import parse_peer_address
-    from sequencer.cli.commands.init import select_peers
+    from sequencer.cli.commands.joining import select_peers
     from sequencer.node.genesis.files import PEERS_FILE
     from sequencer.node.home.home import replace_peers
 

@@ -44,7 +44,7 @@ def get_client_directory(home: Path) -> Path:
 def check_client(home: Home) -> Rollup | None:
     """Return the node's rollup if a client runs it. Raise `LocalError` if the settings do not suit that rollup."""
     settings = home.config.executor
-    rollup = home.genesis.get_rollup_by_name(settings.rollup) if home.keys.executor else None
+    rollup = home.rollup
     _check_settings(settings, rollup)
     if rollup is None or not rollup.has_client:
         return None

@@ -1,4 +1,4 @@
-"""Send a rollup's state from one of its executors to another through `seq_getRollupState` (A49)."""
+"""Send a rollup's state from one of its nodes to another through `seq_getRollupState` (A49)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from sequencer.node.store.states import StateStore
 from sequencer.protocol.chain.rollup_state import MAX_ROLLUP_STATE_BYTES, StateOffer, StateRequirement
 from sequencer.protocol.chain.snapshot import MAX_STATE_NODES_BYTES
 from sequencer.protocol.codec import decode, encode
-from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.crypto.signatures import Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError, PeerError
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, EvmBlock, IncludedTransaction
 from sequencer.protocol.ethereum.hashing import keccak
@@ -31,7 +31,6 @@ from sequencer.protocol.host.events import RollupStateFetched
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import EMPTY, StateTree, encode_node
 from sequencer.protocol.state.witness import InvalidWitnessError, parse_node
-from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.sync.tree_download import MissingNodes
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint
@@ -48,20 +47,25 @@ _LAST_REMEDY = "only a node that has those blocks can help, such as an archive n
 
 
 class StateServer:
-    """Offers the rollup's state from this executor's memory or snapshots. Its methods block."""
+    """Offers the rollup's state from this node's memory or snapshots. Its methods block."""
 
-    def __init__(self, genesis_hash: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
+    def __init__(self, genesis_hash: Digest, rollup: RollupId, store: NodeStore) -> None:
         self._genesis_hash = genesis_hash
-        self._identity = identity
+        self._rollup = rollup
         self._store = store
         self._load = lru_cache(RETAINED_SNAPSHOTS)(store.load_external_state)
-        self._latest: tuple[StateOffer, StateTree] | None = None
+        self._latest: tuple[Height, StateTree] | None = None
         """The last state that was offered. Its download may take longer than the engine or the store retains it."""
 
     def get(
-        self, height: Height, retained: StateTree | None, heads: Sequence[EvmBlock], paths: Sequence[bytes]
+        self,
+        height: Height,
+        retained: StateTree | None,
+        heads: Sequence[EvmBlock],
+        paths: Sequence[bytes],
+        signer: Signer,
     ) -> RollupStateResponse | None:
-        """Answer another executor's request for the rollup's state at or near a height, or return None without one.
+        """Answer another node's request for the rollup's state at or near a height, or return None without one.
 
         The response identifies the state on offer, and has its encoded tree nodes at `paths`. These end before the
         first path that has no node or whose node does not fit.
@@ -71,7 +75,8 @@ class StateServer:
         if (found := self._find(height, retained)) is None:
             return None
         self._latest = found
-        offer, state = found
+        offered_height, state = found
+        offer = StateOffer.sign(self._genesis_hash, self._rollup, offered_height, state.root, signer)
         preimages = []
         size = 0
         for node in map(state.get_node, paths):
@@ -88,36 +93,31 @@ class StateServer:
     def _find_head(self, height: Height, state: StateTree, heads: Sequence[EvmBlock]) -> EvmBlock | None:
         digest = keccak(read_bytes(state, HEAD_KEY))
         head = next((head for head in heads if head.hash == digest), None)
-        head = head or self._store.reader.find_evm_block(self._identity.rollup, digest)
+        head = head or self._store.reader.find_evm_block(self._rollup, digest)
         if head is None and (saved := self._load_near(height)) is not None:
             head = saved[1].head
         return head if head is not None and head.hash == digest else None
 
-    def _find(self, height: Height, retained: StateTree | None) -> tuple[StateOffer, StateTree] | None:
+    def _find(self, height: Height, retained: StateTree | None) -> tuple[Height, StateTree] | None:
         """Return the state at a height if the engine has `retained` it, or else that of a snapshot near the height.
 
         Nodes with other storage settings take their snapshots at other heights. A frozen rollup has no state.
         """
-        if (latest := self._latest) is not None and latest[0].height == height:
+        if (latest := self._latest) is not None and latest[0] == height:
             return latest
         if retained is not None:
-            return self._offer(height, retained)
+            return height, retained
         saved = self._load_near(height)
         if saved is None or saved[1].state is None:
             return None
-        return self._offer(saved[0], saved[1].state)
+        return saved[0], saved[1].state
 
     def _load_near(self, height: Height) -> tuple[Height, ExternalSnapshot] | None:
         if not (heights := self._store.snapshot_heights):
             return None
         return self._load(
-            max((candidate for candidate in heights if candidate <= height), default=heights[0]), self._identity.rollup
+            max((candidate for candidate in heights if candidate <= height), default=heights[0]), self._rollup
         )
-
-    def _offer(self, height: Height, state: StateTree) -> tuple[StateOffer, StateTree]:
-        rollup = self._identity.rollup
-        signer = self._identity.signer
-        return StateOffer.sign(self._genesis_hash, rollup, height, state.root, signer), state
 
 
 @dataclass(slots=True)
@@ -133,7 +133,7 @@ class _Responses:
 
 
 class StateFetcher:
-    """Downloads the rollup's state from the executors in `executor.peers`."""
+    """Downloads the rollup's state from the nodes in `executor.peers`."""
 
     def __init__(
         self, config: ExecutorSettings, storage: StateStore, get_height: Callable[[], Height], log: FilteringBoundLogger
@@ -150,7 +150,7 @@ class StateFetcher:
         if not config.peers:
             return self._fail(
                 requirement,
-                "if another executor has executed them, list its RPC URL in executor.peers in config.toml; "
+                "if another node of the rollup has executed them, list its RPC URL in executor.peers in config.toml; "
                 f"otherwise {_LAST_REMEDY}",
             )
         responses = _Responses()
@@ -161,18 +161,18 @@ class StateFetcher:
                 if (state := await self._try(endpoints, requirement, responses)) is not None:
                     return state
         if responses.newest_height < requirement.first_height:
-            remedy = f"no executor in executor.peers offers a state that recent, and without one {_LAST_REMEDY}"
+            remedy = f"no node in executor.peers offers a state that recent, and without one {_LAST_REMEDY}"
         else:
             remedy = (
-                f"executor.peers must list {requirement.executors.threshold} working executors, "
-                "or one with executor.trust_peers = true"
+                f"executor.peers must list {requirement.executors.threshold} working executors whose keys had their "
+                f"seats at height {requirement.height}, or any node of the rollup with executor.trust_peers = true"
             )
         details = "; ".join(f"{url}: {problem}" for url, problem in responses.problems.items())
         return self._fail(requirement, f"{remedy} ({details})")
 
     def _fail(self, requirement: StateRequirement, remedy: str) -> RollupStateFetched:
         return RollupStateFetched(
-            f"cannot sync: this executor's rollup needs the blocks {self._get_height() + 1} to "
+            f"cannot sync: this node's rollup needs the blocks {self._get_height() + 1} to "
             f"{requirement.first_height}, and peers have pruned at least the first; {remedy}"
         )
 

@@ -16,6 +16,7 @@ from sequencer.node.genesis.rollups import RollupConfig
 from sequencer.node.home.config import ANY_LOOPBACK_PORT
 from sequencer.node.home.home import NodeKeys
 from sequencer.node.home.member import ExecutorMember, Member, describe_executor
+from sequencer.node.home.rollup_keys import RollupKeys
 from sequencer.protocol.chain.genesis import GenesisExecutor
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.primitives import NAME_PATTERN
@@ -61,7 +62,13 @@ def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str]
     return tuple(
         ExecutorSpec(
             config,
-            NodeKeys((), None, None, derive(f"{config.name} open"), derive(f"{config.name} executor")),
+            NodeKeys(
+                key_sets=(),
+                votes=None,
+                data=None,
+                open=derive(f"{config.name} open"),
+                rollup=RollupKeys.from_executor_key(derive(f"{config.name} executor")),
+            ),
             *make_stake_accounts([config.name], derive),
         )
         for config in sorted(configs, key=lambda config: config.name)

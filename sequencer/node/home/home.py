@@ -3,7 +3,7 @@
     config.toml           `NodeConfig`, read at startup
     genesis.bin           the canonical encoding of the genesis
     member.json           the public keys of a node whose operator generated them before the genesis
-    seat.bin              the `SeatFile` of an executor whose key is not in the genesis
+    rollup.bin            the `RollupFile` of a node whose rollup is not in the genesis
     genesis_hash          that of the genesis to which the data belongs, which exposes a replaced file
     keys/consensus.pem    signs proposals, votes and batches (validators only)
     keys/l1.pem           signs checkpoints for the L1 contract (validators only)
@@ -12,7 +12,9 @@
     keys/p2p-votes.pem    identifies the libp2p host for votes (validators only)
     keys/p2p-data.pem     identifies the libp2p host for batches (validators only)
     keys/p2p-open.pem     identifies the public libp2p host
-    keys/executor.pem     signs attestations (executors only)
+    keys/gateway.pem      pays for users' Ethereum transactions (rollup nodes only)
+    keys/watcher.pem      pays for challenges on an optimistic rollup (rollup nodes only)
+    keys/executor*.pem    sign attestations while they have a seat; `sequencer rollup set-executor` adds one
     address_book.json     the signed addresses that the node has learned
     accounts.json         development accounts, whose keys are public (devnets only)
 
@@ -21,7 +23,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import os
 import stat
@@ -36,7 +37,7 @@ from msgspec import Meta
 from p2p.addresses import HostPort, compute_peer_id, format_peer_address
 from p2p.errors import ConfigurationError
 from sequencer.api.genesis_file import read_genesis
-from sequencer.api.keys import read_key, write_key
+from sequencer.api.keys import is_key_encrypted, read_key, write_key
 from sequencer.api.results.state import DevAccount
 from sequencer.execution.engine.snapshot import EngineSnapshot
 from sequencer.node.home.config import NodeConfig, Role
@@ -49,12 +50,13 @@ from sequencer.node.home.config_file import (
     render_config,
 )
 from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set
+from sequencer.node.home.rollup_keys import RollupKeys, has_rollup_keys, read_rollup_keys, write_rollup_keys
 from sequencer.node.home.upgrades import CONTINUATION_FILE, UPGRADE_DIRECTORY, has_export, is_switching
 from sequencer.node.store.continuation import continue_store
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import StoreOptions, initialize_store
 from sequencer.protocol.chain.directory import Listing, amend_genesis, list_entries
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.kinds import MAX_EXECUTORS
 from sequencer.protocol.codec import WireStruct, decode_earlier, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
@@ -64,16 +66,16 @@ from sequencer.protocol.primitives import RollupId
 GENESIS_HASH_FILE = "genesis_hash"
 GENESIS_FILE = "genesis.bin"
 MEMBER_FILE = "member.json"
-SEAT_FILE = "seat.bin"
+ROLLUP_FILE = "rollup.bin"
+_SEAT_FILE = "seat.bin"
 ACCOUNTS_FILE = "accounts.json"
 KEY_DIRECTORY = "keys"
 KEY_FILES = {
     "votes": "p2p-votes.pem",
     "data": "p2p-data.pem",
     "open": "p2p-open.pem",
-    "executor": "executor.pem",
 }
-"""The file name for each seed in `NodeKeys`."""
+"""The file name for the seed of each libp2p host in `NodeKeys`."""
 VALIDATOR_HOSTS = ("votes", "data", "open")
 """A validator's libp2p hosts, in the order of their consecutive ports."""
 MAX_FILE_BYTES = 32 << 20
@@ -101,7 +103,8 @@ class NodeKeys:
     votes: bytes | None
     data: bytes | None
     open: bytes
-    executor: bytes | None = None
+    rollup: RollupKeys | None = None
+    """Set if the node executes an external rollup."""
 
     @property
     def is_validator(self) -> bool:
@@ -109,19 +112,23 @@ class NodeKeys:
         return bool(self.key_sets)
 
 
-class SeatFile(WireStruct, frozen=True):
-    """The seat of an executor that joins a running network. It lets the node start before its rollup has (A52)."""
+class RollupFile(WireStruct, frozen=True):
+    """A rollup as it has registered. Its node needs this to choose a VM before it has executed any block (A52)."""
+
+    rollup: RollupId
+    listing: Listing
+
+    def add_rollup(self, genesis: Genesis) -> Genesis:
+        """Return a genesis that lists this rollup, although without the keys that were set later."""
+        return amend_genesis(genesis, (*list_entries(genesis.original), self.listing.to_entry(self.rollup)))
+
+
+class _SeatFile(WireStruct, frozen=True):
+    """What a home of release 0.5 has in place of a `RollupFile`."""
 
     rollup: RollupId
     index: Annotated[int, Meta(ge=0, lt=MAX_EXECUTORS)]
     listing: Listing | None
-    """The description with which the rollup was registered, or None for a rollup of the genesis."""
-
-    def add_rollup(self, genesis: Genesis) -> Genesis:
-        """Return a genesis that lists the seat's rollup, although without the keys that were set later."""
-        if self.listing is None:
-            return genesis
-        return amend_genesis(genesis, (*list_entries(genesis.original), self.listing.to_entry(self.rollup)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,11 +139,22 @@ class Home:
     config: NodeConfig
     keys: NodeKeys
     genesis: Genesis
-    """The network's genesis. In the home of an executor, it also lists that executor's rollup."""
+    """The network's genesis. In the home of a rollup node, it also lists that node's rollup."""
     accounts: tuple[DevAccount, ...] | None
     """Development accounts, or None outside a devnet."""
     passphrase: bytes | None = field(default=None, repr=False)
-    """Decrypts the key sets that are added while the node runs."""
+    """Decrypts the keys that are added while the node runs."""
+
+    def choose_passphrase_for_new_keys(self) -> bytes | None:
+        """Return the passphrase if the node needs it anyway. A command may have it only for an account's key."""
+        return self.passphrase if is_key_encrypted(get_key_path(self.path, "open")) else None
+
+    @property
+    def rollup(self) -> Rollup | None:
+        """The external rollup that the node executes, or None unless it is a rollup node."""
+        if self.keys.rollup is None:
+            return None
+        return self.genesis.get_rollup_by_name(self.config.executor.rollup)
 
 
 def write_home(
@@ -148,20 +166,20 @@ def write_home(
     *,
     passphrase: bytes | None = None,
     snapshot: EngineSnapshot | None = None,
-    seat: SeatFile | None = None,
+    registered: RollupFile | None = None,
 ) -> None:
     """Create a home with its keys, genesis and settings. Nothing is written if the settings are invalid."""
     role: Role = "full node"
     if keys.is_validator:
         role = "validator"
-    elif keys.executor:
-        role = "executor"
-    if seat is not None:
-        genesis = seat.add_rollup(genesis)
+    elif keys.rollup is not None:
+        role = "rollup node"
+    if registered is not None:
+        genesis = registered.add_rollup(genesis)
     _render_checked(config, role, genesis, is_devnet=accounts is not None)
     write_keys(path, keys, passphrase)
-    if seat is not None:
-        Disk().replace(path / SEAT_FILE, encode(seat))
+    if registered is not None:
+        Disk().replace(path / ROLLUP_FILE, encode(registered))
     complete_home(path, config, genesis, accounts, snapshot)
 
 
@@ -182,6 +200,8 @@ def write_keys(path: Path, keys: NodeKeys, passphrase: bytes | None) -> None:
     for number, key_set in enumerate(keys.key_sets):
         write = add_key_set if number else write_key_set
         write(path / KEY_DIRECTORY, key_set, passphrase)
+    if keys.rollup is not None:
+        write_rollup_keys(path / KEY_DIRECTORY, keys.rollup, passphrase)
     Disk().sync_directory(path / KEY_DIRECTORY)
 
 
@@ -221,15 +241,18 @@ def _render_checked(config: NodeConfig, role: Role, genesis: Genesis, *, is_devn
     return text
 
 
-def read_seat_file(home: Path) -> SeatFile | None:
-    """Return the seat of an executor whose key is not in the genesis, or raise `HomeError` if the file is damaged."""
-    if not (home / SEAT_FILE).exists():
-        return None
+def _read_rollup_file(home: Path) -> RollupFile | None:
+    """Return the node's rollup if that is not in the genesis, or raise `HomeError` if its file is damaged."""
     try:
-        return decode_earlier(_read(home / SEAT_FILE), SeatFile, "seat")
+        if (path := home / ROLLUP_FILE).exists():
+            return decode_earlier(_read(path), RollupFile, "rollup")
+        if (path := home / _SEAT_FILE).exists():
+            seat = decode_earlier(_read(path), _SeatFile, "seat")
+            return None if seat.listing is None else RollupFile(seat.rollup, seat.listing)
     except DecodeError as error:
-        remedy = "create a new home with `sequencer rollup set-executor`"
-        raise HomeError(home / SEAT_FILE, f"{error}; {remedy}", "bad_seat") from None
+        remedy = f"copy {ROLLUP_FILE} from another home of this rollup, which `sequencer init --full-node` creates"
+        raise HomeError(path, f"{error}; {remedy}", "bad_rollup") from None
+    return None
 
 
 def write_config(home: Path, config: NodeConfig) -> None:
@@ -281,8 +304,8 @@ def get_role(home: Path) -> Role:
         raise HomeError(home / KEY_DIRECTORY, "the directory is missing; restore the node's keys", "no_keys")
     if list_key_sets(home / KEY_DIRECTORY) or get_key_path(home, "votes").exists():
         return "validator"
-    if get_key_path(home, "executor").exists():
-        return "executor"
+    if has_rollup_keys(home / KEY_DIRECTORY):
+        return "rollup node"
     return "full node"
 
 
@@ -303,12 +326,6 @@ def _check_path_length(home: Path) -> None:
 def get_key_path(home: Path, role: str) -> Path:
     """Return the path of the key file for a field of `NodeKeys`."""
     return home / KEY_DIRECTORY / KEY_FILES[role]
-
-
-def make_gateway_signer(keys: NodeKeys) -> Ed25519Signer:
-    """Derive the key with which an executor pays for its users' Ethereum transactions (A39)."""
-    assert keys.executor is not None
-    return Ed25519Signer(hashlib.sha256(b"sequencer gateway\0" + keys.executor).digest())
 
 
 def compute_peer_ids(keys: NodeKeys) -> dict[str, str]:
@@ -422,8 +439,8 @@ def _convert_config(home: Path, text: bytes, genesis: Genesis) -> bytes:
 
 
 def _check_config(home: Path, text: bytes, genesis: Genesis) -> tuple[NodeConfig, Genesis]:
-    if (seat := read_seat_file(home)) is not None:
-        genesis = seat.add_rollup(genesis)
+    if (registered := _read_rollup_file(home)) is not None:
+        genesis = registered.add_rollup(genesis)
     return _parse_config(text, get_role(home), genesis, is_devnet=(home / ACCOUNTS_FILE).exists()), genesis
 
 
@@ -432,7 +449,7 @@ def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool)
     _check_names(config, role, [validator.name for validator in genesis.validators])
     _check_addresses(config, len(VALIDATOR_HOSTS) if role == "validator" else 1)
     external = [rollup.name for rollup in genesis.rollups if rollup.is_external]
-    if role == "executor" and config.executor.rollup not in external:
+    if role == "rollup node" and config.executor.rollup not in external:
         raise ConfigError("executor.rollup", f"expected one of the external rollups: {', '.join(external)}")
     for name, value in asdict(config.devnet).items():
         if value and not is_devnet:
@@ -497,7 +514,8 @@ def _read_keys(home: Path, passphrase: bytes | None) -> NodeKeys:
     required = VALIDATOR_HOSTS if is_validator else ("open",)
     paths = {role: get_key_path(home, role) for role in KEY_FILES}
     seeds = {role: read_key(path, passphrase) for role, path in paths.items() if role in required or path.exists()}
-    return NodeKeys(key_sets, seeds.get("votes"), seeds.get("data"), seeds["open"], seeds.get("executor"))
+    rollup = read_rollup_keys(home / KEY_DIRECTORY, passphrase) if has_rollup_keys(home / KEY_DIRECTORY) else None
+    return NodeKeys(key_sets, seeds.get("votes"), seeds.get("data"), seeds["open"], rollup)
 
 
 def _read_accounts(path: Path) -> tuple[DevAccount, ...] | None:

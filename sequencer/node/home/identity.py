@@ -1,7 +1,6 @@
 """Check the keys in a node's home against the genesis, and derive the configuration of its network hosts.
 
-A validator has a consensus key. An executor has an executor key, with which it attests to one external rollup. A full
-node has neither. `run_node` calls these functions at startup, so a mismatched key is reported before a port is opened.
+`run_node` calls these functions at startup, so a mismatched key is reported before a port is opened.
 """
 
 from __future__ import annotations
@@ -18,12 +17,11 @@ from sequencer.node.home.home import (
     get_advertised_address,
     get_key_path,
     get_p2p_addresses,
-    read_seat_file,
 )
 from sequencer.node.home.peer_directory import PeerDirectory, get_peer_ids
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.crypto.signatures import Ed25519Signer
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 
 
 def check_validator_keys(home: Home) -> None:
@@ -54,29 +52,24 @@ def check_validator_keys(home: Home) -> None:
             raise KeyFileError(path.with_name("l1.pem"), problem, "key_mismatch")
 
 
-def find_executor_identity(home: Home) -> ExecutorIdentity | None:
-    """Return the node's rollup, executor index and signer, or None if it is not an executor (A9).
+def find_rollup_node_identity(home: Home) -> RollupNodeIdentity | None:
+    """Return the node's rollup and its keys for it, or None unless it is a rollup node (A9).
 
     Raises:
-        LocalError: The executor key, the `executor.rollup` setting and the genesis do not agree.
+        KeyFileError: The home also has a validator's keys.
     """
-    seed = home.keys.executor
-    if seed is None:
+    keys = home.keys.rollup
+    if keys is None:
         return None
     if home.keys.is_validator:
-        raise _key_error(home, "executor", "a validator cannot also be an executor; run a separate node")
-    rollup = home.genesis.get_rollup_by_name(home.config.executor.rollup)
-    signer = Ed25519Signer(seed)
-    is_watching = not home.config.devnet.behaviours
-    if (seat := read_seat_file(home.path)) is not None and seat.rollup == rollup.id:
-        return ExecutorIdentity(rollup.id, seat.index, signer, is_watching)
-    for index, executor in enumerate(rollup.executors):
-        if executor.public_key == signer.public_key:
-            return ExecutorIdentity(rollup.id, index, signer, is_watching)
-    if rollup.is_secured:
-        # Any node may execute and watch it. Its votes count only for the seat that has its key (W13).
-        return ExecutorIdentity(rollup.id, 0, signer, is_watching)
-    raise _key_error(home, "executor", f"the key does not match any executor of rollup {rollup.name!r} in the genesis")
+        problem = "a validator cannot also execute an external rollup; move that rollup's keys to a separate node"
+        raise KeyFileError(home.path / KEY_DIRECTORY, problem, "key_mismatch")
+    return RollupNodeIdentity(
+        rollup=home.genesis.get_rollup_by_name(home.config.executor.rollup).id,
+        watcher=Ed25519Signer(keys.watcher),
+        executor_keys=tuple(map(Ed25519Signer, keys.executor_keys)),
+        is_watching=not home.config.devnet.behaviours,
+    )
 
 
 def make_network_config(

@@ -14,7 +14,7 @@ from msgspec import Meta
 
 from p2p.addresses import HostPort, is_peer_id
 from sequencer.api.encoding import Hex, Hex32, StrictStruct, from_json, parse_json, to_json
-from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids, make_gateway_signer
+from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids
 from sequencer.protocol.chain.genesis import GenesisExecutor, GenesisValidator
 from sequencer.protocol.crypto.pvss import is_valid_point
 from sequencer.protocol.crypto.signatures import Ed25519Signer, is_valid_public_key
@@ -110,13 +110,14 @@ def describe_executor(
     name: str, address: HostPort, keys: NodeKeys, rollup: str, stake_account: Address | None = None
 ) -> ExecutorMember:
     """Return the public part of an executor's keys."""
-    assert keys.executor is not None
+    assert keys.rollup is not None
+    (executor_key,) = keys.rollup.executor_keys
     return ExecutorMember(
         name=name,
         address=str(address),
         rollup=rollup,
-        account=make_gateway_signer(keys).public_key,
-        public_key=Ed25519Signer(keys.executor).public_key,
+        account=Ed25519Signer(keys.rollup.gateway).public_key,
+        public_key=Ed25519Signer(executor_key).public_key,
         hosts=(compute_peer_ids(keys)["open"],),
         stake_account=stake_account,
     )

@@ -56,7 +56,7 @@ def rotate_keys(home: Home) -> Home:
     except StoreError as error:
         raise HomeError(home.path, f"the vote log is unusable ({error}); {_NEW_HOME}", "no_vote_log") from None
     keys = KeySet.generate()
-    add_key_set(home.path / KEY_DIRECTORY, keys, home.passphrase)
+    add_key_set(home.path / KEY_DIRECTORY, keys, home.choose_passphrase_for_new_keys())
     return replace(home, keys=replace(home.keys, key_sets=(*home.keys.key_sets, keys)))
 
 

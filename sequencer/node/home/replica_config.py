@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from sequencer.node.home.home import Home
-from sequencer.node.home.identity import find_executor_identity
+from sequencer.node.home.identity import find_rollup_node_identity
 from sequencer.node.limits import get_limit
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.version import PROTOCOL_VERSION, ProtocolVersionError
@@ -27,19 +27,19 @@ def make_replica_config(home: Home, upstreams: Collection[Upstream] = ()) -> Rep
     if trust is not None and trust.epoch < home.genesis.first_epoch:
         trust = None  # The setting dates from before an upgrade, and the genesis is more recent.
     snapshot_bytes = min(SnapshotLimits().max_bytes, home.config.storage.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
-    executor = find_executor_identity(home)
+    identity = find_rollup_node_identity(home)
     return ReplicaConfig(
         home.genesis,
         tuple(keys.to_private_keys() for keys in home.keys.key_sets),
         verify_ed25519,
         home.config.validator.lane,
         home.config.p2p.gossip,
-        executor=executor,
+        rollup_node=identity,
         is_rollback_checked=not home.config.devnet.behaviours,  # Behaviours sign outside the vote log.
         snapshot_limits=SnapshotLimits(max_bytes=snapshot_bytes),
         trust=trust,
         local_retain_heights=home.config.storage.retain_heights,
-        vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,), upstreams),
+        vms=load_node_vms(home.genesis, () if identity is None else (identity.rollup,), upstreams),
         is_archive=home.config.storage.archive,
         max_work_per_slice=get_limit("work_per_slice", MAX_WORK_PER_SLICE),
     )

@@ -23,10 +23,7 @@ def open_store(home: Home, sync_file: SyncFile | None = None, *, read_only: bool
     Raises:
         LocalError: A node is running there, or the store is of another format.
     """
-    if home.keys.executor is None:
-        rollup = None
-    else:
-        rollup = home.genesis.get_rollup_by_name(home.config.executor.rollup).id
+    rollup = None if home.rollup is None else home.rollup.id
     export = HomeExport(get_upgrade_directory(home.path, home.genesis) / EXPORT_FILE, rollup)
     if read_only:
         return ScratchCopy(home.path, is_validator=home.keys.is_validator, genesis=home.genesis, export=export)

@@ -143,7 +143,7 @@ def adopt_export(home: Home, path: Path, *, force: bool) -> None:
     verified = verify_export(export, home.genesis, trust, verify_ed25519, states)
     snapshot = replace(verified.snapshot, external_states=())
     with closing(open_store(home)) as store:
-        if home.keys.executor is not None:
+        if home.rollup is not None:
             snapshot = _add_executor_state(home, store, export.header, snapshot, states)
         _stage(home, EXPORT_FILE, export, snapshot)
 
@@ -160,7 +160,7 @@ def _add_executor_state(
     if top >= exported.height:
         engine = _replay(home, store, exported.height)
         if engine is None or engine.commitment != exported:
-            remedy = "use a later export, or create a new home with `sequencer rollup set-executor`"
+            remedy = "use a later export, or create a new home with `sequencer init --full-node --executes`"
             raise HomeError(
                 home.path, f"the node cannot reproduce the state of height {exported.height}; {remedy}", "pruned"
             )

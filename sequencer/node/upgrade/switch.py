@@ -22,7 +22,6 @@ from sequencer.node.executor.block_store import BLOCKS_FILE, RollupBlockStore
 from sequencer.node.executor.runner import get_client_directory
 from sequencer.node.home.config_file import CONFIG_FILE
 from sequencer.node.home.home import Home, HomeError, write_genesis
-from sequencer.node.home.identity import find_executor_identity
 from sequencer.node.home.storage import make_store_options
 from sequencer.node.home.upgrades import (
     CONTINUATION_FILE,
@@ -162,11 +161,9 @@ def _choose_snapshot(home: Home, export: VerifiedExport) -> EngineSnapshot | Non
     Another node's export lacks an executor's own rollup. The executor then resumes from its earlier state, so that
     state sync has to fetch only the changes (A49).
     """
-    if home.keys.executor is None or export.snapshot.external_states:
+    if home.rollup is None or export.snapshot.external_states:
         return export.snapshot
-    identity = find_executor_identity(home)
-    assert identity is not None
-    if all(namespace.entry.namespace != identity.rollup for namespace in export.snapshot.namespaces):
+    if all(namespace.entry.namespace != home.rollup.id for namespace in export.snapshot.namespaces):
         return export.snapshot  # Its rollup has registered, but has not started yet.
     earlier = home.path / UPGRADE_DIRECTORY / EXECUTOR_EXPORT_FILE
     if not earlier.exists():

@@ -166,7 +166,7 @@ class UpgradeWatcher:
     async def _skip_to(self, successor: Successor, replica: Replica) -> bool:
         """Begin a switch without an export, after which the node needs state sync. Return whether it has begun."""
         home = self._home
-        has_own_state = home.keys.executor is not None and replica.engine.height > 0
+        has_own_state = home.rollup is not None and replica.engine.height > 0
         if has_own_state or home.config.storage.archive or replica.get_alarm() or successor.find_obstacle(home):
             remedy = "stop it, and pass another node's export of that upgrade to `sequencer node upgrade --export`"
             self._stranded_error = f"its peers have pruned the blocks that this node lacks; {remedy}"

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
 from sequencer.protocol.host.peer_messages import (
@@ -102,6 +103,13 @@ class KeysAdded:
     """The operator has provided further keys, which the node uses as soon as its current committee lists them (K2)."""
 
     keys: PrivateKeys
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorKeyAdded:
+    """The operator has given a rollup node a further key, with which it signs as soon as a seat has it (A52)."""
+
+    key: Signer
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,6 +209,7 @@ Event: TypeAlias = (
     | ItemsChecked
     | LoadedForPeer
     | KeysAdded
+    | ExecutorKeyAdded
     | LastEpochChanged
     | StateNodesStored
     | SnapshotInstalled
@@ -238,6 +247,7 @@ def estimate_bulk_bytes(event: Event) -> int:
             | ItemsChecked()
             | LoadedForPeer()
             | KeysAdded()
+            | ExecutorKeyAdded()
             | LastEpochChanged()
             | StateNodesStored()
             | SnapshotInstalled()

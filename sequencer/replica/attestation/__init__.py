@@ -2,12 +2,15 @@
 
 A bundle that touches an external rollup stays undecided until the log contains the executors' certified verdict.
 
+A *rollup node* is a full node that also executes one external rollup and checks its certificates. It is an *executor*
+while one of its keys has a *seat*, which is one place in the rollup's set of executors.
+
 An *attestation* is a statement about a rollup. It is either a *list* of the rollup's *verdicts* (YES or NO) on the
 bundles of one block, or a *report*: the rollup's roots, a heartbeat or an assertion. An executor *votes* by signing
-one, and enough matching votes form a *certificate*. A *seat* is one place in a rollup's set of executors. A verdict
-names its *assumption*, a digest of the earlier outcomes and the inputs on which it relies. The verdict is *final* once
-the log has confirmed that assumption.
+one, and enough matching votes form a *certificate*. A verdict names its *assumption*, a digest of the earlier outcomes
+and the inputs on which it relies. The verdict is *final* once the log has confirmed that assumption.
 
+* `identity` finds a rollup node's seat.
 * `speculation` predicts the verdicts on undecided bundles, and `attester` signs them.
 * `root_schedule` chooses the heights at which the attester also signs the rollup's roots.
 * `execution_session` obtains the results of a rollup that runs in an execution client.

@@ -3,8 +3,8 @@
 A segment is a run of the rollup's steps, and an assertion states their results. It becomes final unless somebody
 challenges it within its window. A challenge reaches the log as an upload, which is split into several bundles.
 
-Any node that executes the rollup watches it, whether or not its key has a seat. It pays for uploads from the fee
-account of its executor key. That is not the account of its gateway, which users could drain.
+Any node that executes the rollup watches it, whether or not its key has a seat. It pays for uploads from an account
+of its own, because users could drain that of its gateway.
 """
 
 from __future__ import annotations
@@ -85,6 +85,12 @@ class Watcher:
         self._divergence: str | None = None
         self._shortfall: str | None = None
         self._obstacle: str | None = None
+        self._has_had_funds = False
+
+    @property
+    def awaits_first_funds(self) -> bool:
+        """Whether nobody has funded this watcher yet, and it has seen nothing that it would have to challenge."""
+        return not self._has_had_funds and self._false_segment is None and self._divergence is None
 
     @property
     def problem(self) -> str | None:
@@ -96,6 +102,8 @@ class Watcher:
         log = engine.get_step_log(self._rollup)
         context = engine.make_security_context(self._rollup)
         self._executed_height = engine.height
+        self._has_had_funds |= engine.get_fee_balance(self._account) > 0
+        self._has_had_funds |= engine.get_sequence(self._account, NONCE_KEY) > 0
         self._follow_fraud(log, context.progress)
         assertion = self._find_assertion(log, context, engine.height)
         fallback = assertion if assertion is not None and may_assert(context, self._account) else None

@@ -26,9 +26,9 @@ class IncompleteSnapshot:
 
         `restored` is the engine of the snapshot, and `own` the executor's.
         """
-        assert config.executor is not None
+        assert config.rollup_node is not None
         self._snapshot = restored.capture_snapshot()
-        self._rollup = config.executor.rollup
+        self._rollup = config.rollup_node.rollup
         (external,) = own.capture_snapshot().external_states
         self._state = external.state
         self._audit = AuditRecord(external.audit.disputes)

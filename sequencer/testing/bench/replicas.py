@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.crypto.signatures import Ed25519Signer, Verifier
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.config import ReplicaConfig
 
 
@@ -16,8 +16,8 @@ def list_replica_configs(spec: NetworkSpec, verifier: Verifier) -> Iterator[Repl
         yield ReplicaConfig(spec.genesis, (keys.key_sets[0].to_private_keys(),), verifier)
     for executor in spec.executors:
         assert executor.config.rollup is not None
-        assert executor.keys.executor is not None
+        assert executor.keys.rollup is not None
         rollup = spec.genesis.get_rollup_by_name(executor.config.rollup)
-        signer = Ed25519Signer(executor.keys.executor)
-        identity = ExecutorIdentity(rollup.id, rollup.executor_set.public_keys.index(signer.public_key), signer)
-        yield ReplicaConfig(spec.genesis, (), verifier, executor=identity)
+        signer = Ed25519Signer(*executor.keys.rollup.executor_keys)
+        identity = RollupNodeIdentity.from_executor_key(rollup.id, signer)
+        yield ReplicaConfig(spec.genesis, (), verifier, rollup_node=identity)

@@ -47,7 +47,9 @@ class ByzantineCore:
         `on_action` receives the name of each behaviour when it first acts.
         """
         config = replica.config
-        signers = [holder.signer for holder in (*config.keys, config.executor) if holder is not None]
+        signers = [keys.signer for keys in config.keys]
+        if config.rollup_node is not None:
+            signers += config.rollup_node.executor_keys
         own_key = signers[0].public_key.hex() if signers else ""
         self.replica = replica
         self.config = config

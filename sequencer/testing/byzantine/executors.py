@@ -23,12 +23,11 @@ from sequencer.protocol.items.attestation import (
     RootAttestation,
     Verdict,
     VerdictList,
-    compute_attestation_signing_bytes,
 )
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.steps import L1_DESTINATION, Applied, Void
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.host import BehaviourHost, Effect, Event
 
@@ -82,10 +81,10 @@ class ExecutorBehaviour(Behaviour):
     """Whether, in the simulator, it offers an empty state to the executors that download theirs (A49)."""
 
     @property
-    def identity(self) -> ExecutorIdentity:
-        """The executor's rollup, index and signer."""
-        assert self.node.config.executor is not None
-        return self.node.config.executor
+    def identity(self) -> RollupNodeIdentity:
+        """The executor's rollup and keys."""
+        assert self.node.config.rollup_node is not None
+        return self.node.config.rollup_node
 
     @property
     def engine(self) -> ExecutionEngine:
@@ -94,12 +93,17 @@ class ExecutorBehaviour(Behaviour):
         return self.node.replica.engine
 
     def attest(self, attestations: Iterable[Attestation]) -> PublishExecutorVotes:
-        """Sign attestations with this executor's key, without validating them. Return the effect that gossips them."""
-        votes = []
-        for attestation in attestations:
-            message = compute_attestation_signing_bytes(self.node.config.genesis.hash, attestation)
-            votes.append(ExecutorVote(attestation, self.identity.index, self.identity.signer.sign(message)))
-        return PublishExecutorVotes(tuple(votes))
+        """Sign attestations with this executor's key, without validating them. Return the effect that gossips them.
+
+        A node that has lost its seat goes on signing with its key of the genesis, if it has one.
+        """
+        assert self.node.replica is not None
+        identity = self.node.replica.config.rollup_node or self.identity
+        genesis = self.node.config.genesis
+        seat = identity.find_seat(self.engine.amended_genesis) or identity.find_seat(genesis)
+        if seat is None:
+            return PublishExecutorVotes(())
+        return PublishExecutorVotes(tuple(seat.sign(genesis.hash, attestation) for attestation in attestations))
 
 
 class RewritingExecutor(ExecutorBehaviour):

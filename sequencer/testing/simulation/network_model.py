@@ -40,10 +40,10 @@ from sequencer.protocol.host import effects, events
 from sequencer.protocol.host.execution_api import ExecutionCall, FetchBlocks
 from sequencer.protocol.host.peer_messages import PeerMessage, SyncRequest, SyncResponse, encode_message
 from sequencer.protocol.host.stored_data import StoreRequest, load_requested
-from sequencer.protocol.items.attestation import ExecutorVote, compute_attestation_signing_bytes
+from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.primitives import Instant
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.attestation.root_schedule import find_due_roots
 from sequencer.replica.attestation.verdict_lists import concerns_other_rollups
 from sequencer.replica.config import ReplicaConfig
@@ -190,7 +190,7 @@ class Node:
         self.index = index
         self.replica = Replica(config)
         self.usage = Usage()
-        self.is_validator = config.executor is None
+        self.is_validator = config.rollup_node is None
         self.unpaid_seconds = 0.0
         """The model's charges for sending and syncing, which lengthen the next job."""
         self._network = network
@@ -220,8 +220,8 @@ class Node:
         self._store.close()
 
     async def _start_geth(self, nursery: trio.Nursery, directory: Path) -> None:
-        assert self.replica.config.executor is not None
-        rollup = self._network.genesis.get_rollup(self.replica.config.executor.rollup)
+        assert self.replica.config.rollup_node is not None
+        rollup = self._network.genesis.get_rollup(self.replica.config.rollup_node.rollup)
         geth_genesis = make_geth_genesis(self._network.genesis, rollup)
         geth = Geth(get_block_gas_limit(rollup))
         first_hash = compute_first_block_hash(geth_genesis)
@@ -395,7 +395,7 @@ class VoteOutbox:
 class IdleExecutors:
     """The executors of rollups without items. They share one engine, cost no time and sign the roots that are due."""
 
-    def __init__(self, network: ModelNetwork, identities: Sequence[ExecutorIdentity]) -> None:
+    def __init__(self, network: ModelNetwork, identities: Sequence[RollupNodeIdentity]) -> None:
         self._network = network
         self._config = ReplicaConfig(network.genesis, (), verify_ed25519)
         self._engine = ExecutionEngine(network.genesis, frozenset(identity.rollup for identity in identities))
@@ -405,6 +405,7 @@ class IdleExecutors:
         execute_block(self._config, self._engine, block)
         for identity, outbox in self._executors:
             if (roots := find_due_roots(self._engine, identity.rollup)) is not None:
-                message = compute_attestation_signing_bytes(self._network.genesis.hash, roots)
-                vote = ExecutorVote(roots, identity.index, identity.signer.sign(message))
+                seat = identity.find_seat(self._network.genesis)
+                assert seat is not None
+                vote = seat.sign(self._network.genesis.hash, roots)
                 self._network.call_after(self._network.delay, partial(outbox.publish, [vote]))

@@ -147,7 +147,7 @@ class TrafficTrial(Observer):
             if index in self._kinds:
                 nodes.append(make_executor(environment, config, index, 0, [self._kinds[index]]))
             else:
-                kind = SimulatedNode if config.executor is None else _ReliableExecutor
+                kind = SimulatedNode if config.rollup_node is None else _ReliableExecutor
                 nodes.append(kind(environment, config, index, wall_offset_ms=0))
         gossip.nodes = nodes
         connect_faulty_executors(nodes)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
 from pathlib import Path
 
 import pytest
 
 from sequencer.api.encoding import to_hex
-from sequencer.node.home.home import read_home
+from sequencer.api.keys import read_key
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.sdk import Account, Bundle, choose_valid_until, sign_bundle
 from sequencer.sdk.errors import ResponseError
@@ -29,9 +28,7 @@ REQUIRE_COINBASE = bytes.fromhex(f"4173{FEE_RECIPIENT.hex()}14601b57fe5b")
 
 
 def read_gateway_account(home: Path) -> Account:
-    executor_seed = read_home(home).keys.executor
-    assert executor_seed is not None
-    return Account(hashlib.sha256(b"sequencer gateway\0" + executor_seed).digest())
+    return Account(read_key(home / "keys" / "gateway.pem"))
 
 
 def test_A39_gateway_that_pays_for_no_bundles_keeps_its_funds_and_serves_wallets_and_payers() -> None:

@@ -13,7 +13,7 @@ from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import Decision
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.replica.sync.servers import make_blocks_response
@@ -34,10 +34,10 @@ class ExecutorCluster(ReplicaCluster):
 
     def start_executor(self, index: int, recovery: RecoveredState = EMPTY_RECOVERY) -> None:
         """Start gamma's executor `index`, and connect it to all validators."""
-        identity = ExecutorIdentity(GAMMA, index, make_executor_signer(GAMMA, index))
+        identity = RollupNodeIdentity.from_executor_key(GAMMA, make_executor_signer(GAMMA, index))
         number = EXECUTOR + index
         self.disks.setdefault(number, FakeDisk())
-        config = ReplicaConfig(self.genesis, (), VERIFY, executor=identity)
+        config = ReplicaConfig(self.genesis, (), VERIFY, rollup_node=identity)
         replica = Replica(config, recovery)
         self.replicas[number] = replica
         self._perform(number, None, replica.start(at(self.now_ms)))

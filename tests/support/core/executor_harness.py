@@ -21,7 +21,8 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.protocol.version import PROTOCOL_VERSION
-from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
+from sequencer.replica.attestation.attester import Attester
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.attestation.verdict_pool import VerdictPool
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from tests.support.core.executors import make_child
@@ -135,7 +136,7 @@ class ExecutionHarness:
     def _make_group(self, rollup: RollupId, offline: Iterable[RollupId]) -> ExecutorGroup:
         engine = ExecutionEngine(self.genesis, frozenset({rollup}))
         signers = [KEYS.make_signer(f"executor {rollup} {index}") for index in range(VOTING_EXECUTORS)]
-        identities = [ExecutorIdentity(rollup, index, signer) for index, signer in enumerate(signers)]
+        identities = [RollupNodeIdentity.from_executor_key(rollup, signer) for index, signer in enumerate(signers)]
         attesters = [Attester(identity, self.genesis, engine) for identity in identities]
         pool = VerdictPool(engine)
         return ExecutorGroup(engine, [] if rollup in offline else attesters, pool)

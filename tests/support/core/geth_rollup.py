@@ -20,7 +20,8 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
+from sequencer.replica.attestation.attester import Attester
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.client.blocks import Cursor, read_cursor
 from tests.support.core import executors
@@ -64,7 +65,7 @@ class Executor:
         self._start(ExecutionEngine(GENESIS, frozenset({rollup})))
 
     def _start(self, engine: ExecutionEngine) -> None:
-        identity = ExecutorIdentity(self.rollup, 0, make_executor_signer(self.rollup, 0))
+        identity = RollupNodeIdentity.from_executor_key(self.rollup, make_executor_signer(self.rollup, 0))
         self.engine = engine
         self.attester = Attester(identity, GENESIS, engine)
         assert self.attester.session is not None

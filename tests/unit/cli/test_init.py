@@ -11,9 +11,10 @@ from p2p.addresses import compute_peer_id
 from sequencer.api.keys import KeyFileError, read_key
 from sequencer.cli.main import main
 from sequencer.node.home.home import compute_peer_ids, read_home
-from sequencer.node.home.identity import check_validator_keys, find_executor_identity, make_network_config
+from sequencer.node.home.identity import check_validator_keys, make_network_config
 from sequencer.node.home.key_sets import KEY_SET_FILES
 from sequencer.node.home.registration import make_home_registration
+from tests.support.homes import find_seat_of_home
 
 
 @pytest.fixture(scope="module")
@@ -108,8 +109,7 @@ def test_executors_get_homes_genesis_keys_and_allowlist_entries(
     assert [home.config.name for home in executors] == ["yan", "zoe"]
     assert [str(home.config.p2p.listen) for home in executors] == ["127.0.0.1:0", "10.0.0.9:21000"]
     assert [str(home.config.rpc.listen) for home in executors] == ["127.0.0.1:8700", "127.0.0.1:8701"]
-    identities = [find_executor_identity(home) for home in executors]
-    assert [(identity.rollup, identity.index) if identity else None for identity in identities] == [(2, 0), (2, 1)]
+    assert list(map(find_seat_of_home, executors)) == [(2, 0), (2, 1)]
     assert {home.accounts for home in executors} == {None}
     assert set(validator.config.p2p.allowed_peer_ids) == {compute_peer_ids(home.keys)["open"] for home in executors}
 

@@ -27,7 +27,7 @@ def home(tmp_path: Path) -> Path:
     return tmp_path / "a"
 
 
-@pytest.mark.parametrize("role", ["validator", "executor", "full node"])
+@pytest.mark.parametrize("role", ["validator", "rollup node", "full node"])
 def test_generated_file_round_trips_and_documents_every_setting(role: Role) -> None:
     config = NodeConfig('"é\\')
     text = render_config(config, role)

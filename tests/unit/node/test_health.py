@@ -31,7 +31,7 @@ HEALTHY = {
     **dict.fromkeys(("executor", "sync_state")),
 }
 
-EXECUTOR = ExecutorStatus(rollup=1, index=0, resolved_height=0, is_suspended=False, is_frozen=False)
+EXECUTOR = ExecutorStatus(rollup=1, seat=0, resolved_height=0, is_suspended=False, is_frozen=False)
 
 
 @pytest.mark.parametrize(

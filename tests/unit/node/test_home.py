@@ -13,6 +13,7 @@ import pytest
 
 from sequencer.node.genesis.files import write_homes
 from sequencer.node.home.home import GENESIS_FILE, Home, HomeError, change_setting, read_home, write_home
+from sequencer.node.home.rollup_keys import RollupKeys
 from sequencer.node.logs import open_log
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError, StoreError
@@ -53,10 +54,10 @@ def test_malformed_file_is_reported_with_its_name(home: Home, file: str, text: s
 
 
 def test_passphrase_encrypts_every_key(home: Home, tmp_path: Path) -> None:
-    keys = replace(home.keys, executor=bytes(32))
+    keys = replace(home.keys, rollup=RollupKeys.from_executor_key(bytes(32)))
     path = tmp_path / "encrypted"
     write_home(path, home.config, keys, home.genesis, passphrase=b"secret")
-    assert ["ENCRYPTED" in file.read_text() for file in (path / "keys").iterdir()] == [True] * 7
+    assert ["ENCRYPTED" in file.read_text() for file in (path / "keys").iterdir()] == [True] * 9
     assert read_home(path, b"secret").keys == keys
 
 

@@ -13,6 +13,7 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.api.results.state import RollupStateResponse
 from sequencer.node.executor.state_transfer import StateFetcher, StateServer, select_head
 from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.ethereum.block import EvmBlock, Header, IncludedTransaction
 from sequencer.protocol.ethereum.state import list_head_entries
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
@@ -43,11 +44,11 @@ async def test_A49_state_arrives_over_a_link_below_the_first_minimum_rate(
     monkeypatch: pytest.MonkeyPatch, mock_clock: MockClock
 ) -> None:
     state = StateTree().update({f"kv/{index}": bytes(1_000) for index in range(10_000)})
-    server = StateServer(bytes(32), Mock(rollup=1), Mock())
+    server = StateServer(bytes(32), 1, Mock())
     stored: dict[object, bytes] = {}
 
     async def request(endpoint: Endpoint, method: object, params: RollupStateParams) -> RollupStateResponse:
-        response = server.get(height=1, retained=state, heads=(), paths=params.paths)
+        response = server.get(height=1, retained=state, heads=(), paths=params.paths, signer=Ed25519Signer(bytes(32)))
         assert response is not None
         mock_clock.jump(sum(map(len, response.nodes)) / 30_000)
         await wait_all_tasks_blocked()

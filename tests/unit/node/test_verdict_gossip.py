@@ -11,10 +11,11 @@ import trio.testing
 from prometheus_client import CollectorRegistry
 
 from sequencer.node.home.home import Home
-from sequencer.node.home.identity import find_executor_identity
+from sequencer.node.home.identity import find_rollup_node_identity
 from sequencer.node.node import NodeHooks
 from sequencer.node.peers.gossip import decode_gossip_message
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VerdictValidator
+from sequencer.protocol.chain.directory import amend_genesis, list_entries
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
@@ -29,7 +30,7 @@ from sequencer.protocol.items.attestation import (
     Verdict,
     compute_attestation_signing_bytes,
 )
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import Seat
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.testing.byzantine.behaviour import rewrite_effects
@@ -42,8 +43,8 @@ from tests.support.core.execution import GENESIS
 from tests.support.core.executors import list_verdicts, make_list
 from tests.unit.node.test_gossip import Sink, drain
 
-IDENTITY = ExecutorIdentity(3, 1, Ed25519Signer(bytes(32)))
-EXECUTORS = (GenesisExecutor("other", bytes(32)), GenesisExecutor("executor", IDENTITY.signer.public_key))
+SEAT = Seat(1, Ed25519Signer(bytes(32)))
+EXECUTORS = (GenesisExecutor("other", bytes(32)), GenesisExecutor("executor", SEAT.signer.public_key))
 EXTERNAL_GENESIS = replace(GENESIS, rollups=(Rollup(3, "external", "transfer", RollupKind.EXTERNAL, (), EXECUTORS),))
 NETWORK_ID = EXTERNAL_GENESIS.network_id
 YES = make_list(BundleVerdict(3, b"b" * 32, Verdict.YES, "", ((0, "amount_out", 7),), b"a" * 32))
@@ -52,8 +53,7 @@ ATTESTATIONS = (YES, NO, RootAttestation(3, 9, 8, b"s" * 32, b"r" * 32), Heartbe
 
 
 def sign(attestation: Attestation) -> ExecutorVote:
-    signature = IDENTITY.signer.sign(compute_attestation_signing_bytes(NETWORK_ID, attestation))
-    return ExecutorVote(attestation, IDENTITY.index, signature)
+    return SEAT.sign(NETWORK_ID, attestation)
 
 
 VOTES = tuple(sign(attestation) for attestation in ATTESTATIONS)
@@ -70,16 +70,36 @@ def pack(*votes: ExecutorVote) -> bytes:
 
 async def test_votes_published_together_share_a_message(autojump_clock: trio.testing.MockClock) -> None:
     sink = Sink()
-    gossip = VerdictGossip(sink)
+    gossip = VerdictGossip(sink, lambda: EXTERNAL_GENESIS)
     gossip.publish(VOTES)
     await drain(gossip)
     assert [decode_votes(data) for data in sink.published] == [VOTES]
 
 
+async def test_A52_votes_that_are_queued_when_their_key_is_replaced_are_not_published(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    genesis = EXTERNAL_GENESIS
+    sink = Sink()
+    gossip = VerdictGossip(sink, lambda: genesis)
+    gossip.publish(VOTES)
+
+    new_seat = Seat(SEAT.position, Ed25519Signer(b"n" * 32))
+    (entry,) = list_entries(genesis)
+    executors = (EXECUTORS[0], GenesisExecutor("executor", new_seat.signer.public_key))
+    genesis = amend_genesis(genesis, [replace(entry, rollup=replace(entry.rollup, executors=executors))])
+    new_vote = new_seat.sign(NETWORK_ID, YES)
+    gossip.publish([new_vote])
+    await drain(gossip)
+
+    (message,) = sink.published
+    assert decode_gossip_message(message, genesis.directory_digest).entries == (encode(new_vote),)
+
+
 async def test_retransmitted_votes_get_a_distinct_message(autojump_clock: trio.testing.MockClock) -> None:
     """Gossip would drop an identical message as a duplicate."""
     sink = Sink()
-    gossip = VerdictGossip(sink)
+    gossip = VerdictGossip(sink, lambda: EXTERNAL_GENESIS)
     for _ in range(2):
         gossip.publish(VOTES)
         await drain(gossip)
@@ -127,7 +147,7 @@ def falsify_votes(home: Home, genesis: Genesis) -> tuple[ExecutorVote, ...]:
     """Return what the executor with this home publishes in place of `VOTES` while it runs `genesis`."""
     wrap_replica = add_behaviours(NodeHooks(), home).wrap_replica
     assert wrap_replica is not None
-    config = ReplicaConfig(genesis, (), verify_ed25519, executor=find_executor_identity(home))
+    config = ReplicaConfig(genesis, (), verify_ed25519, rollup_node=find_rollup_node_identity(home))
     core = wrap_replica(Replica(config), CollectorRegistry())
     assert isinstance(core, ByzantineCore)
     (effect,) = rewrite_effects(core.behaviours, (PublishExecutorVotes(VOTES),))

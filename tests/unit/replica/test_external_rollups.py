@@ -282,7 +282,7 @@ def test_I11_executor_prunes_its_vote_when_the_bundle_is_decided(cluster: Execut
     assert counters["executor_votes_rejected"] == 0
     status = cluster.replicas[EXECUTOR].get_statistics().executor
     assert status is not None
-    assert (status.rollup, status.index, status.is_suspended, status.is_frozen) == (GAMMA, 0, False, False)
+    assert (status.rollup, status.seat, status.is_suspended, status.is_frozen) == (GAMMA, 0, False, False)
     assert cluster.replicas[EXECUTOR].get_bounds(at(cluster.now_ms))["bundles_voted"][0] == 0
     assert DELTA not in cluster.replicas[EXECUTOR].engine.local_rollups
 

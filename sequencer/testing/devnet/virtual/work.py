@@ -36,6 +36,7 @@ def _count_inputs(event: events.Event) -> int:
             events.PeerConnected()
             | events.PeerDisconnected()
             | events.KeysAdded()
+            | events.ExecutorKeyAdded()
             | events.LastEpochChanged()
             | events.StateNodesStored()
             | events.SnapshotInstalled()

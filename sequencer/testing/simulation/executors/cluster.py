@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from sequencer.protocol.primitives import RollupId
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.byzantine.executors import ExecutorBehaviour
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP, REKEYED_ROLLUP
@@ -54,8 +54,8 @@ class ExecutorCluster:
         users: Users,
         client: SimulatedClient,
         recorder: ActionRecorder,
-        newcomers: Sequence[ExecutorIdentity] = (),
-        watchers: Sequence[ExecutorIdentity] = (),
+        newcomers: Sequence[RollupNodeIdentity] = (),
+        watchers: Sequence[RollupNodeIdentity] = (),
         seat_kinds: Mapping[RollupId, tuple[type[ExecutorBehaviour], ...]] | None = None,
         requested: Sequence[type[ExecutorBehaviour]] = (),
     ) -> None:
@@ -89,7 +89,7 @@ class ExecutorCluster:
         environment: SharedServices,
         scheme: SimulatedScheme,
         history: RunHistory,
-        newcomers: Sequence[ExecutorIdentity],
+        newcomers: Sequence[RollupNodeIdentity],
     ) -> None:
         genesis = history.genesis
         rng = random.Random(f"{environment.seed}/executors")
@@ -101,13 +101,15 @@ class ExecutorCluster:
                 behaviours: Sequence[type[ExecutorBehaviour]] = faulty[position : position + 1]
                 if self._requested and (rollup.id, position) == (EXTERNAL_ROLLUP, 0):
                     behaviours = self._requested
-                identity = ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name), not behaviours)
-                config = replace(follower, executor=identity)
+                identity = RollupNodeIdentity.from_executor_key(
+                    rollup.id, scheme.make_signer(member.name), is_watching=not behaviours
+                )
+                config = replace(follower, rollup_node=identity)
                 index = environment.network.validators + len(self.nodes)
                 self.nodes.append(make_executor(environment, config, index, rng.choice(WALL_OFFSETS_MS), behaviours))
         for identity in newcomers:
             index = environment.network.validators + len(self.nodes)
-            self.nodes.append(Executor(environment, replace(follower, executor=identity), index, 0))
+            self.nodes.append(Executor(environment, replace(follower, rollup_node=identity), index, 0))
 
     @property
     def enabled(self) -> tuple[str, ...]:

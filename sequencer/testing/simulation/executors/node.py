@@ -42,8 +42,8 @@ class Executor(SimulatedNode):
 
     def __init__(self, environment: SharedServices, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
         super().__init__(environment, config, index, wall_offset_ms)
-        assert config.executor is not None
-        self.identity = config.executor
+        assert config.rollup_node is not None
+        self.identity = config.rollup_node
         self.others: Sequence[Executor] = ()
         """The other executors of its rollup."""
         self.downloads = 0
@@ -97,7 +97,12 @@ class Executor(SimulatedNode):
         stored = self.store.opened.load_external_state(max(height, heights[0]), rollup)
         if stored is None or (state := stored[1].state) is None:
             return None
-        return StateOffer.sign(self.config.genesis.hash, rollup, stored[0], state.root, self.identity.signer), state
+        return self._sign_offer(stored[0], state), state
+
+    def _sign_offer(self, height: Height, state: StateTree) -> StateOffer:
+        genesis = self.config.genesis if self.replica is None else self.replica.engine.amended_genesis
+        signer = self.identity.get_offer_signer(genesis)
+        return StateOffer.sign(genesis.hash, self.identity.rollup, height, state.root, signer)
 
     def _on_fetch_rollup_state(self, effect: FetchRollupState) -> None:
         self.has_missed_blocks = True
@@ -146,8 +151,7 @@ class FaultyExecutor(Executor, ByzantineNode):
         if not self._offers_false_state:
             return super().offer_state(height)
         empty = StateTree()
-        identity = self.identity
-        return StateOffer.sign(self.config.genesis.hash, identity.rollup, height, empty.root, identity.signer), empty
+        return self._sign_offer(height, empty), empty
 
     def _accept(self, effects: tuple[Effect, ...]) -> None:
         self._perform(effects)

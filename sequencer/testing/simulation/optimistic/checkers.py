@@ -41,7 +41,7 @@ class FinalityChecker(SecuredChecker):
         super().__init__(history, check, reference, (OPTIMISTIC_ROLLUP,))
         own = [node for node in executors if node.identity.rollup == OPTIMISTIC_ROLLUP]
         self._watchers = [node for node in own if type(node) is Executor]
-        self._honest: Collection[Address] = [node.identity.signer.public_key for node in own if not node.forges]
+        self._honest: Collection[Address] = [node.identity.watcher.public_key for node in own if not node.forges]
         self._fee_total = sum_fees(reference.system_state)
         self._secured = reference.secured[OPTIMISTIC_ROLLUP]
         self._final = 0

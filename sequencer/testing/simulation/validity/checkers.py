@@ -44,7 +44,7 @@ class ValidityChecker(SecuredChecker):
             self._check_voids(system, rollup, [step.item_id for step in final if isinstance(step, Void)])
         self._check_released(engine, system, transfers, PAYEE)
         for node in self.executors:
-            if not node.forges and read_stake(system.get, node.identity.signer.public_key).is_slashed:
+            if not node.forges and read_stake(system.get, node.identity.watcher.public_key).is_slashed:
                 self._report("I29", f"the honest executor {node.index} was slashed")
         self._check_reference(system)
 

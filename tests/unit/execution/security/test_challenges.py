@@ -28,7 +28,7 @@ from sequencer.protocol.security.uploads import AccountAssertion, Challenge
 from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE, MAX_STEP_MS
 from sequencer.protocol.state.state_tree import iterate_changes
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.attestation.watcher import Watcher, compute_max_upload_fee
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.sync.rollup_recovery import RollupRecovery
@@ -356,7 +356,7 @@ def test_W13_bound_on_the_fees_covers_the_largest_upload() -> None:
 def test_W13_watcher_that_lags_far_behind_still_challenges_but_does_not_flood_its_peers() -> None:
     """Faulty executors can make a watcher lag, by filling the rollup with slow steps."""
     log, true = start(SecuredLog(make_secured_genesis(challenge_ms=15_000)))
-    exchange = AttestationExchange(VERIFY, False, ExecutorIdentity(GAMMA, 2, SEATS[2]), log.executor)
+    exchange = AttestationExchange(VERIFY, False, RollupNodeIdentity.from_executor_key(GAMMA, SEATS[2]), log.executor)
     log.attest(falsify(true, "root"))
     published: list[bytes] = []
     for lag in range(250, 50, -1):
@@ -386,7 +386,7 @@ def test_W13_watcher_warns_while_an_assertion_that_it_could_not_check_is_open(
     behind = SecuredLog().executor if skips_steps else log.executor.copy()
     if skips_assertion:
         log.attest(true)
-    config = ReplicaConfig(log.genesis, (), VERIFY, executor=ExecutorIdentity(GAMMA, 2, SEATS[2]))
+    config = ReplicaConfig(log.genesis, (), VERIFY, rollup_node=RollupNodeIdentity.from_executor_key(GAMMA, SEATS[2]))
     recovery = RollupRecovery(config, sentinel.fetched, log.validator, behind)
     snapshot = recovery.make_snapshot(log.executor.get_state(GAMMA) if skips_steps else None)
     log.executor = ExecutionEngine.restore(log.genesis, bytes(snapshot), log.validator.header, frozenset({GAMMA}))

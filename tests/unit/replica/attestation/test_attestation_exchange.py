@@ -7,7 +7,7 @@ import pytest
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.host.effects import PublishExecutorVotes
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
-from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from tests.support.core.committee import VERIFY
 from tests.support.core.executors import GAMMA, GENESIS, LogHarness, make_executor_signer, put
 
@@ -18,7 +18,7 @@ MAX_LAG = GENESIS.parameters.max_delivery_lag
 def test_A14_executor_votes_up_to_the_lag_at_which_leaders_stop_ordering(lag: int, votes: int) -> None:
     """If it stopped earlier, ordinary load could get a healthy rollup suspended."""
     engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
-    identity = ExecutorIdentity(GAMMA, 0, make_executor_signer(GAMMA, 0))
+    identity = RollupNodeIdentity.from_executor_key(GAMMA, make_executor_signer(GAMMA, 0))
     exchange = AttestationExchange(VERIFY, False, identity, engine)
     chain = LogHarness(engine)
     exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))))

@@ -22,12 +22,8 @@ from sequencer.protocol.items.bundle import AtLeast, Operation, OutputReference
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation import attester, speculation
-from sequencer.replica.attestation.attester import (
-    HEARTBEAT_HEIGHTS,
-    Attester,
-    ExecutorIdentity,
-    pack_votes,
-)
+from sequencer.replica.attestation.attester import HEARTBEAT_HEIGHTS, Attester, pack_votes
+from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.attestation.root_schedule import REFRESH_SECONDS
 from sequencer.replica.attestation.speculation import MAX_SLICED_REPEATS, RUNS_PER_SLICE, CertifiedVerdicts, Speculation
 from sequencer.replica.attestation.verdict_lists import INITIAL_ALLOWANCE, concerns_other_rollups
@@ -57,7 +53,7 @@ class AttesterHarness:
 
     def __init__(self, seat: int = 1) -> None:
         self.engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
-        identity = ExecutorIdentity(GAMMA, seat, make_executor_signer(GAMMA, seat))
+        identity = RollupNodeIdentity.from_executor_key(GAMMA, make_executor_signer(GAMMA, seat))
         self.attester = Attester(identity, GENESIS, self.engine)
         self.pool = VerdictPool(self.engine)
         self.chain = LogHarness(self.engine)
@@ -171,7 +167,7 @@ def test_A14_blocks_that_were_made_while_the_executor_was_busy_cause_no_republic
 
 def test_A14_new_connection_republishes_outstanding_votes(gamma: AttesterHarness) -> None:
     (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
-    gamma.attester.on_connected()
+    gamma.attester.republish()
     (votes,) = gamma.run_empty(1)
     assert get_verdicts(votes) == get_verdicts([vote])
 
@@ -348,7 +344,7 @@ def test_A13_lost_roots_are_signed_every_second_until_they_are_certified(gamma: 
 def test_A13_executor_that_restarts_from_a_snapshot_signs_the_same_heights(gamma: AttesterHarness) -> None:
     decide_bundle(gamma)
     engine = gamma.engine.copy()
-    restarted = Attester(ExecutorIdentity(GAMMA, 0, make_executor_signer(GAMMA, 0)), GENESIS, engine)
+    restarted = Attester(RollupNodeIdentity.from_executor_key(GAMMA, make_executor_signer(GAMMA, 0)), GENESIS, engine)
     signed = []
     for _ in range(8):
         block = gamma.chain.add(step_ms=250)

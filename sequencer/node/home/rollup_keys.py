@@ -1,0 +1,104 @@
+"""Store the keys of a rollup node, which gains executor keys while its accounts stay the same (A52).
+
+The node signs with whichever executor key a seat has, and with none if no seat has any.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from dataclasses import dataclass
+from pathlib import Path
+
+from sequencer.api.keys import read_key, write_key
+from sequencer.node.store.disk import Disk
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+
+GATEWAY_KEY_FILE = "gateway.pem"
+WATCHER_KEY_FILE = "watcher.pem"
+FIRST_EXECUTOR_KEY_FILE = "executor.pem"
+EXECUTOR_KEY_PATTERN = "executor*.pem"
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class RollupKeys:
+    """The private keys of a rollup node, as seeds of 32 bytes."""
+
+    gateway: bytes
+    """The account that pays for its users' Ethereum transactions (A39)."""
+    watcher: bytes
+    """The account that pays for challenges (W13). It is separate because users can spend the gateway's funds."""
+    executor_keys: tuple[bytes, ...] = ()
+
+    @classmethod
+    def generate(cls) -> RollupKeys:
+        """Return random accounts without an executor key."""
+        return cls(secrets.token_bytes(32), secrets.token_bytes(32))
+
+    @classmethod
+    def from_executor_key(cls, seed: bytes) -> RollupKeys:
+        """Return the keys of an executor of the genesis, which funds the account of its key for challenges."""
+        return cls(_derive_gateway_key(seed), seed, (seed,))
+
+
+def _derive_gateway_key(seed: bytes) -> bytes:
+    return hashlib.sha256(b"sequencer gateway\0" + seed).digest()
+
+
+def has_rollup_keys(directory: Path) -> bool:
+    """Return whether a key directory is that of a rollup node."""
+    return (directory / WATCHER_KEY_FILE).exists() or bool(list_executor_keys(directory))
+
+
+def list_executor_keys(directory: Path) -> list[Path]:
+    """Return the files of the executor keys."""
+    return sorted(directory.glob(EXECUTOR_KEY_PATTERN))
+
+
+def read_rollup_keys(directory: Path, passphrase: bytes | None) -> RollupKeys:
+    """Read the keys of a rollup node, or raise `KeyFileError`.
+
+    A home of release 0.5 has only its first executor key, from which both accounts follow.
+    """
+    executor_keys = {path.name: read_key(path, passphrase) for path in list_executor_keys(directory)}
+    if FIRST_EXECUTOR_KEY_FILE in executor_keys and not (directory / WATCHER_KEY_FILE).exists():
+        watcher = executor_keys[FIRST_EXECUTOR_KEY_FILE]
+    else:
+        watcher = read_key(directory / WATCHER_KEY_FILE, passphrase)
+    if (directory / GATEWAY_KEY_FILE).exists():
+        gateway = read_key(directory / GATEWAY_KEY_FILE, passphrase)
+    else:
+        gateway = _derive_gateway_key(watcher)
+    return RollupKeys(gateway, watcher, tuple(executor_keys.values()))
+
+
+def write_rollup_keys(directory: Path, keys: RollupKeys, passphrase: bytes | None) -> None:
+    """Write the keys of a new home, which has at most one executor key, into an existing directory."""
+    _write_accounts(directory, keys, passphrase)
+    if keys.executor_keys:
+        (seed,) = keys.executor_keys
+        _write_atomically(directory / FIRST_EXECUTOR_KEY_FILE, seed, passphrase)
+
+
+def add_executor_key(directory: Path, keys: RollupKeys, passphrase: bytes | None) -> Ed25519Signer:
+    """Durably add a random executor key to the directory of `keys`, and return it."""
+    # The operator may delete the earlier keys afterwards, so the accounts must no longer follow from the first.
+    _write_accounts(directory, keys, passphrase)
+    seed = secrets.token_bytes(32)
+    signer = Ed25519Signer(seed)
+    _write_atomically(directory / f"executor-{signer.public_key[:4].hex()}.pem", seed, passphrase)
+    return signer
+
+
+def _write_accounts(directory: Path, keys: RollupKeys, passphrase: bytes | None) -> None:
+    for name, seed in ((GATEWAY_KEY_FILE, keys.gateway), (WATCHER_KEY_FILE, keys.watcher)):
+        if not (directory / name).exists():
+            _write_atomically(directory / name, seed, passphrase)
+
+
+def _write_atomically(path: Path, seed: bytes, passphrase: bytes | None) -> None:
+    """Write a key so that neither a running node nor a power cut can find a part of it."""
+    temporary = path.with_suffix(".new")
+    write_key(temporary, seed, passphrase)
+    temporary.rename(path)
+    Disk().sync_directory(path.parent)
