@@ -13,7 +13,7 @@ from sequencer.testing.devnet.api import Devnet
 
 def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverage) -> None:
     """Add the counts of a passing run to the devnet's summary. Whatever has not occurred is listed as not checked."""
-    followers = {*devnet.executors, *devnet.full_nodes}
+    followers = {node["name"] for node in devnet.control("fault_list")["nodes"] if node["role"] != "validator"}
     external = devnet.list_executors_by_rollup().keys()
     decided = [submission for submission in workload.submissions if submission.decision is not None]
     counts = {

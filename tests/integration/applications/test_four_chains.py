@@ -13,11 +13,8 @@ import trio
 
 from examples.solana import BUILT_IN, Swaps, load_demo
 from sequencer.cli.main import main
-from sequencer.node.home.config_file import override
-from sequencer.node.home.home import read_home, write_config
 from sequencer.sdk import SyncClient
 from sequencer.testing import Devnet, wait_until
-from sequencer.testing.devnet.ports import find_free_addresses
 from tests.support.cosmos import find_bank
 from tests.support.geth import needs_geth
 
@@ -32,16 +29,10 @@ def run_command(devnet: Devnet, *arguments: str) -> None:
     assert main([*arguments, "--key", "alice", "--rpc", devnet.ready["rpc"]]) == 0
 
 
-def add_solana_executor(devnet: Devnet, name: str, seat: int, peers: list[str]) -> None:
-    home = devnet.get_home("val0").with_name(name)
-    options = ["--home", str(home), "--seat", str(seat), "--listen", str(find_free_addresses(1)[0])]
-    options += [f"--peer={devnet.get_url(peer)}" for peer in peers]
-    if peers and EXECUTORS < 3:  # The other seats are no majority.
-        options.append("--trust-peer")
-    run_command(devnet, "rollup", "set-executor", "solana", *options)
-    settings = {"name": name, "executor.command": load_demo("solana").make_command()}
-    write_config(home, override(read_home(home).config, settings))
-    devnet._add_node(home)
+def add_solana_executor(devnet: Devnet, name: str, seat: int) -> None:
+    devnet.add_rollup_node(name, "solana", {"executor.command": load_demo("solana").make_command()})
+    devnet.wait_until_synced(name, ["val0"], WAIT_SECONDS)
+    devnet.set_executor(name, seat)
 
 
 def is_serving(devnet: Devnet, executors: list[str]) -> bool:
@@ -62,7 +53,7 @@ def test_swap_on_four_chains_is_atomic_after_crashes_an_upgrade_and_a_new_execut
         run_command(devnet, "rollup", "register", "solana", "--vm", "client", "--executors", str(EXECUTORS))
         registered = [f"solana-{seat}" for seat in range(EXECUTORS)]
         for seat, name in enumerate(registered):
-            add_solana_executor(devnet, name, seat, peers=[])
+            add_solana_executor(devnet, name, seat)
         executors = [*devnet.executors, *registered]
         swaps = Swaps(devnet, demos, ["geth"])
 
@@ -85,7 +76,7 @@ def test_swap_on_four_chains_is_atomic_after_crashes_an_upgrade_and_a_new_execut
         wait_until(
             lambda: devnet.call("val0", "seq_status")["oldest_height"] > first_swaps_height, WAIT_SECONDS, "pruning"
         )
-        add_solana_executor(devnet, "solana-new", seat=EXECUTORS - 1, peers=registered)
+        add_solana_executor(devnet, "solana-new", seat=EXECUTORS - 1)
         executors[-1] = "solana-new"
         check_swaps()
         expected = swaps.expected["solana"].alice

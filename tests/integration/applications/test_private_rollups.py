@@ -20,13 +20,10 @@ from examples.clients import private_ledger
 from sequencer import sdk
 from sequencer.cli.main import main
 from sequencer.node.executor.remote.adapter import ClientBlockRecord
-from sequencer.node.home.config_file import override
-from sequencer.node.home.home import read_home, write_config
 from sequencer.protocol.codec import decode
 from sequencer.sdk import private
 from sequencer.testing import Devnet, ledger, wait_until
 from sequencer.testing.conformance.client.samples import BINDING, Samples
-from sequencer.testing.devnet.ports import find_free_addresses
 from sequencer.testing.rpc import call, call_batch, send
 from tests.support.client_conformance import check_client
 from tests.support.terminal import Terminal
@@ -250,14 +247,9 @@ def run_command(devnet: Devnet, *arguments: str) -> None:
     assert main([*arguments, "--key", "alice", "--rpc", devnet.ready["rpc"]]) == 0
 
 
-def add_executor(devnet: Devnet, name: str, *, seat: int, secrets: Path, peers: Iterable[str] = ()) -> None:
-    home = devnet.get_home("val0").with_name(name)
-    options = ["--home", str(home), "--seat", str(seat), "--listen", str(find_free_addresses(1)[0])]
-    options += [f"--peer={devnet.get_url(peer)}" for peer in peers]
-    run_command(devnet, "rollup", "set-executor", "dark", *options)
-    settings = {"name": name, "executor.command": make_command(secrets, "--readable")}
-    write_config(home, override(read_home(home).config, settings))
-    devnet._add_node(home)
+def add_executor(devnet: Devnet, name: str, *, seat: int, secrets: Path) -> None:
+    devnet.add_rollup_node(name, "dark", {"executor.command": make_command(secrets, "--readable")})
+    devnet.set_executor(name, seat)
 
 
 def is_frozen(devnet: Devnet, executor: str) -> bool:
@@ -297,7 +289,7 @@ def test_private_rollup_survives_a_missed_key_restarts_an_upgrade_and_a_new_exec
         run_command(devnet, "rollup", "register", "dark", "--vm", "client", "--executors", "3")
         for seat, name in enumerate(informed):
             add_executor(devnet, name, seat=seat, secrets=secrets)
-        add_executor(devnet, "dark-2", seat=2, secrets=outdated, peers=informed)
+        add_executor(devnet, "dark-2", seat=2, secrets=outdated)
         pay(old_key, [*informed, "dark-2"])
 
         head = devnet.call("dark-0", "seq_queryClient", rollup="dark")["head"]
@@ -321,7 +313,7 @@ def test_private_rollup_survives_a_missed_key_restarts_an_upgrade_and_a_new_exec
         devnet.wait_for_upgrade(WAIT_SECONDS)
         pay(new_key, [*informed, "dark-2"])
 
-        add_executor(devnet, "dark-new", seat=0, secrets=secrets, peers=["dark-1", "dark-2"])
+        add_executor(devnet, "dark-new", seat=0, secrets=secrets)
         wait_for(["dark-new"])
         for name in informed:
             devnet.kill(name)

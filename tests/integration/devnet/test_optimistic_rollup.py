@@ -32,8 +32,7 @@ def test_step_of_the_guide_commits_and_its_watcher_becomes_healthy(terminal: Ter
     terminal.follow(before="bundle trace")
     terminal.run("bundle trace", replace={"ID": "$ID"})
     assert "running" in terminal.run("sequencer status")["window_clock"]
-    created = terminal.run("init", f"--rpc {terminal.get_address(8700)}", {"GENESIS": terminal.devnet["genesis"]})
-    terminal.run("account pay", replace={"ACCOUNT": created["account"]})
+    terminal.run("init", f"--rpc {terminal.get_address(8700)}")
     terminal.follow()
     terminal.wait_until_healthy(8700)
 

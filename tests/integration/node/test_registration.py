@@ -97,9 +97,12 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
         return json.loads(capsys.readouterr().out.splitlines()[-1])
 
     async def add_executor(name: str) -> None:
-        options = "--home", str(homes.get_home(name)), "--listen", "127.0.0.1:0", "--key", "bob", "--wait"
-        assert (await run("rollup", "set-executor", "ledger", *options))["in_force"] == "now"
+        home = str(homes.get_home(name))
+        joining = "--full-node", "--executes", "ledger", "--from", homes.get_url("val0"), "--rpc", "127.0.0.1:0"
+        assert await trio.to_thread.run_sync(main, ["init", "--home", home, *joining]) == 0
         await homes.start(name)
+        result = await run("rollup", "set-executor", "ledger", "--home", home, "--key", "bob", "--wait")
+        assert result["in_force"] == "now"
 
     with trio.fail_after(240):
         await run("rollup", "register", "news", "--vm", "data", "--key", "alice")

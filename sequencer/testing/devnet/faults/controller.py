@@ -86,6 +86,7 @@ class FaultController:
             {
                 "name": child.name,
                 "role": _get_role(home),
+                "rollup": home.config.executor.rollup or None,
                 "rpc": child.rpc,
                 "state": child.state,
                 "pid": child.pid,
@@ -312,4 +313,4 @@ class FaultController:
 def _get_role(home: Home) -> str:
     if home.keys.is_validator:
         return "validator"
-    return "executor" if home.config.executor.rollup else "full_node"
+    return "rollup_node" if home.config.executor.rollup else "full_node"

@@ -59,12 +59,18 @@ export function renderNodes(chain, error) {
   render("problems", [...listNetworkProblems(known), ...listObjections(known), ...problems].map((problem) => html("li", {}, problem)));
 }
 
+/** Only a node that answers can say whether it has a seat. */
+export function describeRole({ role, rollup, status }) {
+  if (status?.executes) return status.seat === null ? `${status.executes} node, no seat` : `${status.executes} executor`;
+  return rollup ? `${rollup} node` : role.replace("_", " ");
+}
+
 function makeRow(chain, node) {
-  const { name, role, state, status, member, tone, condition } = node;
+  const { name, state, status, member, tone, condition } = node;
   const stake = chain.stakes.find((each) => each.name === name);
   const faults = chain.cluster?.faults.filter(({ nodes }) => nodes.includes(name)).map(({ text }) => text).join("; ");
   const cells = [
-    [html("b", {}, name), " ", stake ? describeStake(stake) : html("span", { class: "muted" }, role.replace("_", " "))],
+    [html("b", {}, name), " ", stake ? describeStake(stake) : html("span", { class: "muted" }, describeRole(node))],
     statusLabel(tone, condition),
     status ? formatNumber(status.height) : "–",
     member && chain.status && drawVotes(chain, member),

@@ -2,7 +2,7 @@
 
 import { drawBlocks, drawSparkline } from "./diagrams.js";
 import { formatNumber, hashLink, heightLink, html, note, render, renderCard, searchUrl, statusLabel, table } from "./dom.js";
-import { isAmong, renderNodes, SLOW_SECONDS } from "./nodes.js";
+import { describeRole, isAmong, renderNodes, SLOW_SECONDS } from "./nodes.js";
 import { reasonLabel } from "./reasons.js";
 
 const RATE_SECONDS = 10;
@@ -15,7 +15,7 @@ export function renderOverview(chain, error) {
   if (!chain.status) return;
   const { name, role, network } = chain.status;
   const widthOf = (id) => document.getElementById(id).clientWidth;
-  render("node", `${network} · ${name} (${role}${chain.status.archive_first_height === null ? "" : ", archive"})`);
+  render("node", `${network} · ${name} (${describeRole({ role, status: chain.status })}${chain.status.archive_first_height === null ? "" : ", archive"})`);
   render("figures", makeFigures(chain));
   renderEndpoints(chain);
   render("blocks", drawBlocks(chain, widthOf("blocks")));
