@@ -10,6 +10,10 @@ from sequencer.api.genesis_condition import SUBMITTING_METHODS
 from sequencer.protocol.primitives import Height
 
 MIN_HEIGHT_PARAMETER = "min_height"
+SEEN_HEIGHT_PARAMETER = "seen_height"
+"""Asks for a state that is no older than what any node has served at a height. It never waits for an open block."""
+HEIGHT_HEADER = "sequencer-height"
+"""The header in which a node answers that parameter with its own height."""
 BEHIND_REASON = "behind"
 """The `data.reason` of the error `UNAVAILABLE` from a node that has not reached the minimum height in time."""
 

@@ -37,6 +37,7 @@ from sequencer.sdk.transport import (
     MAX_RESPONSE_BYTES,
     RESPONSE_TIMEOUT_SECONDS,
     Endpoint,
+    HeaderReader,
     JsonParser,
     Params,
     RpcCaller,
@@ -124,11 +125,12 @@ class Router(RpcCaller):
         *,
         rejections_to_believe: int = REJECTIONS_TO_BELIEVE,
         parse: JsonParser = json.loads,
+        on_headers: HeaderReader | None = None,
     ) -> None:
         """Create a router for URLs in order of preference, without connecting."""
         if isinstance(urls, str):
             urls = [urls]
-        self.endpoints = [Endpoint(url, max_response_bytes, parse=parse) for url in urls]
+        self.endpoints = [Endpoint(url, max_response_bytes, parse=parse, on_headers=on_headers) for url in urls]
         if not self.endpoints:
             raise LocalError("a client needs at least one URL")
         self._rejections_to_believe = rejections_to_believe

@@ -51,6 +51,7 @@ MAX_RESPONSE_BYTES = 64 << 20
 
 JsonParser: TypeAlias = Callable[[bytes | bytearray], object]
 """Parses the body of a response, or raises `ValueError`."""
+HeaderReader: TypeAlias = Callable[[Sequence[tuple[bytes, bytes]]], None]
 Params: TypeAlias = Mapping[str, object] | Struct | list[Any]
 _MessageT = TypeVar("_MessageT", BlockMessage, SubmitResponse)
 _ERROR_PREFIX = encode(ErrorMessage(b""))[:2]
@@ -300,13 +301,14 @@ class Endpoint(RpcCaller):
         timeout_seconds: float | ResponseTimeout = RESPONSE_TIMEOUT_SECONDS,
         make_token: Callable[[], bytes] | None = None,
         parse: JsonParser = json.loads,
+        on_headers: HeaderReader | None = None,
     ) -> None:
         """Create an endpoint for a URL such as `http://[::1]:8600`. `ws` and `wss` mean `http` and `https`.
 
         With a `name`, the URL is another kind of server's. It is used exactly as given, and messages show the name.
         `SSL_CERT_FILE` and `SSL_CERT_DIR` select the trusted certificates. Proxy settings are ignored.
         `make_token` returns the bearer token of each request. `parse` reads the response to a single call.
-        A call fails after `timeout_seconds` of silence.
+        A call fails after `timeout_seconds` of silence. `on_headers` gets the headers of each response.
         """
         base, separator, query = re.sub(r"(?i)^ws(?=s?:)", "http", url).partition("?")
         self._base = base if name else base.rstrip("/") + "/"
@@ -322,6 +324,7 @@ class Endpoint(RpcCaller):
         self._is_node = name is None
         self._make_token = make_token
         self._parse = parse
+        self._on_headers = on_headers
         if isinstance(timeout_seconds, ResponseTimeout):
             self._timeout = timeout_seconds
         else:
@@ -370,6 +373,14 @@ class Endpoint(RpcCaller):
 
     async def call_batch(self, calls: Sequence[tuple[str, Params]]) -> list[Any]:
         """Make calls in one request and return their results in order. Raise like `call` if any of them fails."""
+        outcomes = await self.try_batch(calls)
+        for outcome in outcomes:
+            if isinstance(outcome, Exception):
+                raise outcome
+        return outcomes
+
+    async def try_batch(self, calls: Sequence[tuple[str, Params]]) -> list[Any]:
+        """Like `call_batch`, but return the exception of a failed call in place of its result."""
         requests = [
             {"jsonrpc": "2.0", "id": i, "method": name, "params": arguments}
             for i, (name, arguments) in enumerate(calls)
@@ -380,10 +391,10 @@ class Endpoint(RpcCaller):
             ordered = [responses[index] for index in range(len(calls))]
         except (ValueError, RecursionError, KeyError, TypeError):
             raise _make_error(self.url, _parse_response(body), status) from None
-        for response in ordered:
-            if "result" not in response:
-                raise _make_error(self.url, response, status)
-        return [response["result"] for response in ordered]
+        return [
+            response["result"] if "result" in response else _make_error(self.url, response, status)
+            for response in ordered
+        ]
 
     async def _exchange_in_turn(self, request: object, path: str, group: _CallGroup) -> tuple[int, bytearray]:
         limit = MAX_WAITING_CONNECTIONS if group.may_wait else MAX_CONNECTIONS
@@ -497,6 +508,8 @@ class Endpoint(RpcCaller):
         if scope.cancel_called:
             message = f"{self.url}: the response exceeds max_response_bytes ({self._max_response_bytes})"
             raise UnreachableError(message, check="response.size")
+        if self._on_headers is not None:
+            self._on_headers(response.headers)
         return response.status, data
 
 

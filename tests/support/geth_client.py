@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import trio
 
@@ -19,6 +19,11 @@ from sequencer.node.executor.geth.connection import Geth
 from sequencer.node.executor.geth.genesis import compute_first_block_hash, get_block_gas_limit, make_geth_genesis
 from sequencer.node.executor.geth.payload import Payload
 from sequencer.node.executor.geth.process import GethProcess
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc.client_reads import ClientReads
+from sequencer.node.rpc.eth.sources.geth.port import GethPort
+from sequencer.node.rpc.eth.sources.geth.source import GethSource
+from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol import codec
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.host import execution_api as api
@@ -44,7 +49,9 @@ class Client:
             get_rules=lambda: GENESIS.item_rules,
             process=GethProcess(nursery, path, genesis, geth),
         )
-        self.perform = ExecutionClient(self.adapter, store, self.sources, self.log).perform
+        client = ExecutionClient(self.adapter, store, self.sources, self.log)
+        self.perform = client.perform
+        self.port = GethPort(geth, ClientReads(rollup, client, lambda: Mock(local_rollups=()), AsyncMock()))
 
     def get_payload(self, number: int) -> Payload:
         """Return the payload of a block that must be in the store."""
@@ -86,3 +93,20 @@ async def run_geth(path: Path, rollup_id: RollupId = GAMMA, **changes: Any) -> A
         async with Geth(get_block_gas_limit(rollup)) as geth, trio.open_nursery() as nursery:
             yield Client(nursery, path, rollup, geth, store)
             nursery.cancel_scope.cancel()
+
+
+def make_source(node: Mock, answer: Callable[[str, list[Any]], Awaitable[object]], limits: RpcLimits) -> GethSource:
+    """Return the source of a rollup at block 1, with a function in place of geth."""
+
+    async def read(calls: list[tuple[str, list[Any]]]) -> tuple[int, list[object]]:
+        return 1, [await answer(method, params) for method, params in calls]
+
+    return GethSource(
+        node=node,
+        backend=Mock(shared=SharedResults()),
+        rollup=Mock(),
+        adapter=Mock(geth=Mock(read=read)),
+        reads=Mock(wait_until_current=AsyncMock(return_value=1)),
+        pool=Mock(),
+        limits=limits,
+    )

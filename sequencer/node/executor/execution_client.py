@@ -11,7 +11,8 @@ as the head.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import trio
@@ -66,7 +67,14 @@ class ExecutionClient:
         """The hash that the client has given its head, unless that is block 0."""
         self.idle_period: IdlePeriod | None = None
         """This is None during a call of the replica, and from a failure until the client has been restored."""
-        self._became_idle = trio.Event()
+        self.head_number: int | None = None
+        """The last block that the client has committed. It is None until the client has been opened or restored."""
+        self.has_failed = False
+        """Whether the latest call or check has failed."""
+        self.commit_seconds = 0.0
+        """The duration of the latest commit."""
+        self._commit_delay: tuple[trio.CancelScope, Callable[[], Awaitable[None]]] | None = None
+        self._changed = trio.Event()
         # The replica sends one call at a time.
         self._sender, self._calls = trio.open_memory_channel[ExecutionCall](math.inf)
 
@@ -78,8 +86,25 @@ class ExecutionClient:
         """Wait until the client is idle and has committed block `min_block`."""
         await trio.lowlevel.checkpoint()
         while self.idle_period is None or self.idle_period.number < min_block:
-            await self._became_idle.wait()
+            await self._changed.wait()
         return self.idle_period
+
+    async def wait_for_block(self, number: int) -> int:
+        """Wait until the client works and has committed a block, and return the number of its head."""
+        while self.head_number is None or self.head_number < number:
+            await self._changed.wait()
+        return self.head_number
+
+    @contextmanager
+    def delay_commits(self, until: Callable[[], Awaitable[None]]) -> Iterator[None]:
+        """Make the next commit wait until the enclosed code ends or `until` returns. Calls must not overlap."""
+        scope = trio.CancelScope()
+        self._commit_delay = scope, until
+        try:
+            yield
+        finally:
+            self._commit_delay = None
+            scope.cancel()
 
     async def run(self, respond: Callable[[ExecutionClientResponded], None]) -> None:
         """Perform the queued calls and pass their results to `respond`, until cancelled.
@@ -113,15 +138,23 @@ class ExecutionClient:
 
         If `call` is None, only check that the client has not lost any blocks, and return None if it has not.
         """
+        if isinstance(call, CommitBlock) and self._commit_delay is not None:
+            scope, until = self._commit_delay
+            self._commit_delay = None
+            with scope:
+                await until()
         if call is not None:
             self.idle_period = None
         result = await self._dispatch(call)
-        if isinstance(result, ExecutionCallError):
+        self.has_failed = isinstance(result, ExecutionCallError)
+        if self.has_failed:
             self.idle_period = None
+            self.head_number = None
         elif call is not None:
             self.idle_period = IdlePeriod(self._store.last_number, self._client_hash)
-            self._became_idle.set()
-            self._became_idle = trio.Event()
+            self.head_number = self._store.last_number
+            self._changed.set()
+            self._changed = trio.Event()
         return result
 
     async def _dispatch(self, call: ExecutionCall | None) -> ExecutionCallResult | None:
@@ -136,8 +169,11 @@ class ExecutionClient:
                 case TryBlock(block, first):
                     return await self._adapter.try_block(block, first)
                 case CommitBlock(block):
+                    started = trio.current_time()
                     await trio.to_thread.run_sync(self._store.begin, block)
-                    return await self._commit(block)
+                    head = await self._commit(block)
+                    self.commit_seconds = trio.current_time() - started
+                    return head
                 case None:
                     await self._check_is_current()
                     return None

@@ -27,7 +27,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.genesis_condition import GENESIS_PARAMETER
 from sequencer.api.health import is_ready
-from sequencer.api.min_height import MIN_HEIGHT_PARAMETER
+from sequencer.api.min_height import HEIGHT_HEADER, MIN_HEIGHT_PARAMETER, SEEN_HEIGHT_PARAMETER
 from sequencer.api.results.status import StatusResponse
 from sequencer.api.stream import BLOCKS_PATH, MAX_REQUEST_BYTES, SUBMIT_PATH, ErrorMessage
 from sequencer.api.websocket import DisconnectedError, WebSocket
@@ -147,7 +147,7 @@ class RpcApplication:
             raise HttpError(405, f"{path} accepts only {allow['allow']}", headers=allow)
         else:
             self._check_genesis(request)
-            with use_min_height(_read_min_height(request)):
+            with use_min_height(_read_height(request, MIN_HEIGHT_PARAMETER)):
                 response = await handlers[request.method](request, send)
             if response:
                 await response(scope, receive, send)
@@ -172,13 +172,17 @@ class RpcApplication:
         charge = partial(self._charge, connection.client)
         check_json_content(request)
         charge(1)
+        invoke = partial(dispatcher.invoke, charge, seen_height=_read_height(request, SEEN_HEIGHT_PARAMETER))
         with self._slots.open(connection, needed_rollups) as reservation:
             body = await self._read_body(request, reservation)
             charge(len(body) // 1024)
-            response = await self._jsonrpc.respond(body, partial(dispatcher.invoke, charge), reservation.admit)
+            response = await self._jsonrpc.respond(body, invoke, reservation.admit)
         if response is None:
             return Response(status_code=204)
-        return Response(response, media_type="application/json")
+        headers = {}
+        if SEEN_HEIGHT_PARAMETER in request.query_params:
+            headers[HEIGHT_HEADER] = str(self._backend.stored_height)
+        return Response(response, headers=headers, media_type="application/json")
 
     def _charge(self, client: str, units: int) -> None:
         """Charge a client's rate limit, or raise `HttpError`. Within a call, the error fails only that call."""
@@ -304,11 +308,11 @@ class RpcApplication:
         return Response(generate_latest(self._metrics.registry), media_type=CONTENT_TYPE_PLAIN_0_0_4)
 
 
-def _read_min_height(request: Request) -> Height:
-    """Return the minimum height in the URL, or 0 if it has none. Raise `HttpError` if it is malformed."""
-    text = request.query_params.get(MIN_HEIGHT_PARAMETER, "0")
+def _read_height(request: Request, parameter: str) -> Height:
+    """Return a height in the URL, or 0 if it has none. Raise `HttpError` if it is malformed."""
+    text = request.query_params.get(parameter, "0")
     if not re.fullmatch("[0-9]{1,20}", text):
-        raise HttpError(400, f"{MIN_HEIGHT_PARAMETER}: must be a height in decimal digits")
+        raise HttpError(400, f"{parameter}: must be a height in decimal digits")
     return int(text)
 
 

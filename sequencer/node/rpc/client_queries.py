@@ -1,7 +1,8 @@
 """Pass users' queries to the client of the rollup that this node executes (specs/execution-protocol.md).
 
-Trials and commits never wait for a query. A query is sent while the client is idle, and its answer counts only if the
-client has stayed idle. Otherwise it may have seen the writes of a trial or half of a block, so it is sent again.
+A query is sent while the client is idle, and its answer counts only if the client has stayed idle. Otherwise it may
+have seen the writes of a trial or half of a block, so it is sent again. Commits wait for a query while no bundle of the
+rollup is undecided, because only bundles have deadlines. Trials never wait.
 """
 
 from __future__ import annotations
@@ -13,12 +14,12 @@ import trio
 from sequencer.api import execution
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.min_height import BEHIND_REASON
 from sequencer.api.results.state import ClientQueryResponse
 from sequencer.node.executor.adapter import clean_message
-from sequencer.node.executor.execution_client import ExecutionClient, IdlePeriod
+from sequencer.node.executor.execution_client import IdlePeriod
 from sequencer.node.executor.remote.connection import MAX_QUERY_RESPONSE_BYTES, RemoteClient
 from sequencer.node.http.cpu_budget import hold_external_slot
+from sequencer.node.rpc.client_reads import ClientReads
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.sdk.errors import ResponseError, UnreachableError
 
@@ -26,30 +27,36 @@ QUERY_SECONDS = 1.5
 """How long the client may take. At the default CPU share, a caller repays this time within the request's deadline."""
 IDLE_WAIT_SECONDS = 2.0
 """How long a query may wait for its last attempt to start."""
+_INTERRUPTED = "has had to run bundles or blocks during each attempt, so only a faster query can finish at this load"
 
 
 class ClientQueries:
     """Sends one query at a time to a client, and charges each caller for the time that the client takes."""
 
-    def __init__(self, rollup: str, client: ExecutionClient, connection: RemoteClient) -> None:
-        self.rollup = rollup
-        self._client = client
+    def __init__(self, reads: ClientReads, connection: RemoteClient) -> None:
+        self.rollup = reads.rollup.name
+        self._reads = reads
+        self._client = reads.client
         self._connection = connection
         self._slots = trio.Semaphore(1)
 
     async def query(self, method: str | None, params: list[Any], min_block: int) -> ClientQueryResponse:
         """Answer from the state after block `min_block` or a later one, or raise `RpcError`."""
         deadline = trio.current_time() + IDLE_WAIT_SECONDS
+        error = self._reads.make_behind_error()
         while True:
             with trio.move_on_at(deadline) as scope:
-                period = await self._client.wait_until_idle(min_block)
+                period = await self._client.wait_until_idle(max(min_block, self._reads.sealed_number))
             if scope.cancelled_caught:
-                raise self._make_behind_error()
+                raise error
             async with hold_external_slot(self._slots, call_count=2):
-                if self._client.idle_period is not period:
+                # The blocks that have waited for the previous query go before this one.
+                if self._client.idle_period is not period or period.number < self._reads.sealed_number:
                     continue
-                answer = await self._ask(method, params, period)
+                with self._client.delay_commits(until=self._reads.wait_until_needed):
+                    answer = await self._ask(method, params, period)
                 if self._client.idle_period is not period:
+                    error = self._reads.make_behind_error(_INTERRUPTED)
                     continue
             if isinstance(answer, RpcError):
                 raise answer
@@ -62,13 +69,13 @@ class ClientQueries:
             try:
                 result = None if method is None else await self._call(method, params)
                 if self._client.idle_period is not period:  # The caller would pay while the head waits for a block.
-                    return self._make_behind_error()
+                    return self._reads.make_behind_error()
                 # A client that its operator runs can restart and lose blocks before the executor notices.
                 head = from_json(await self._connection.query(execution.HEAD, []), execution.ExecutionHead)
             except (UnreachableError, ResponseError, DecodeError, LocalError):
-                raise self._make_behind_error() from None
+                raise self._reads.make_behind_error() from None
             if head.number != period.number or period.client_hash not in (None, head.hash):
-                return self._make_behind_error()
+                return self._reads.make_behind_error()
             return result if isinstance(result, RpcError) else ClientQueryResponse(head, result)
         problem = f"the client of {self.rollup} has not answered within {QUERY_SECONDS} s"
         raise RpcError(ErrorCode.UNAVAILABLE, f"{problem}; ask for less, or use another executor")
@@ -94,7 +101,3 @@ class ClientQueries:
                 problem = f"the answer exceeds {MAX_QUERY_RESPONSE_BYTES} bytes"
                 return RpcError(ErrorCode.SERVER_ERROR, f"{method}: {problem}; ask for less")
             return RpcError(ErrorCode.UNAVAILABLE, f"{method}: the client has sent no valid response; retry later")
-
-    def _make_behind_error(self) -> RpcError:
-        message = f"the client of {self.rollup} is starting, replaying or busy; retry later or use another executor"
-        return RpcError(ErrorCode.UNAVAILABLE, message, {"reason": BEHIND_REASON})

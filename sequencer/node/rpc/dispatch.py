@@ -22,6 +22,7 @@ from sequencer.node.rpc.backend import NotExecutedError, RpcBackend, Unavailable
 from sequencer.node.rpc.min_height import wait_for_min_height
 from sequencer.node.rpc.request_slots import hold_slot_for
 from sequencer.protocol.errors import DamagedStateError, DecodeError, InvariantViolation, LocalError
+from sequencer.protocol.primitives import Height
 
 _LOG = logging.getLogger(__name__)
 _CONTROL_PREFIXES = ("anvil_", "evm_", "hardhat_")
@@ -97,7 +98,9 @@ class RpcDispatcher:
             return f"{message}; Ethereum methods are served at {EVM_PATH_PREFIX}<rollup name>"
         return message
 
-    async def invoke(self, charge: Callable[[int], None], method: str, params: Params) -> object:
+    async def invoke(
+        self, charge: Callable[[int], None], method: str, params: Params, *, seen_height: Height = 0
+    ) -> object:
         """Return the result of a call or raise `RpcError`. An `InvariantViolation` passes through to stop the node."""
         charge(1)
         handler = self._handlers.get(method)
@@ -110,7 +113,7 @@ class RpcDispatcher:
         try:
             with self._metrics.call_seconds.labels(method).time():
                 self._check_alarm(handler.method)
-                await wait_for_min_height(self._backend)
+                await wait_for_min_height(self._backend, seen_height)
                 try:
                     result = await handler.run(call, handler.method.read_params(params))
                 except RpcError:

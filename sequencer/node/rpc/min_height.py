@@ -41,22 +41,22 @@ def use_min_height(height: Height) -> Iterator[None]:
 
 
 @asynccontextmanager
-async def limit_catch_up(subject: str) -> AsyncIterator[None]:
+async def limit_catch_up(subject: str, problem: str = "") -> AsyncIterator[None]:
     """End the enclosed wait after `CATCH_UP_SECONDS` with an `RpcError` which says that `subject` is behind."""
     with trio.move_on_after(CATCH_UP_SECONDS) as scope:
         yield
     if scope.cancelled_caught:
-        problem = f"{subject} has not reached height {get_min_height()}"
-        message = f"{MIN_HEIGHT_PARAMETER}: {problem}; retry later or use another node"
+        problem = problem or f"has not reached height {get_min_height()}, which is the request's {MIN_HEIGHT_PARAMETER}"
+        message = f"{subject} {problem}; retry later or use another node"
         raise RpcError(ErrorCode.UNAVAILABLE, message, {"reason": BEHIND_REASON})
 
 
-async def wait_for_min_height(backend: RpcBackend) -> None:
-    """Wait until the node has stored the block at the minimum height, or raise `RpcError`."""
-    min_height = get_min_height()
-    if backend.stored_height < min_height:
-        async with limit_catch_up("this node"):
-            await backend.wait_until(lambda: backend.stored_height >= min_height)
+async def wait_for_min_height(backend: RpcBackend, seen_height: Height) -> None:
+    """Wait until the node has stored the blocks at the minimum height and the seen height, or raise `RpcError`."""
+    height = max(get_min_height(), seen_height)
+    if backend.stored_height < height:
+        async with limit_catch_up("this node", f"has not reached height {height}, which the caller has seen"):
+            await backend.wait_until(lambda: backend.stored_height >= height)
         await wait_for_cpu()
 
 

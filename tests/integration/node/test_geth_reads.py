@@ -13,7 +13,6 @@ from sequencer.api.errors import RpcError
 from sequencer.api.ethereum_traces import TraceOptions
 from sequencer.node.http.cpu_budget import CURRENT_METER, Meter
 from sequencer.node.http.limits import RpcLimits
-from sequencer.node.rpc.eth.sources.geth.port import GethPort
 from sequencer.node.rpc.eth.sources.geth.traces import trace
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.execution_api import OpenClient
@@ -29,7 +28,7 @@ CALL_WITH_A_MEGABYTE_FOREVER = "0x5b5f5f621000005f335afa505f56"
 async def test_A39_caller_pays_for_a_failed_call_and_cannot_run_scripts_or_fill_geths_memory(tmp_path: Path) -> None:
     async with run_geth(tmp_path / "geth") as client:
         await client.ask(OpenClient())
-        port = GethPort(client.geth)
+        port = client.port
         budget = Mock(wait=AsyncMock(), get_thread_lock=lambda meter: trio.Lock())
         token = CURRENT_METER.set(Meter(budget, "192.0.2.1"))
         with pytest.raises(RpcError, match="out of gas"):

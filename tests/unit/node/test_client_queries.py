@@ -1,4 +1,4 @@
-"""Users' queries see only final states, and trials do not wait for them (A60)."""
+"""Users' queries see only final states, and verdicts do not wait for them (A60)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
-from trio.testing import MockClock
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.api import execution
 from sequencer.api.errors import RpcError
@@ -21,6 +21,7 @@ from sequencer.node.executor.remote.process import RemoteProcess
 from sequencer.node.http import cpu_budget
 from sequencer.node.rpc import client_queries
 from sequencer.node.rpc.client_queries import ClientQueries
+from sequencer.node.rpc.client_reads import ClientReads
 from sequencer.protocol.host import execution_api as api
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Params
@@ -50,6 +51,17 @@ class QueriedClient(LocalClient):
         return self.ledger.get_balance("bob") - ledger.INITIAL_BALANCE
 
 
+class Reads(ClientReads):
+    """Compares the client with a log whose sealed blocks and undecided bundles the test sets."""
+
+    sealed_number = 0
+
+    def __init__(self, executor: Executor) -> None:
+        self.state = Mock(height=1, get_resolved_height=lambda rollup: 1)
+        self.updates, received = trio.open_memory_channel[int](1)
+        super().__init__(Mock(), executor.client, lambda: self.state, lambda seen: received.receive())
+
+
 @pytest.fixture
 def client() -> QueriedClient:
     return QueriedClient()
@@ -63,7 +75,7 @@ def executor(tmp_path: Path, client: QueriedClient) -> Iterator[Executor]:
 
 @pytest.fixture
 def queries(executor: Executor, client: QueriedClient) -> ClientQueries:
-    return ClientQueries("book", executor.client, client)
+    return ClientQueries(Reads(executor), client)
 
 
 @pytest.mark.parametrize("is_error", [False, True])
@@ -93,6 +105,57 @@ async def test_A60_client_that_has_lost_blocks_answers_only_after_the_whole_repl
     await executor.get_error(None)
     nursery.start_soon(executor.perform, api.OpenClient())
     assert (await queries.query("query_gain", [], 0)).result == 7
+
+
+@pytest.mark.parametrize("event", ["answer", "bundle", "backlog"])
+async def test_A60_commit_waits_for_a_query_until_the_client_is_needed(
+    executor: Executor, client: QueriedClient, nursery: trio.Nursery, event: str
+) -> None:
+    block = await executor.make_block(5)
+    reads = Reads(executor)
+
+    async def read_slowly() -> int:
+        reads.sealed_number = 1
+        nursery.start_soon(executor.perform, api.CommitBlock(block))
+        await wait_all_tasks_blocked()
+        if event == "answer":
+            return 0
+        if event == "bundle":
+            reads.state.height += 1
+        else:
+            executor.client.commit_seconds = 1.0
+        reads.updates.send_nowait(1)
+        await executor.client.wait_for_block(1)
+        return 0
+
+    client.replacements.append(read_slowly)
+    answer = await ClientQueries(reads, client).query("query_gain", [], 0)
+    assert answer.result == (0 if event == "answer" else 5)
+    await executor.client.wait_for_block(1)
+
+
+async def test_A60_query_that_trials_keep_interrupting_is_told_so(
+    executor: Executor, client: QueriedClient, queries: ClientQueries, mock_clock: MockClock
+) -> None:
+    block = await executor.make_block(5)
+
+    async def read_during_trial() -> None:
+        mock_clock.jump(1.1)
+        await executor.perform(api.TryBlock(block, 0))
+
+    client.replacements += [read_during_trial] * 2
+    with pytest.raises(RpcError, match="faster query"):
+        await queries.query("query_gain", [], 0)
+
+
+async def test_A37_query_is_refused_while_the_client_lacks_a_sealed_block(
+    executor: Executor, client: QueriedClient, autojump_clock: MockClock
+) -> None:
+    await executor.commit(1)
+    reads = Reads(executor)
+    reads.sealed_number = 2
+    with pytest.raises(RpcError, match="replaying"):
+        await ClientQueries(reads, client).query("query_gain", [], 0)
 
 
 async def test_query_for_a_later_block_is_refused_until_that_is_committed(
@@ -128,7 +191,7 @@ async def test_A60_hung_queries_are_bounded_and_stop_neither_trials_nor_commits(
     client = RemoteClient()
     process = RemoteProcess(nursery, tmp_path / "client", shlex.join([sys.executable, "-c", PROGRAM]), client)
     with closing(Executor(tmp_path / "blocks", client, process)) as executor:
-        queries = ClientQueries("book", executor.client, client)
+        queries = ClientQueries(Reads(executor), client)
         block = await executor.make_block(1)
         with pytest.raises(RpcError, match="the answer exceeds"):
             await queries.query("query_text", [MAX_QUERY_RESPONSE_BYTES], 0)

@@ -43,7 +43,7 @@ def list_required_flags(gas_limit: int) -> list[str]:
 class Geth(RpcCaller):
     """The connections to one executor's geth. Every block that it has is final, so reads need no filter.
 
-    `call` and `call_batch` serve users. They have connections of their own, so they cannot hold up a block.
+    `call` and `read` serve users. They have connections of their own, so they cannot hold up a block.
     geth caps neither the gas nor the time of a call, which is left to the caller.
     """
 
@@ -104,9 +104,15 @@ class Geth(RpcCaller):
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         return await self._get_endpoint(0).call(method, parameters)
 
-    async def call_batch(self, calls: Sequence[tuple[str, Params]]) -> list[Any]:
-        """Make several calls for users in one request, as `Endpoint.call_batch` does."""
-        return await self._get_endpoint(0).call_batch(calls)
+    async def read(self, calls: Sequence[tuple[str, Params]]) -> tuple[int, list[Any]]:
+        """Return the number of geth's head before some calls, and the result or the exception of each call.
+
+        geth runs a batch in order, so no restart can come between that number and the results.
+        """
+        number, *outcomes = await self._get_endpoint(0).try_batch([("eth_blockNumber", []), *calls])
+        if isinstance(number, Exception):
+            raise number
+        return int(number, 16), outcomes
 
 
 def format_header(header: Header) -> dict[str, Any]:

@@ -11,6 +11,7 @@ import trio
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.development.settings import read_settings
 from sequencer.node.fork.loader import RemoteUpstream
+from sequencer.node.health import HealthMonitor
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
@@ -46,8 +47,10 @@ class EvmBackend:
         get_time_ns: Callable[[], int],
         on_console: Callable[[Genesis, Rollup, str, ConsoleOutput], None],
         upstreams: Mapping[RollupId, RemoteUpstream],
+        health: HealthMonitor,
         predecessors: Sequence[Genesis] = (),
     ) -> None:
+        self.health = health
         self._predecessors = predecessors
         self.upstreams = upstreams
         """The upstream chains of the forked rollups."""
@@ -250,7 +253,3 @@ class EvmBackend:
     def make_runner(self) -> EvmRunner:
         """Return a runner for simulating the next block of all EVM rollups at the node's current time."""
         return self._replica.engine.make_evm_runner(self.get_time_ns() // 1_000_000)
-
-    def is_syncing(self) -> bool:
-        """Return whether the node's peers are well ahead of it."""
-        return self._replica.get_statistics().is_behind

@@ -26,7 +26,6 @@ ChainMethod: TypeAlias = tuple[str, type[Struct], Callable[[EthChain, Any], Awai
 def list_chain_methods(node: RpcBackend) -> list[ChainMethod]:
     """Return the methods that embedded and external EVM rollups have in common."""
     return [
-        ("eth_syncing", NoParams, queries.get_sync_state),
         ("eth_blockNumber", NoParams, queries.get_block_number),
         ("eth_gasPrice", NoParams, fees.get_gas_price),
         ("eth_baseFee", NoParams, fees.get_base_fee),

@@ -17,8 +17,11 @@ from sequencer import __version__
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.methods import Method, NoParams
+from sequencer.api.min_height import is_read
 from sequencer.api.waiting import to_wait_ms
 from sequencer.node.fork.loader import run_loading
+from sequencer.node.health import HealthMonitor
+from sequencer.node.http.cpu_budget import wait_for_cpu
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, Handler
@@ -29,6 +32,7 @@ from sequencer.node.rpc.eth.filters import FilterTable
 from sequencer.node.rpc.eth.pool import Pool
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
+from sequencer.node.rpc.min_height import limit_catch_up
 from sequencer.node.rpc.request_slots import HOLD_SHARE
 from sequencer.protocol.ethereum.hashing import keccak
 
@@ -80,13 +84,17 @@ class EthEndpoint:
             "eth_accounts": (),
             "eth_coinbase": source.rollup.coinbase,
             "eth_blobBaseFee": "0x1",
-            "eth_syncing": False,
             "debug_getBadBlocks": (),
         }
         self.handlers = self.bind(
             *[(name, NoParams, partial(_get_constant, value)) for name, value in constants.items()],
             ("web3_sha3", api.DataParams, _hash_data),
             ("net_peerCount", NoParams, self._count_peers),
+            ("eth_syncing", NoParams, lambda source, params: source.get_sync_state()),
+        )
+        self._node_methods = frozenset(self.handlers)
+        """The methods that describe the node, and therefore work while it lacks the chain."""
+        self.handlers |= self.bind(
             ("eth_getLogs", api.LogParams, lambda source, params: source.get_logs(params.filter)),
             ("eth_newFilter", api.LogParams, self.filters.watch_logs),
             ("eth_newBlockFilter", NoParams, self.filters.watch_blocks),
@@ -147,6 +155,26 @@ class EthEndpoint:
         self.add("eth_sendRawTransactionSync", api.SyncSendParams, send_and_wait)
         if self.source.rollup.is_external:
             self.add("eth_getTransactionReceipt", api.HashParams, get_receipt)
+
+    def refuse_reads_during_initial_sync(self, health: HealthMonitor) -> None:
+        """Make the reads that have been added so far fail until the node has caught up for the first time.
+
+        The node may have lost its disk, or may have replaced another one at the same URL. An Ethereum answer names no
+        height, so a client would take a missing receipt or log for the truth.
+        """
+
+        async def run(handler: Handler[Any, Any], call: CallContext, params: Struct) -> object:
+            if health.is_in_initial_sync():
+                async with limit_catch_up("this node", "has not caught up since its start"):
+                    update_count = 0
+                    while health.is_in_initial_sync():
+                        update_count = await self.node.wait_for_update(update_count)
+                        await wait_for_cpu()
+            return await handler.run(call, params)
+
+        for name, handler in self.handlers.items():
+            if is_read(name) and name not in self._node_methods:
+                self.handlers[name] = Handler(handler.method, partial(run, handler))
 
     async def _count_peers(self, source: ChainSource, params: NoParams) -> str:
         return hex((await self.node.get_status()).peers)

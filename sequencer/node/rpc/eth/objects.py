@@ -205,3 +205,8 @@ class BlockFormatter:
         }
         for offset, log in logs:
             yield {**format_log(log), **position, "logIndex": hex(self._first_logs[index] + offset)}
+
+
+def format_sync_progress(current: int, highest: int = 0) -> Json:
+    """Return the result of `eth_syncing` on a node that is behind. It may not know of a higher block than its own."""
+    return {"startingBlock": "0x0", "currentBlock": hex(current), "highestBlock": hex(max(current, highest))}

@@ -22,12 +22,6 @@ async def get_block_number(chain: EthChain, params: NoParams) -> str:
     return hex(chain.head.number)
 
 
-async def get_sync_state(chain: EthChain, params: NoParams) -> Json | bool:
-    """Return false unless the node is catching up. It cannot know how many EVM blocks it is missing."""
-    number = hex(chain.head.number)
-    return chain.backend.is_syncing() and {"startingBlock": "0x0", "currentBlock": number, "highestBlock": number}
-
-
 async def get_balance(chain: EthChain, params: api.EthAccountParams) -> str:
     """Return an account's balance in wei."""
     return hex(read_account(await chain.get_accounts(params.block), params.address).balance)

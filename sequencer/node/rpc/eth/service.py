@@ -23,6 +23,7 @@ from sequencer.node.executor.geth.adapter import GethAdapter
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.bundle_trace import BundleTrace
+from sequencer.node.rpc.client_reads import ClientReads
 from sequencer.node.rpc.dispatch import Handler
 from sequencer.node.rpc.eth import submission
 from sequencer.node.rpc.eth.backend import EvmBackend
@@ -81,7 +82,7 @@ class ExecutorRole:
     pays_for_bundles: bool
     min_tip_wei: int
     """These two are the gateway's settings in the `[executor]` table."""
-    geth: GethAdapter | None = None
+    geth: tuple[GethAdapter, ClientReads] | None = None
     """Set if geth runs the rollup."""
 
 
@@ -93,6 +94,7 @@ class EthereumService:
         self._backend = backend
         self._config = config
         self._role = role
+        self._start_height = node.stored_height
         self._miner = Miner(node, backend) if node.amended_genesis.is_development else None
         self._submit = self._miner.submit if self._miner else partial(submission.submit_to_mempool, node)
         self._endpoints: dict[str, EthEndpoint] = {}
@@ -161,6 +163,8 @@ class EthereumService:
                 endpoint = self._make_executed(rollup, self._role)
             else:
                 endpoint = self._make_relayed(rollup)
+            if not isinstance(endpoint.source, relay.RelaySource):
+                endpoint.refuse_reads_during_initial_sync(self._backend.health)
             endpoint.handlers |= self.handlers
             self._endpoints[rollup.name] = endpoint
         return self._endpoints[rollup.name]
@@ -211,8 +215,15 @@ class EthereumService:
             endpoint = EthEndpoint(node, local, waiter)
             endpoint.add_chain(local, list_chain_methods(node))
         else:
+            adapter, reads = role.geth
             client = geth.GethSource(
-                node=node, backend=self._backend, rollup=rollup, adapter=role.geth, pool=gateway, limits=limits
+                node=node,
+                backend=self._backend,
+                rollup=rollup,
+                adapter=adapter,
+                reads=reads,
+                pool=gateway,
+                limits=limits,
             )
             gateway.source = client
             waiter = partial(gateway.wait_for_receipt, client.get_receipt, client.wait_for_commits)
@@ -236,12 +247,15 @@ class EthereumService:
 
     def _make_relayed(self, rollup: Rollup) -> EthEndpoint:
         max_bytes = 2 * max(self._config.limits.max_trace_bytes, self._config.limits.max_response_bytes)
+        seen = relay.SeenHeight(self._start_height)  # The executors were at about this height during the previous run.
         router = None
         if urls := self._config.list_executor_urls(rollup.name):
             # A second gateway would accept a transaction that conflicts with one in the pool of the first.
-            router = Router(urls, max_bytes, rejections_to_believe=1, parse=relay.parse_response)
+            router = Router(
+                urls, max_bytes, rejections_to_believe=1, parse=relay.parse_response, on_headers=seen.on_headers
+            )
             self._routers.append(router)
-        source = relay.RelaySource(rollup, router, self._backend.shared, self._node.amended_genesis.hash)
+        source = relay.RelaySource(rollup, router, self._backend.shared, self._node.amended_genesis.hash, seen)
         endpoint = EthEndpoint(self._node, source, source.wait_for_receipt)
         reads = [name for name, _, _ in list_chain_methods(self._node)]
         endpoint.add_forwarded((*POOL_METHODS, *(geth.READ_METHODS if rollup.is_geth else reads)), source.read)

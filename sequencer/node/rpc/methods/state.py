@@ -74,7 +74,7 @@ async def get_client_blocks(call: CallContext, params: ClientBlocksParams) -> Cl
 
 @handles(methods.QUERY_CLIENT)
 async def query_client(call: CallContext, params: ClientQueryParams) -> ClientQueryResponse:
-    """Pass a query to this executor's client, once that has the certified blocks and those of the minimum height."""
+    """Pass a query to this executor's client, once that has the sealed blocks and those of the minimum height."""
     genesis = call.backend.amended_genesis
     rollup = genesis.get_rollup(read_rollup(params.rollup, genesis))
     if not rollup.has_client or rollup.is_geth:

@@ -12,10 +12,10 @@ from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.gateway import transactions
 from sequencer.node.rpc.eth.gateway.transactions import MAX_ATTEMPTS, SKIP_SECONDS, TransactionPool
-from sequencer.node.rpc.eth.sources.geth.source import GethSource
 from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from tests.support.geth_client import make_source
 
 RICH = EvmAccount(0, 10**18)
 
@@ -115,8 +115,6 @@ async def test_A39_call_on_an_execution_client_cannot_raise_its_gas_limit() -> N
 
     node = Mock()
     node.get_executed_state().is_frozen.return_value = False
-    adapter = Mock(geth=Mock(call=echo))
-    limits = RpcLimits(max_call_gas=0x10000)
-    source = GethSource(node=node, backend=Mock(), rollup=Mock(), adapter=adapter, pool=Mock(), limits=limits)
+    source = make_source(node, echo, RpcLimits(max_call_gas=0x10000))
     call, *_ = await source.read("eth_call", [{"gas": "0xffffff", "Gas": "0xffffff"}, "latest"])
     assert (call["gas"], call.get("Gas")) == ("0x10000", None)

@@ -14,8 +14,8 @@ from sequencer.api.ethereum import LogCriteria
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.filters import BlockCursor, LogCursor
-from sequencer.node.rpc.eth.sources.geth.source import GethSource
 from sequencer.node.rpc.shared_results import SharedResults
+from tests.support.geth_client import make_source
 
 
 async def test_least_recently_used_result_is_evicted_and_an_oversized_one_evicts_nothing() -> None:
@@ -60,9 +60,7 @@ async def test_geth_is_asked_once_for_all_readers_and_a_frozen_rollup_serves_not
 
     node = Mock()
     node.get_executed_state().is_frozen.return_value = False
-    backend = Mock(shared=SharedResults())
-    adapter = Mock(geth=Mock(call=geth))
-    source = GethSource(node=node, backend=backend, rollup=Mock(), adapter=adapter, pool=Mock(), limits=RpcLimits())
+    source = make_source(node, geth, RpcLimits())
     async with trio.open_nursery() as readers:
         for _ in range(10):
             readers.start_soon(BlockCursor(source, 0, dict).poll)

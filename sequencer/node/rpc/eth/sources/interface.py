@@ -20,6 +20,9 @@ class ChainSource(Protocol):
 
     async def get_head_number(self) -> int: ...
 
+    async def get_sync_state(self) -> Json | bool:
+        """Return the result of `eth_syncing`, which is false only if reads show the current state."""
+
     async def read_headers(self, numbers: range) -> list[Json]:
         """Return the headers in a prefix of `numbers`, which must not exceed the head."""
 

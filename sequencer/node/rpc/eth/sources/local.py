@@ -16,7 +16,7 @@ from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import logs, receipts
 from sequencer.node.rpc.eth.calls import check_call, read_call, read_sender, skip_to_nonce
 from sequencer.node.rpc.eth.chain import EthChain
-from sequencer.node.rpc.eth.objects import Json, format_header, format_log
+from sequencer.node.rpc.eth.objects import Json, format_header, format_log, format_sync_progress
 from sequencer.node.rpc.eth.quotas import SimulatedQuotas
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.protocol.ethereum import admission
@@ -53,6 +53,10 @@ class LocalSource:
 
     async def get_head_number(self) -> int:
         return self.chain.head.number
+
+    async def get_sync_state(self) -> Json | bool:
+        number = await self.get_head_number()
+        return self._chain.backend.health.is_syncing() and format_sync_progress(number)
 
     async def read_headers(self, numbers: range) -> list[Json]:
         start = numbers.start

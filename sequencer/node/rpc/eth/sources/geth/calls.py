@@ -96,6 +96,7 @@ class GethCalls:
     async def call(self, params: api.CallParams) -> Any:
         """Return the output of a call in the given block, or in the next one if that is `pending`."""
         if params.block != "pending":
+            await self._next_blocks.wait_for_min_height()
             call = self._format_for_final_block(params.transaction, self._limits.max_call_gas)
             overrides = [_format_overrides(params.overrides), _format_block_overrides(params.block_overrides)]
             return await self._port.call("eth_call", [call, format_block_id(params.block), *overrides])

@@ -31,9 +31,6 @@ from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.client import blocks
 
-WAIT_SECONDS = 8.0
-"""How long a call waits for a block to be sealed and imported."""
-
 
 class SimulatedCallError(Struct):
     """Why a simulated call has failed."""
@@ -138,7 +135,7 @@ class NextBlocks:
 
     @asynccontextmanager
     async def _limit_wait(self) -> AsyncIterator[None]:
-        with trio.move_on_at(max(trio.current_time() + WAIT_SECONDS, self._port.started_by)) as scope:
+        with trio.move_on_at(self._port.choose_deadline()) as scope:
             yield
         if scope.cancelled_caught:
             raise UnavailableError(f"geth lacks transactions that {self._rollup.name} has committed; retry later")

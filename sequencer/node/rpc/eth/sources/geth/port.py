@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, TypeAlias
 from weakref import WeakValueDictionary
 
@@ -12,8 +12,10 @@ import trio
 from sequencer.node.executor.geth.connection import Geth
 from sequencer.node.http.cpu_budget import get_client, hold_external_slot
 from sequencer.node.rpc.backend import UnavailableError
+from sequencer.node.rpc.client_reads import ClientReads
 from sequencer.node.rpc.eth.sources.batching import Batcher
 from sequencer.node.rpc.eth.sources.forwarded import convert_error
+from sequencer.node.rpc.min_height import CATCH_UP_SECONDS
 from sequencer.sdk.errors import ResponseError, UnreachableError
 
 _Call: TypeAlias = tuple[str, list[Any]]
@@ -23,7 +25,8 @@ MAX_CONCURRENT_READS = 4
 """The number of users' requests that geth serves at once, which leaves it free for verdicts and blocks."""
 START_SECONDS = 30.0
 """For this long after the node has started, a call waits for a geth that is not listening yet."""
-START_POLL_SECONDS = 0.1
+WAIT_SECONDS = 8.0
+"""How long a call waits for a block to be sealed and imported."""
 _INDEXING = "transaction indexing is in progress"
 
 
@@ -42,28 +45,28 @@ def convert_errors() -> Iterator[None]:
 class GethPort:
     """geth's JSON-RPC port. The methods raise `RpcError` or `UnavailableError`."""
 
-    def __init__(self, geth: Geth) -> None:
-        self.started_by = trio.current_time() + START_SECONDS
-        """The time until which calls wait for geth to start."""
+    def __init__(self, geth: Geth, reads: ClientReads) -> None:
+        self._started_by = trio.current_time() + START_SECONDS
+        self._reads = reads
         self._geth = geth
         self._slots = trio.Semaphore(MAX_CONCURRENT_READS)
         self._batchers: WeakValueDictionary[str, Batcher[_Call, Any]] = WeakValueDictionary()
 
+    def choose_deadline(self) -> float:
+        """Return the time until which a call that begins now may wait for geth's blocks."""
+        return max(trio.current_time() + WAIT_SECONDS, self._started_by)
+
     async def call(self, method: str, params: list[Any]) -> Any:
-        """Call a method and return its result."""
-        with convert_errors():
-            while True:
-                try:
-                    async with hold_external_slot(self._slots, call_count=1):
-                        return await self._geth.call(method, params)
-                except UnreachableError as error:
-                    if error.check != "connect" or trio.current_time() > self.started_by:
-                        raise
-                except ResponseError as error:
-                    if error.message == _INDEXING:  # geth says this of an unknown hash until it has indexed a block.
-                        return None
-                    raise
-                await trio.sleep(START_POLL_SECONDS)
+        """Call a method once geth has all sealed blocks, and return its result."""
+        (result,) = await self._send_batch([(method, params)])
+        return result
+
+    async def read_head_number(self) -> int | None:
+        """Return the number of geth's head even if it lacks blocks, or None if geth does not respond."""
+        with trio.move_on_after(CATCH_UP_SECONDS), suppress(UnreachableError, ResponseError):
+            async with hold_external_slot(self._slots, call_count=1):
+                return int(await self._geth.call("eth_blockNumber", []), 16)
+        return None
 
     async def call_batched(self, method: str, params: list[Any]) -> Any:
         """Like `call`, but share the request with the same user's concurrent calls."""
@@ -71,7 +74,21 @@ class GethPort:
         return await batcher.call((method, params))
 
     async def _send_batch(self, calls: Sequence[_Call]) -> list[Any]:
-        if len(calls) == 1:
-            return [await self.call(*calls[0])]
-        async with hold_external_slot(self._slots, call_count=len(calls)):
-            return await self._geth.call_batch(calls)
+        # A replay can take long, so the caller should soon try another node.
+        deadline = trio.current_time() + CATCH_UP_SECONDS if self._reads.client.has_failed else self.choose_deadline()
+        committed_number = await self._reads.wait_until_current(deadline)
+        with convert_errors():
+            async with hold_external_slot(self._slots, call_count=len(calls)):
+                head_number, outcomes = await self._geth.read(calls)
+            if head_number < committed_number:
+                raise self._reads.make_behind_error()
+            return list(map(_unwrap, outcomes))
+
+
+def _unwrap(outcome: object) -> object:
+    """Return the result of a call, or raise its error."""
+    if isinstance(outcome, ResponseError) and outcome.message == _INDEXING:
+        return None  # geth says this of an unknown hash until it has indexed a block.
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome

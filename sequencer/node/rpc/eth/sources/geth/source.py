@@ -17,10 +17,11 @@ from sequencer.api.methods import Method, NoParams
 from sequencer.node.executor.geth.adapter import GethAdapter
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.client_reads import ClientReads
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.completion import choose_nonce_and_fees, format_unsigned
 from sequencer.node.rpc.eth.fees import MAX_FEE_HISTORY_BLOCKS, check_percentiles, raise_rewards
-from sequencer.node.rpc.eth.objects import Json, format_transaction
+from sequencer.node.rpc.eth.objects import Json, format_sync_progress, format_transaction
 from sequencer.node.rpc.eth.pool import Pool
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, format_call
 from sequencer.node.rpc.eth.sources.geth.calls import GethCalls, format_block_id
@@ -98,6 +99,7 @@ class GethSource(ForwardedSource):
         backend: EvmBackend,
         rollup: Rollup,
         adapter: GethAdapter,
+        reads: ClientReads,
         pool: Pool,
         limits: RpcLimits,
     ) -> None:
@@ -105,7 +107,9 @@ class GethSource(ForwardedSource):
         self._node = node
         self._pool = pool
         self._limits = limits
-        self._port = GethPort(adapter.geth)
+        self._health = backend.health
+        self._reads = reads
+        self._port = GethPort(adapter.geth, reads)
         self._next_blocks = NextBlocks(
             node=node, rollup=rollup, adapter=adapter, port=self._port, get_time_ns=backend.get_time_ns
         )
@@ -166,6 +170,17 @@ class GethSource(ForwardedSource):
             if block.committed and block.committed.transactions:
                 await self._next_blocks.wait_for_import(block)
         return await super().read(method, list(map(_replace_tag, params)))
+
+    async def get_sync_state(self) -> Json | bool:
+        self._check_not_frozen()
+        committed = self._reads.client.head_number
+        sealed = self._reads.sealed_number
+        head = await self._port.read_head_number()
+        # A working geth is often importing the last sealed block.
+        is_current = committed is not None and head is not None and head >= max(committed, sealed - 1)
+        if is_current and not self._health.is_syncing():
+            return False
+        return format_sync_progress(head or 0, sealed)
 
     async def get_receipt(self, digest: Digest) -> Json | None:
         """Return geth's receipt of a transaction, or None if there is none up to the request's minimum height."""
