@@ -17,8 +17,12 @@ from solders.token.state import Mint
 
 ABSENT = Account(0, b"", system_program.ID)
 """What an unused address holds. Storing it removes an account."""
-WRAPPED_SOL = Pubkey.from_string("So11111111111111111111111111111111111111112")
-"""SPL Token's native mint, which every Solana cluster has and LiteSVM lacks."""
+TOKEN_2022 = Pubkey.from_string("TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb")
+NATIVE_MINTS = {
+    token.ID: Pubkey.from_string("So11111111111111111111111111111111111111112"),
+    TOKEN_2022: Pubkey.from_string("9pan9bMn5HatX4EJdBwg9VgCa7Uz5HL8N1m5D3NdXejP"),
+}
+"""The mint of wrapped SOL by token program. Solana's clusters have both, and LiteSVM has neither."""
 _LAMPORTS_PER_SOL = 10**9
 
 
@@ -43,7 +47,8 @@ class Genesis:
         runtime = runtime.with_sigverify(False)  # The chain checks them before it reads any state.
         runtime.set_account(runtime.airdrop_pubkey(), ABSENT)  # LiteSVM funds a random address.
         mint = Mint(mint_authority=None, supply=0, decimals=9, is_initialized=True)
-        runtime.set_account(WRAPPED_SOL, Account(_LAMPORTS_PER_SOL, bytes(mint), token.ID))
+        for program, address in NATIVE_MINTS.items():
+            runtime.set_account(address, Account(_LAMPORTS_PER_SOL, bytes(mint), program))
         for address in sorted(self.accounts, key=bytes):
             runtime.set_account(address, self.accounts[address])
         for address in sorted(self.programs, key=bytes):

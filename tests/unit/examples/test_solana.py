@@ -27,7 +27,7 @@ from solders.transaction import VersionedTransaction
 from examples.clients import results
 from examples.clients.solana import demo
 from examples.clients.solana.chain import LOADERS, SolanaChain
-from examples.clients.solana.genesis import ABSENT, WRAPPED_SOL, Genesis, read_genesis
+from examples.clients.solana.genesis import ABSENT, NATIVE_MINTS, TOKEN_2022, Genesis, read_genesis
 from examples.clients.solana.overhead import PRECOMPILES
 from examples.clients.solana.owners import describe_own_account
 from examples.clients.solana.transactions import LEGACY_MEMO_PROGRAM, MEMO_PROGRAM, encode_sequence
@@ -309,14 +309,16 @@ def test_program_of_a_genesis_file_runs(chain: SolanaChain, tmp_path: Path) -> N
         read_genesis(path)
 
 
-def test_lamports_in_a_token_account_of_the_native_mint_become_wrapped_sol(chain: SolanaChain) -> None:
-    wrapped = get_associated_token_address(BOB, WRAPPED_SOL)
-    addresses = [BOB, wrapped, BOB, WRAPPED_SOL, system_program.ID, token.ID]
+@pytest.mark.parametrize("program", [token.ID, TOKEN_2022], ids=str)
+def test_lamports_in_a_token_account_of_the_native_mint_become_wrapped_sol(chain: SolanaChain, program: Pubkey) -> None:
+    wrapped = get_associated_token_address(BOB, NATIVE_MINTS[program], program)
+    addresses = [BOB, wrapped, BOB, NATIVE_MINTS[program], system_program.ID, program]
     accounts = [AccountMeta(address, address == BOB, address in (BOB, wrapped)) for address in addresses]
     create = Instruction(Pubkey.from_string("ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL"), b"", accounts)
-    sync_native = Instruction(token.ID, b"\x11", [accounts[1]])
+    sync_native = Instruction(program, b"\x11", [accounts[1]])
     commit_plain(chain, sign(create, send_lamports(wrapped, 700), sync_native))
-    assert TokenAccount.from_bytes(chain.get_account(wrapped).data).amount == 700
+    data = chain.get_account(wrapped).data[:165]  # Token-2022 appends its extensions.
+    assert TokenAccount.from_bytes(data).amount == 700
 
 
 def test_result_of_a_transaction_ignores_trials_and_replays_and_is_finally_forgotten(
