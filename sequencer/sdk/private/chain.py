@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hmac
+import os
 import traceback
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -10,14 +11,23 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from sequencer.api.execution import DIRECTORY_VARIABLE
 from sequencer.protocol.errors import LocalError
-from sequencer.sdk.execution_server import Chain, ExecutionBlock, ExecutionFailure, ExecutionHead, serve
+from sequencer.sdk.execution_server import (
+    Chain,
+    ExecutionBlock,
+    ExecutionFailure,
+    ExecutionHead,
+    get_data_directory,
+    serve,
+)
 from sequencer.sdk.private.entries import open_entry
-from sequencer.sdk.private.keys import Secret, read_secrets
+from sequencer.sdk.private.keys import Secret, SecretUsage, read_secrets
 from sequencer.sdk.private.queries import SEALED_QUERY, answer_query
 
 _ACCEPTED_SECRETS = 2
 """A block also accepts the previous secret, so that senders have time to change keys."""
+_USAGE_FILE = "secret-usage.json"
 _UNDECODABLE = b"\x00"
 """Replaces an entry that does not open. The conformance check requires every chain to refuse it as MALFORMED."""
 
@@ -39,9 +49,13 @@ def serve_private(
             the rollup answers no query.
 
     Raises:
-        LocalError: The first secret is missing, or a secret is malformed.
+        LocalError: A secret is missing or malformed, or has been added for a block that this client has already run.
     """
-    private_chain = PrivateChain(chain, read_secrets(Path(secrets)))
+    secrets_by_first_block = read_secrets(Path(secrets))
+    usage = None
+    if DIRECTORY_VARIABLE in os.environ:
+        usage = SecretUsage(get_data_directory() / _USAGE_FILE, secrets_by_first_block)
+    private_chain = PrivateChain(chain, secrets_by_first_block, usage)
     handlers = signed_queries or {}
 
     def answer(request: object) -> str:
@@ -54,7 +68,10 @@ def serve_private(
 class PrivateChain:
     """Opens the entries for a chain, and hides its hashes, messages and errors. Implements `Chain`."""
 
-    def __init__(self, chain: Chain, secrets_by_first_block: Mapping[int, Secret]) -> None:
+    def __init__(
+        self, chain: Chain, secrets_by_first_block: Mapping[int, Secret], usage: SecretUsage | None = None
+    ) -> None:
+        self._usage = usage
         self._chain = chain
         self._secrets = sorted(secrets_by_first_block.items(), reverse=True)
         self.head_number = 0
@@ -86,7 +103,10 @@ class PrivateChain:
 
     def commit_block(self, block: ExecutionBlock) -> ExecutionHead:
         with _hide_errors():
-            return self._report_head(self._chain.commit_block(self._open_block(block)))
+            head = self._chain.commit_block(self._open_block(block))
+            if self._usage is not None:
+                self._usage.record(head.number)
+            return self._report_head(head)
 
     def _report_head(self, head: ExecutionHead) -> ExecutionHead:
         """Note the head's number and key its hash, against which anyone could otherwise test guesses of the state."""

@@ -5,11 +5,14 @@ from __future__ import annotations
 import hmac
 import os
 import re
+from collections.abc import Collection
+from contextlib import suppress
 from functools import partial
 from hashlib import shake_256
 from pathlib import Path
 from secrets import token_bytes
 
+import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hpke
 from cryptography.hazmat.primitives.asymmetric.mlkem import MLKEM768PrivateKey, MLKEM768PublicKey
@@ -90,3 +93,35 @@ def read_secrets(directory: Path) -> dict[int, Secret]:
         remedy = "copy all secrets from another executor, or call create_secret for a new rollup"
         raise LocalError(f"secrets: {directory.absolute() / '0.secret'} is missing; {remedy}")
     return secrets
+
+
+class SecretUsage:
+    """Remembers in a file how far a client has run and with which secrets, to notice a secret that comes too late.
+
+    Such a secret changes the hashes of existing blocks, for which the executor could only blame the chain.
+    """
+
+    def __init__(self, path: Path, first_blocks: Collection[int]) -> None:
+        """Raise `LocalError` unless the blocks that have run keep their secrets, which are given by first block."""
+        self._path = path
+        self._first_blocks = sorted(first_blocks)
+        self._number = 0
+        used = {0}
+        with suppress(FileNotFoundError, msgspec.DecodeError):  # The file only explains a fault, so it is not synced.
+            self._number, used = msgspec.json.decode(path.read_bytes(), type=tuple[int, set[int]])
+        changed = [first for first in used.symmetric_difference(first_blocks) if first <= self._number]
+        if not changed:
+            return
+        first = min(changed)
+        if first in used:
+            raise LocalError(f"secrets: {first}.secret is missing; copy it from a backup or another executor")
+        remedy = "rename it to a future block or, if the other executors have used it, repair this one"
+        raise LocalError(f"secrets: {first}.secret is late, as block {self._number} has run; {remedy}")
+
+    def record(self, number: int) -> None:
+        """Note that the client has committed a block."""
+        if number > self._number:
+            self._number = number
+            draft = self._path.with_suffix(".new")
+            draft.write_bytes(msgspec.json.encode((number, self._first_blocks)))
+            draft.replace(self._path)

@@ -304,6 +304,11 @@ def test_private_rollup_survives_a_missed_key_restarts_an_upgrade_and_a_new_exec
 
         devnet.kill("dark-2")
         shutil.copytree(secrets, outdated, dirs_exist_ok=True)
+        devnet.restart("dark-2")
+        output = devnet.get_home("dark-2") / "client/output.log"
+        wait_until(lambda: ".secret is late" in output.read_text(), WAIT_SECONDS, "the refusal of the late secret")
+        devnet.kill("dark-2")
+        shutil.rmtree(output.parent)
         for path in devnet.get_home("dark-2").glob("payloads.sqlite*"):
             path.unlink()
         devnet.restart("dark-2")

@@ -15,7 +15,7 @@ from sequencer.sdk.execution_server import Chain
 from sequencer.sdk.private import QueryRefusedError, SealedQuery, create_secret, disclose, seal
 from sequencer.sdk.private.chain import PrivateChain
 from sequencer.sdk.private.entries import ENTRY_INFO, MAX_TRANSACTION_BYTES, open_entry
-from sequencer.sdk.private.keys import Secret, encrypt, read_secrets
+from sequencer.sdk.private.keys import Secret, SecretUsage, encrypt, read_secrets
 from sequencer.sdk.private.padding import pad
 from sequencer.sdk.private.queries import QUERY_INFO, answer_query
 from sequencer.testing.ledger import INITIAL_BALANCE, PAYMENT_GAS, Ledger, make_payment
@@ -177,3 +177,17 @@ def test_query_in_another_name_or_from_another_rollup_is_refused_as_is_an_entry(
         with pytest.raises(LocalError) as caught:
             answer_query(request, [SECRET], {"read": lambda reader: 1})
         assert caught.value.check == check
+
+
+def test_secret_that_is_added_or_removed_for_a_committed_block_is_named(tmp_path: Path) -> None:
+    path = tmp_path / "usage.json"
+    secrets = {0: SECRET, 1: OTHER_SECRET, 9: SECRET}
+    for block_count in (3, 1):  # The second run is an interrupted replay.
+        chain = PrivateChain(Ledger(), secrets, SecretUsage(path, secrets))
+        for _ in range(block_count):
+            chain.commit_block(make_block(chain))
+    with pytest.raises(LocalError, match=r"3\.secret is late"):
+        SecretUsage(path, [0, 1, 3])
+    with pytest.raises(LocalError, match=r"1\.secret is missing"):
+        SecretUsage(path, [0])
+    SecretUsage(path, [0, 1, 4])
