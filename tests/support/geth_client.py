@@ -35,7 +35,16 @@ from tests.support.core.geth_rollup import GENESIS
 class Client:
     """The host's side of an executor."""
 
-    def __init__(self, nursery: trio.Nursery, path: Path, rollup: Rollup, geth: Geth, store: RollupBlockStore):
+    def __init__(
+        self,
+        nursery: trio.Nursery,
+        path: Path,
+        rollup: Rollup,
+        geth: Geth,
+        store: RollupBlockStore,
+        *,
+        is_archive: bool,
+    ):
         self.path = path
         self.geth = geth
         self.store = store
@@ -47,7 +56,7 @@ class Client:
             rollup=rollup,
             first_hash=compute_first_block_hash(genesis),
             get_rules=lambda: GENESIS.item_rules,
-            process=GethProcess(nursery, path, genesis, geth),
+            process=GethProcess(nursery, path, genesis, geth, is_archive=is_archive),
         )
         client = ExecutionClient(self.adapter, store, self.sources, self.log)
         self.perform = client.perform
@@ -85,13 +94,15 @@ class Client:
 
 
 @asynccontextmanager
-async def run_geth(path: Path, rollup_id: RollupId = GAMMA, **changes: Any) -> AsyncIterator[Client]:
+async def run_geth(
+    path: Path, rollup_id: RollupId = GAMMA, *, is_archive: bool = False, **changes: Any
+) -> AsyncIterator[Client]:
     """Run geth for a rollup of `GENESIS`, with these changes to its fields."""
     rollup = replace(GENESIS.get_rollup(rollup_id), **changes)
     genesis = make_geth_genesis(GENESIS, rollup)
     with closing(RollupBlockStore(path.with_suffix(".sqlite"), compute_first_block_hash(genesis))) as store:
         async with Geth(get_block_gas_limit(rollup)) as geth, trio.open_nursery() as nursery:
-            yield Client(nursery, path, rollup, geth, store)
+            yield Client(nursery, path, rollup, geth, store, is_archive=is_archive)
             nursery.cancel_scope.cancel()
 
 

@@ -103,7 +103,9 @@ async def _open_geth(home: Home, rollup: Rollup, get_rules: Callable[[], ItemRul
         if settings.rpc_url:
             await geth.connect(settings.rpc_url, settings.engine_url, partial(_read_secret, home))
         else:
-            process = GethProcess(nursery, home.path / GETH_DIRECTORY, genesis, geth)
+            process = GethProcess(
+                nursery, home.path / GETH_DIRECTORY, genesis, geth, is_archive=home.config.storage.archive
+            )
         first_hash = compute_first_block_hash(genesis)
         yield GethAdapter(geth=geth, rollup=rollup, first_hash=first_hash, get_rules=get_rules, process=process)
         nursery.cancel_scope.cancel()

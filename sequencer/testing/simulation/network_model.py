@@ -225,7 +225,7 @@ class Node:
         geth_genesis = make_geth_genesis(self._network.genesis, rollup)
         geth = Geth(get_block_gas_limit(rollup))
         first_hash = compute_first_block_hash(geth_genesis)
-        process = GethProcess(nursery, directory, geth_genesis, geth)
+        process = GethProcess(nursery, directory, geth_genesis, geth, is_archive=False)
         await process.start()
         log = structlog.wrap_logger(structlog.ReturnLogger())
         rules = self._network.genesis.item_rules

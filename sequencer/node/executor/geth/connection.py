@@ -34,10 +34,14 @@ def make_install_command(version: str = GETH_VERSION) -> str:
     return f"go install github.com/ethereum/go-ethereum/cmd/geth@v{version}"
 
 
-def list_required_flags(gas_limit: int) -> list[str]:
-    """Return the flags that geth needs to run a rollup with this block gas limit."""
+def list_required_flags(gas_limit: int, *, is_archive: bool) -> list[str]:
+    """Return the flags that geth needs to run a rollup with this block gas limit. An archive keeps all states."""
     flags = f"--http --http.api {NAMESPACES} --miner.gaslimit {gas_limit} --rpc.gascap 0 --rpc.evmtimeout 0"
-    return f"{flags} --rpc.http-body-limit 128 --syncmode full --nodiscover --maxpeers 0".split()
+    flags += " --rpc.http-body-limit 128 --syncmode full --nodiscover --maxpeers 0"
+    flags += " --history.transactions 0"  # geth would otherwise answer null for an old transaction.
+    if is_archive:
+        flags += " --gcmode archive --history.state 0"
+    return flags.split()
 
 
 class Geth(RpcCaller):

@@ -17,7 +17,7 @@ from sequencer.protocol.errors import LocalError
 GETH_DIRECTORY = "geth"
 """geth's data directory in a home."""
 _FLAGS = """--http.addr 127.0.0.1 --http.port 0 --authrpc.addr 127.0.0.1 --authrpc.port 0 --nat none --ipcdisable
-    --cache 128 --history.transactions 0"""
+    --cache 128"""
 _LISTENING = re.compile(rb"HTTP server started +endpoint=(\S+) auth=(true|false)")
 
 
@@ -32,12 +32,15 @@ def find_geth(version: str = GETH_VERSION) -> str:
 class GethProcess(ClientProcess):
     """A geth that listens only on loopback, has no peers, and cannot outlive this process."""
 
-    def __init__(self, nursery: trio.Nursery, directory: Path, genesis: dict[str, Any], geth: Geth) -> None:
+    def __init__(
+        self, nursery: trio.Nursery, directory: Path, genesis: dict[str, Any], geth: Geth, *, is_archive: bool
+    ) -> None:
         """Prepare to run geth in `nursery`. The connections in `geth` are pointed at the process whenever it starts."""
         super().__init__(nursery, directory, geth)
         self.remedy = f"install geth with `{make_install_command(geth.version)}`"
         self._genesis = genesis
         self._geth = geth
+        self._is_archive = is_archive
 
     async def _initialize(self) -> None:
         if (path := self.directory / "genesis.json").exists():
@@ -56,7 +59,7 @@ class GethProcess(ClientProcess):
         command = [find_geth(), "--config", str(directory / "config.toml"), "--datadir", str(directory)]
         command += ["--authrpc.jwtsecret", str(directory / SECRET_FILE)]
         command += ["--networkid", str(self._genesis["config"]["chainId"]), *_FLAGS.split()]
-        return [*command, *list_required_flags(self._geth.gas_limit)]
+        return [*command, *list_required_flags(self._geth.gas_limit, is_archive=self._is_archive)]
 
     async def _connect(self, output: bytes, secret: bytes) -> bool:
         urls = {has_auth: f"http://{address.decode()}" for address, has_auth in _LISTENING.findall(output)}

@@ -9,6 +9,7 @@ from weakref import WeakValueDictionary
 
 import trio
 
+from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.executor.geth.connection import Geth
 from sequencer.node.http.cpu_budget import get_client, hold_external_slot
 from sequencer.node.rpc.backend import UnavailableError
@@ -28,6 +29,11 @@ START_SECONDS = 30.0
 WAIT_SECONDS = 8.0
 """How long a call waits for a block to be sealed and imported."""
 _INDEXING = "transaction indexing is in progress"
+_MISSING_STATE = ("historical state", "missing trie node")
+_ARCHIVE_REMEDY = (
+    "name a recent block or, except for a proof, ask an archive node, "
+    "which has storage.archive and runs geth with the output of `sequencer rollup genesis --flags`"
+)
 
 
 @contextmanager
@@ -39,6 +45,8 @@ def convert_errors() -> Iterator[None]:
         problem = "the execution client does not respond, or its response is too large"
         raise UnavailableError(f"{problem}; retry later or ask for less") from None
     except ResponseError as error:
+        if error.code != ErrorCode.EXECUTION_REVERTED and any(phrase in error.message for phrase in _MISSING_STATE):
+            raise RpcError(ErrorCode.SERVER_ERROR, f"{error.message}; {_ARCHIVE_REMEDY}") from None
         raise convert_error(error) from None
 
 
