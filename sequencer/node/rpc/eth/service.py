@@ -163,9 +163,9 @@ class EthereumService:
                 endpoint = self._make_executed(rollup, self._role)
             else:
                 endpoint = self._make_relayed(rollup)
+            endpoint.handlers |= self.handlers
             if not isinstance(endpoint.source, relay.RelaySource):
                 endpoint.refuse_reads_during_initial_sync(self._backend.health)
-            endpoint.handlers |= self.handlers
             self._endpoints[rollup.name] = endpoint
         return self._endpoints[rollup.name]
 
