@@ -31,9 +31,9 @@ contract RollupToken is ERC20Bridgeable {
     uint8 private immutable decimalPlaces;
     /// @notice The total that has been withdrawn from this rollup to an L1 address.
     mapping(address payee => uint256) public withdrawn;
-
-    /// @notice An amount has changed. A payee needs the value that it had at the latest checkpoint.
-    event ClaimChanged(ClaimKind indexed kind, address indexed payee, uint256 amount);
+    /// @notice Each positive value that an amount has had, oldest first. A payee needs that of the latest checkpoint.
+    /// @dev Events would be cheaper, but nodes prune them before a freeze, and anyone can change a balance by paying it.
+    mapping(ClaimKind => mapping(address payee => uint256[])) public claimHistory;
 
     constructor(address escrow_, uint256[] memory chainIds, string memory symbol_, uint8 decimals_)
         ERC20(symbol_, symbol_)
@@ -50,6 +50,11 @@ contract RollupToken is ERC20Bridgeable {
 
     function decimals() public view override returns (uint8) {
         return decimalPlaces;
+    }
+
+    /// @notice The number of values in `claimHistory`.
+    function claimCount(ClaimKind kind, address payee) external view returns (uint256) {
+        return claimHistory[kind][payee].length;
     }
 
     /// @notice Mint a deposit for its recipient. Anyone may call this with the fields of the event `Deposited`.
@@ -80,8 +85,9 @@ contract RollupToken is ERC20Bridgeable {
     function _replaceClaim(ClaimKind kind, address payee, uint256 previous, uint256 next) private {
         if (previous == next) return;
         if (previous != 0) L1_MESSAGES.retract(escrow, hashClaim(kind, payee, previous));
-        if (next != 0) L1_MESSAGES.send(escrow, hashClaim(kind, payee, next));
-        emit ClaimChanged(kind, payee, next);
+        if (next == 0) return;
+        L1_MESSAGES.send(escrow, hashClaim(kind, payee, next));
+        claimHistory[kind][payee].push(next);
     }
 
     function _checkTokenBridge(address caller) internal pure override {

@@ -20,6 +20,7 @@ TOKEN_BRIDGE = (0xB0D7).to_bytes(20)
 OPERATOR_KEY = derive_key(2)
 """The key that sends the transactions which anyone may send. It has no rights."""
 CLAIM = "claim(uint32,uint8,address,uint256,(bytes32,uint128,bool)[])"
+CLAIM_HISTORY = "claimHistory(uint8,address,uint256)(uint256)"
 REFUND = "refund(uint64,uint32,address,address,uint256,(bytes32,uint128,bool)[])"
 WAIT_SECONDS = 120
 POLL_SECONDS = 0.1
@@ -158,13 +159,11 @@ class EscrowClient:
 
     async def collect(self, rollup: str, kind: ClaimKind, payee: bytes) -> None:
         """Have the escrow pay a claim of the latest checkpoint, unless there is none or it has been paid."""
-        event = keccak(b"ClaimChanged(uint8,address,uint256)")
-        topics = [event, kind.to_bytes(32), payee.rjust(32, b"\0")]
-        query = {"address": self.rollup_token, "topics": topics, "fromBlock": "earliest"}
         epoch = await self._get_anchored_epoch()
+        count = await self.evm.read(rollup, self.rollup_token, "claimCount(uint8,address)(uint256)", int(kind), payee)
         # A checkpoint has only the hash of the amount, which may have changed since.
-        for log in reversed(await self.evm.request(rollup, "eth_getLogs", query)):
-            amount = int(log["data"], 16)
+        for index in reversed(range(count)):
+            amount = await self.evm.read(rollup, self.rollup_token, CLAIM_HISTORY, int(kind), payee, index)
             message_id = await self.get_claim_id(rollup, kind, payee, amount)
             if await read_l1(self.l1, self.escrow, "isMessageSpent(bytes32)(bool)", message_id):
                 return

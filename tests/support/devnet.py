@@ -8,7 +8,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
 from pathlib import Path
 from typing import Any
@@ -19,6 +19,7 @@ import pytest
 from sequencer.api.discovery import make_discovery_path
 from sequencer.cli.main import main
 from sequencer.testing import Devnet
+from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.devnet.ready import publish
 from sequencer.testing.rpc import call_batch
 
@@ -152,3 +153,22 @@ def start_devnet(directory: Path, *arguments: str) -> Iterator[DevnetProcess]:
         raise
     finally:
         devnet.close()
+
+
+def restart_with_settings(devnet: Devnet, settings: Mapping[str, object]) -> None:
+    """Change the settings of every node, restart them, and wait until they are healthy."""
+    for name in devnet.nodes:
+        for setting, value in settings.items():
+            devnet.change_setting(name, setting, value)
+        devnet.restart(name)
+    wait_until(lambda: not any(_read_status(devnet, "problems")), 120, "healthy nodes")
+
+
+def wait_for_pruning(devnet: Devnet) -> None:
+    """Wait until no node has any of the blocks that exist now."""
+    height = max(_read_status(devnet, "height"))
+    wait_until(lambda: min(_read_status(devnet, "oldest_height")) > height + 1, 120, "pruning")
+
+
+def _read_status(devnet: Devnet, field: str) -> list[Any]:
+    return [devnet.call(name, "seq_status")[field] for name in devnet.nodes]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -13,10 +13,11 @@ from typer import Argument, Option
 
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, list_urls, read_file
 from sequencer.cli.light import PinGenesis, Trust
-from sequencer.cli.output import print_result
+from sequencer.cli.output import print_diagnostic, print_result
 
 if TYPE_CHECKING:
     from sequencer.cli.sending.wallet import Wallet
+    from sequencer.sdk.client import Client
     from sequencer.sdk.finality import FinalBlock
 
 MAX_INPUT_BYTES = 64 << 20
@@ -58,7 +59,10 @@ def publish(
 
 def follow(
     rollup: RollupName,
-    start: Annotated[int, Option("--from", metavar="HEIGHT", min=1, help="First height to read.")] = 1,
+    start: Annotated[
+        int | None,
+        Option("--from", metavar="HEIGHT", min=1, help="First height to read. Defaults to the node's oldest."),
+    ] = None,
     until: Annotated[int | None, Option(metavar="HEIGHT", help="Stop after this height.")] = None,
     genesis: Annotated[Path | None, Option(metavar="FILE", help="Genesis to trust. Defaults to the node's.")] = None,
     trust: Trust = None,
@@ -77,8 +81,8 @@ def follow(
     from sequencer.protocol.light import TrustedEpoch
     from sequencer.sdk.client import Client
 
-    if until is not None and until < start:
-        raise CommandError(f"--until {until}: must be at least --from ({start})")
+    if until is not None and until < (start or 1):
+        raise CommandError(f"--until {until}: must be at least --from ({start or 1})")
     trusted = None if genesis is None else read_genesis(genesis)
 
     async def run() -> None:
@@ -87,7 +91,8 @@ def follow(
         ) as client:
             # This also reports an unreachable node, for which the stream would wait indefinitely.
             await client.fetch_genesis(None if trusted is None else trusted.hash)
-            async with aclosing(client.follow_data(rollup, start)) as blocks:
+            stream = _follow_retained(client, rollup, until) if start is None else client.follow_data(rollup, start)
+            async with aclosing(stream) as blocks:
                 async for block in blocks:
                     if block.publications:
                         print("\n".join(_format_entries(block, as_json)), flush=True)
@@ -96,6 +101,27 @@ def follow(
                         return
 
     trio.run(run)
+
+
+async def _follow_retained(client: Client, rollup: str, until: int | None) -> AsyncGenerator[FinalBlock, None]:
+    """Yield a data rollup's blocks from the oldest that the node has, and say so if earlier ones are pruned."""
+    from sequencer.sdk.errors import ResponseError
+
+    start = 1
+    has_yielded = False
+    while True:  # The node may prune further before it gets the next request.
+        try:
+            async with aclosing(client.follow_data(rollup, start)) as blocks:
+                async for block in blocks:
+                    has_yielded = True
+                    yield block
+            return
+        except ResponseError as error:
+            oldest = error.data.get("oldest_height")
+            if has_yielded or not isinstance(oldest, int) or not start < oldest <= (until or oldest):
+                raise
+            print_diagnostic(f"the node has pruned the heights below {oldest}; an archive node has their entries")
+            start = oldest
 
 
 def _read_entries(texts: list[str] | None, files: list[Path] | None, lines: Path | None) -> list[bytes]:

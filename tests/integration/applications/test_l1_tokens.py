@@ -32,6 +32,7 @@ from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import Bridge
 from sequencer.sdk.evm import Call, RevertedError, derive_key, get_address, keccak
 from sequencer.testing import Devnet
+from tests.support.devnet import restart_with_settings, wait_for_pruning
 from tests.support.repository import ROOT
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry, needs_node
 
@@ -41,6 +42,12 @@ USERS = ALICE, BOB, MALLORY = tuple(KEYS)
 NOBODY = bytes(20)
 UNLISTED = "evm-c"
 INITIAL_BALANCE = 10**30
+SHORT_RETENTION = {
+    "storage.archive": False,
+    "storage.retain_heights": 8,
+    "storage.retain_empty_heights": 0,
+    "storage.retain_seconds": 0,
+}
 
 
 @pytest.fixture(scope="module")
@@ -93,7 +100,7 @@ async def wait_for_checkpoint(client: EscrowClient) -> None:
 
 
 async def test_forged_repeated_early_and_outdated_requests_pay_nothing(initcodes: dict[str, bytes]) -> None:
-    async with open_network() as (_, bridge):
+    async with open_network() as (devnet, bridge):
         client = await deploy(bridge, initcodes, fee_percent=1)
         minted = await client.deposit(KEYS[ALICE], "evm-a", ALICE, 1_000)
         unminted = await client.deposit(KEYS[ALICE], "evm-b", BOB, 100)
@@ -119,6 +126,9 @@ async def test_forged_repeated_early_and_outdated_requests_pay_nothing(initcodes
         await client.refund(unminted)
         with reverts("MessageAlreadySpent()"):
             await client.refund(unminted)
+        # Alice's balance has changed since the checkpoint, and no block shows the earlier one any more.
+        await trio.to_thread.run_sync(restart_with_settings, devnet, SHORT_RETENTION)
+        await trio.to_thread.run_sync(wait_for_pruning, devnet)
         await client.collect("evm-a", ClaimKind.BALANCE, ALICE)
         with reverts("MessageAlreadySpent()"):
             await claim(client, "evm-a", ClaimKind.BALANCE, ALICE, 390)

@@ -49,7 +49,7 @@ def test_quick_start_works_while_one_validator_is_dead_or_paused(terminal: Termi
 @pytest.mark.release
 def test_cross_chain_calls_print_what_the_guide_shows_without_foundry(terminal: Terminal) -> None:
     terminal.enter(f"PATH='{Path(sys.executable).parent}{os.pathsep}{os.defpath}'")
-    terminal.run("sequencer devnet", "--validators 1")
+    terminal.start_pruned_devnet("--validators 1")
     terminal.follow()
 
 
@@ -74,7 +74,7 @@ def test_programs_and_commands_print_what_the_tutorial_shows(terminal: Terminal)
 def test_commands_print_what_the_evm_guide_shows(terminal: Terminal) -> None:
     shutil.copytree(ROOT / "sequencer/api/contracts/src", "sequencer/api/contracts/src")
     shutil.copy(ROOT / "foundry.toml", ".")
-    terminal.run("sequencer devnet", "--validators 1")
+    terminal.start_pruned_devnet("--validators 1")
     shutil.copy(terminal.devnet["genesis"], ".")
     terminal.enter(f"export FOUNDRY_SOLC='{SOLC}' GENESIS=genesis.bin")
     terminal.follow(before="proof get effects")
@@ -90,7 +90,7 @@ def test_commands_print_what_the_evm_guide_shows(terminal: Terminal) -> None:
 @pytest.mark.guide("light-client", "Verifying offline")
 @pytest.mark.guide("accounts")
 def test_commands_of_the_guides_to_bundles_and_accounts_succeed(terminal: Terminal) -> None:
-    terminal.run("sequencer devnet", "--validators 1")
+    terminal.start_pruned_devnet("--validators 1")
     for file in ("docs/examples/bundles/bundle.json", "demo/genesis.bin"):
         shutil.copy(file, ".")
     assert terminal.follow()["status"].startswith("committed")
@@ -99,7 +99,7 @@ def test_commands_of_the_guides_to_bundles_and_accounts_succeed(terminal: Termin
 @pytest.mark.release
 @pytest.mark.guide("data-rollups", "Publish and follow")
 def test_follower_prints_the_published_entries(terminal: Terminal) -> None:
-    terminal.run("sequencer devnet", "--validators 1")
+    terminal.start_pruned_devnet("--validators 1")
     terminal.run("bundle publish")
     terminal.run("bundle follow", replace={"12.": "….", "0x5b1c09e2…": terminal.devnet["accounts"][0]["address"]})
 
@@ -107,7 +107,7 @@ def test_follower_prints_the_published_entries(terminal: Terminal) -> None:
 @pytest.mark.release
 @pytest.mark.guide("light-client", "Proof of solvency")
 def test_solvency_proof_of_a_devnet_account_verifies(terminal: Terminal) -> None:
-    terminal.run("sequencer devnet", "--validators 1", {"--epoch-seconds 10": "--epoch-seconds 1"})
+    terminal.start_pruned_devnet("--validators 1", {"--epoch-seconds 10": "--epoch-seconds 1"})
     address = terminal.run("account balance")["address"]
     wait_until(lambda: terminal.call("seq_status")["epoch"] > 0, WAIT_SECONDS, "the end of an epoch")
     terminal.run("proof get", replace={"0x...": address})
@@ -126,7 +126,7 @@ def test_devnet_starts_from_the_state_of_anvil_and_obeys_its_controls(terminal: 
     (address,) = re.findall("Listening on (.*)", anvil.output)
     call(f"http://{address}", "anvil_setCode", contract, "0x5f00")
     terminal.stop(anvil)
-    terminal.run("sequencer devnet", "--validators 1")
+    terminal.start_pruned_devnet("--validators 1")
     assert terminal.follow("Test controls").has_printed("true")
     assert call(f"{terminal.devnet['rpc']}/evm/evm-b", "eth_getCode", contract, "latest") == "0x5f00"
 

@@ -28,13 +28,14 @@ def test_B10_example_deposits_trades_forces_withdraws_and_exits_through_a_full_n
     assert terminal.run("example", "--json").result["checks"] == dict.fromkeys(checks, True)
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.guide("bridge", "Start a devnet with an L1", "Deposit", "Withdraw", "Force a transaction")
 @pytest.mark.guide("bridge", "Freeze and exit")
 def test_B10_commands_deposit_withdraw_force_and_exit_from_a_home_and_a_proof_file(
     terminal: Terminal, capsys: pytest.CaptureFixture[str]
 ) -> None:
     cli = JsonCli(capsys)
-    terminal.run("sequencer devnet", "--epoch-seconds 2")
+    terminal.start_pruned_devnet("--epoch-seconds 2")
     terminal.enter(f"RPC={terminal.devnet['rpc']} L1_URL={terminal.devnet['l1']['rpc']} KEY={KEY} BOB={BOB}")
     assert terminal.follow("Deposit")["status"].startswith("committed")
     assert cli("bridge", "withdraw", "alpha", "0.5ether", "--from", "alice", "--no-collect")["status"] == "withdrawn"
@@ -62,7 +63,7 @@ def test_B10_commands_deposit_withdraw_force_and_exit_from_a_home_and_a_proof_fi
 @needs_geth
 @pytest.mark.guide("bridge", "Bridge to your own chain")
 def test_A57_new_account_on_a_registered_geth_rollup_receives_swaps_and_withdraws(terminal: Terminal) -> None:
-    terminal.run("sequencer devnet", replace={"--epoch-seconds 5": "--epoch-seconds 2"})
+    terminal.start_pruned_devnet(replace={"--epoch-seconds 5": "--epoch-seconds 2"})
     terminal.run("rollup register")
     terminal.run("set-executor", f"--listen {terminal.get_address(8700)}")
     terminal.follow(before="withdraw --to")
@@ -73,6 +74,7 @@ def test_A57_new_account_on_a_registered_geth_rollup_receives_swaps_and_withdraw
 @needs_node
 @pytest.mark.guide("bridge", "Send a message")
 def test_contracts_from_forge_exchange_a_message_in_each_direction_through_viem(terminal: Terminal) -> None:
+    terminal.start_pruned_devnet()
     Path("sequencer").symlink_to(ROOT / "sequencer")
     terminal.follow(before="npm install")
     terminal.run("npm install", replace={"npm install --prefix greeter viem": f"ln -s {NODE_MODULES} greeter"})

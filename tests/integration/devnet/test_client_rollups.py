@@ -24,7 +24,7 @@ pytestmark = pytest.mark.release
 @pytest.fixture(scope="module")
 def devnet() -> Iterator[Devnet]:
     # A worker may run only tests in which no transaction reaches the client, or in which the client must fail.
-    with Devnet(1, "alpha,book:client:executors=2", clients={"book": ledger.COMMAND}, strict=False) as started:
+    with Devnet(1, "alpha,book:client:executors=3", clients={"book": ledger.COMMAND}, strict=False) as started:
         yield started
 
 
@@ -41,7 +41,7 @@ def get_gain(devnet: Devnet, account: str) -> int:
 
 @pytest.mark.guide("your-chain")
 def test_guide_swaps_with_the_ledger_and_checks_it(terminal: Terminal) -> None:
-    terminal.run("sequencer devnet")
+    terminal.start_pruned_devnet()
     for name, section in (("swap.py", "A first swap"), ("samples.py", "Check your client")):
         (program,) = read_blocks("your-chain", section, "python")
         Path(name).write_text(program)

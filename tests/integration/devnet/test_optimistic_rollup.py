@@ -28,7 +28,7 @@ def test_example_fraud_stops_the_theft_only_with_a_watcher(terminal: Terminal) -
 
 @pytest.mark.guide("secured-rollups", "Start one", "Run a watcher")
 def test_step_of_the_guide_commits_and_its_watcher_becomes_healthy(terminal: Terminal) -> None:
-    terminal.run("sequencer devnet", "--validators 1")
+    terminal.start_pruned_devnet("--validators 1")
     terminal.follow(before="bundle trace")
     terminal.run("bundle trace", replace={"ID": "$ID"})
     assert "running" in terminal.run("sequencer status")["window_clock"]
