@@ -72,8 +72,30 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports that the executors of {{ $labels.rollup }} do not respond."
+      - alert: SequencerExecutorsDisagree
+        expr: sequencer_executors_disagree == 1
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports that the executors of {{ $labels.rollup }} compute different states."
+      - alert: SequencerRootsOverdue
+        expr: sequencer_roots_overdue == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} executes {{ $labels.rollup }}, whose executors are away or disagree."
+      # Whoever registers a rollup can abandon it or fill its state, so neither is critical for a node's operator.
+      - alert: SequencerRegisteredRollupAtRisk
+        expr: sequencer_needed_blocks_ratio >= 0.5 and sequencer_registered == 1
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.rollup }} can be lost once {{ $labels.instance }} prunes the blocks that it needs; tell its team, or silence this if it is abandoned."
       - alert: SequencerNeededBlocksFilling
-        expr: sequencer_needed_blocks_ratio >= 0.5
+        expr: sequencer_needed_blocks_ratio >= 0.5 unless sequencer_registered == 1
         for: 0m
         labels:
           severity: critical
@@ -87,7 +109,7 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }} uses {{ $value | humanizePercentage }} of its state quota; plan an upgrade that raises it."
       - alert: SequencerStateFull
-        expr: max by (job, namespace) (sequencer_state_bytes / (sequencer_state_quota_bytes > 0)) >= 0.99
+        expr: max by (job, namespace) (sequencer_state_bytes / (sequencer_state_quota_bytes > 0)) >= 0.99 unless on (job, namespace) label_replace(sequencer_registered == 1, "namespace", "$1", "rollup", "(.*)")
         for: 0m
         labels:
           severity: critical

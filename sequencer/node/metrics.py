@@ -101,6 +101,11 @@ class NodeCollector(Collector):
         yield _make_gauge("resolved_height", "Height up to which the rollup's items are resolved.", "rollup", resolved)
         yield _make_gauge("suspended", "1 if the rollup is suspended.", "rollup", suspended)
         yield _make_gauge("frozen", "1 if a certified result contradicts this executor's own.", "rollup", frozen)
+        genesis = self.replica.engine.amended_genesis
+        registered = {rollup.name: genesis.get_first_height(rollup.id) > 0 for rollup in genesis.rollups}
+        yield _make_gauge(
+            "registered", "1 if the rollup has registered, or 0 if it is in the genesis.", "rollup", registered
+        )
         final = {name: status.final_height for name, status in rollups.items()}
         yield _make_gauge("final_height", "Height up to which a secured rollup's steps are final.", "rollup", final)
         clock = read_window_clock(self.replica.engine.get_system_value)

@@ -44,9 +44,14 @@ class Retention(Collector):
         engine = self._replica.engine
         genesis = engine.amended_genesis
         retention_ms = compute_watcher_retention_ms(genesis, engine.get_system_value, engine.time_ms)
-        certified = {rollup: engine.get_certified_height(rollup) for rollup in genesis.item_rules.external_rollups}
-        # Until a registered rollup has certified roots, its executors may be at any height, so all blocks are kept.
-        # Those before its start are not measured, because every registration would otherwise cause a warning.
+        # A rollup that awaits its first roots has not changed, so its executors can start from any snapshot (A53).
+        certified = {
+            rollup: engine.get_certified_height(rollup)
+            for rollup in genesis.item_rules.external_rollups
+            if not engine.awaits_first_roots(rollup)
+        }
+        # A rollup that started under release 0.5.0 may have changed without roots. All blocks are then kept, but only
+        # those since its start are measured.
         first_heights = {
             genesis.get_rollup(rollup).name: max(height, genesis.get_first_height(rollup))
             for rollup, height in certified.items()

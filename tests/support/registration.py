@@ -16,6 +16,7 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.attestation import (
     Attestation,
     ExecutorVote,
+    RootAttestation,
     compute_attestation_signing_bytes,
 )
 from sequencer.protocol.items.bundle import Argument
@@ -56,6 +57,15 @@ class OpenNetwork(InitNetwork):
                 key = make_executor_key(self.genesis.network_id, STRANGER.public_key, rollup, 0, get_seat(rollup))
                 items.append(self.call("set_executor", encode(key)))
         assert set(self.run(*items, closes=True)) == {"COMMIT"}
+
+    def certify_first_roots(self, rollup: int = NEW) -> None:
+        """Certify a registered rollup's standard state, with a bond if it needs one, so that it takes items."""
+        if self.genesis.get_rollup(rollup).is_secured:
+            assert self.run(self.call("bond", self.genesis.parameters.executor_bond)) == ["COMMIT"]
+        entry = self.engine.get_committed_entry(rollup)
+        height = self.engine.height
+        roots = RootAttestation(rollup, height, height, entry.state_root, entry.receipt_root)
+        assert self.run(self.certify(roots, get_seat(rollup))) == ["COMMIT"]
 
     def upgrade(self, *parameters: str) -> None:
         """Continue from the snapshot without external states, as a validator exports it."""

@@ -7,9 +7,9 @@
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.open_block import OpenBlock
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
+from sequencer.execution.atomicity.system_state import awaits_first_roots
 from sequencer.execution.transfers import reserves
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee
@@ -81,7 +81,7 @@ def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transf
     system = block.system
     if not isinstance(entry, Deposit):
         _record_notice(system, entry)
-    elif entry.gwei and _takes_delivery(entry, block.config):
+    elif entry.gwei and _takes_delivery(entry, block):
         system.add(reserves.make_in_transit_key(inbox.ETHER), entry.gwei)
         return entry.to_transfer(listed.index)
     elif entry.gwei and entry.rollup in block.evm.vms and (entry.evm_address or entry.is_l1_message):
@@ -95,7 +95,10 @@ def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transf
     return COMMIT
 
 
-def _takes_delivery(deposit: Deposit, config: ExecutionConfig) -> bool:
+def _takes_delivery(deposit: Deposit, block: OpenBlock) -> bool:
+    if awaits_first_roots(block.system, deposit.rollup):
+        return False
+    config = block.config
     secured = config.security.rollups.get(deposit.rollup)
     is_secured_evm = secured is not None and secured.has_evm_state
     if is_secured_evm:

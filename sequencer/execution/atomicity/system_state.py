@@ -10,6 +10,7 @@ These values are in the system state, namespace 0, which is committed and provab
     suspended/<rollup>               the height at which a timeout suspended an external rollup
     answered/<rollup>                the latest tick at which a rollup with undecided items certified a verdict or roots
     certified/<rollup>               the height of an external rollup's latest certified roots
+    awaits_roots/<rollup>            1 from the start of a registered external rollup until its first certified roots
 """
 
 from __future__ import annotations
@@ -125,5 +126,16 @@ def get_certified_height(system: Journal, rollup: RollupId) -> Height:
 
 
 def set_certified_height(system: Journal, rollup: RollupId, height: Height) -> None:
-    """Record the height of an accepted root certificate."""
+    """Record the height of an accepted root certificate, which ends any wait for the first roots."""
+    system.set(make_awaits_roots_key(rollup), 0)
     system.set(make_certified_key(rollup), height)
+
+
+def awaits_first_roots(system: Journal, rollup: RollupId) -> bool:
+    """Return whether a registered rollup must not change yet, because no executor may have its state (A53)."""
+    return system.get_amount(make_awaits_roots_key(rollup)) > 0
+
+
+def make_awaits_roots_key(rollup: RollupId) -> str:
+    """Return the key that `awaits_first_roots` reads."""
+    return f"awaits_roots/{rollup}"

@@ -86,8 +86,9 @@ def add_step(context: RollupContext, step: Step, signers: int) -> int:
 def _count_send(context: RollupContext, step: int, destination: int) -> None:
     """Count a step's send towards the limit of its pair of rollups, unless the destination always empties its queue.
 
-    Only a validity rollup leaves released transfers queued (Z8), and an unknown id may yet become one. Other sends are
-    the users' way out, which a few cheap steps would close for a whole window if they counted too (W7).
+    Only a validity rollup leaves released transfers queued (Z8), and an unknown id may yet become one, or await its
+    first roots (A53). Other sends are the users' way out, which a few cheap steps would close for a whole window if
+    they counted too (W7).
     """
     has_balances = destination in context.destinations and destination != L1_DESTINATION
     if not has_balances or (

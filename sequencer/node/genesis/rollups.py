@@ -22,6 +22,7 @@ from sequencer.protocol.chain.kinds import (
     HasKind,
     Kind,
     Security,
+    describe_even_seats,
     find_kind,
 )
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -56,7 +57,9 @@ class _Option(NamedTuple):
 
 
 _OPTIONS = {
-    "executors": _Option(1, MAX_EXECUTORS, "is_external", "the number of nodes that execute an external rollup"),
+    "executors": _Option(
+        1, MAX_EXECUTORS - 1, "is_external", "the odd number of nodes that sign for an external rollup"
+    ),
     "chain_id": _Option(1, MAX_CHAIN_ID, "is_ethereum", "the chain id of an Ethereum rollup"),
     "state_quota": _Option(1, MAX_STATE_QUOTA, "has_state_quota", "the largest state of an embedded rollup in bytes"),
     "call_group": _Option(
@@ -151,6 +154,8 @@ def _parse_rollup(part: str) -> RollupConfig:
         if key in given and not getattr(supports, option.capability):
             problem = f"{key} is {option.meaning}, and does not apply to the kind {supports.name!r}"
             raise LocalError(f"--rollups {part}: {problem}; remove {key}")
+    if danger := describe_even_seats(given.get("executors", 0)):
+        raise LocalError(f"--rollups {part}: {danger}; choose an odd number of executors")
     if "fee_recipient" in given and not supports.is_ethereum:
         raise LocalError(f"--rollups {part}: only an Ethereum rollup has tips; remove fee_recipient")
     if supports.calls:

@@ -329,3 +329,10 @@ def _find_kind(vm: str, has_executors: bool, security: Security) -> Kind:
         problem = "has nothing to execute" if has_executors else "cannot run on validators"
         raise DecodeError("executors", f"the VM {vm} {problem}; {remedy}")
     raise DecodeError("security", f"{security.value} needs executors and a VM that its proofs cover; {remedy}")
+
+
+def describe_even_seats(count: int) -> str | None:
+    """Return why an even number of seats is unsafe, or None if the number is odd or zero (A9)."""
+    if count == 0 or count % 2 == 1:
+        return None
+    return f"any {count // 2} of {count} executors can sign for the rollup, which is not a majority"

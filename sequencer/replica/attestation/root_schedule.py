@@ -39,7 +39,9 @@ def _are_due(engine: ExecutionEngine, local: ExecutionEntry) -> bool:
     # Adding the rollup's id spreads the refreshes of many rollups over the period.
     period = (second + local.namespace) // REFRESH_SECONDS
     parent_period = (parent_second + local.namespace) // REFRESH_SECONDS
-    return period > parent_period or _is_certificate_outdated(engine, local)
+    return (
+        period > parent_period or engine.awaits_first_roots(local.namespace) or _is_certificate_outdated(engine, local)
+    )
 
 
 def _has_new_results(engine: ExecutionEngine, local: ExecutionEntry) -> bool:

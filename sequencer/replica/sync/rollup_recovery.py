@@ -56,6 +56,8 @@ class IncompleteSnapshot:
     def _find_requirement(
         self, config: ReplicaConfig, restored: ExecutionEngine, state: StateTree, own_height: int
     ) -> StateRequirement | None:
+        if restored.awaits_first_roots(self._rollup):
+            return None  # It still has its standard state (A53).
         amended_genesis = restored.amended_genesis
         rollup = amended_genesis.get_rollup(self._rollup)
         first_height = restored.get_changed_height(rollup.id)

@@ -126,13 +126,14 @@ class Bridge:
         gateway pays the sequencer's fee for that transfer, unless there is a `payer`.
 
         Raises:
-            LocalError: The rollup cannot credit such an address, or a deposit into it needs no payer.
+            LocalError: The rollup cannot credit such an address, takes no deposits yet, or needs no payer for one.
             NotFinalError: The ether has not reached the attested rollup. Repeat the call with the same journal.
         """
         target = self._get_rollup(rollup)
         address = recipient.address if isinstance(recipient, Account) else recipient
         if len(address) != (size := ADDRESS_BYTES if target.is_ethereum else 32):
             raise LocalError(f"recipient: an address on {rollup} has {size} bytes, not {len(address)}")
+        await self._check_first_roots(target)
         if target.has_vault:
             return await self._deposit_through_vault(key, target, address, gwei, seconds, payer)
         if payer is not None:
@@ -141,6 +142,14 @@ class Bridge:
             await self.contract.prepare_deposit(key, target.id, address, gwei)  # Registering may cost a fee.
             await self.set_exit(key, recipient, get_address(key))
         return await self.contract.deposit(key, target.id, address, gwei)
+
+    async def _check_first_roots(self, rollup: Rollup) -> None:
+        """Raise `LocalError` if the rollup takes no deposits yet, because its executors have never run (A53)."""
+        if not rollup.is_external or not self.client.genesis.get_first_height(rollup.id):
+            return
+        directory = await self.client.get_directory()
+        if any(listed.id == rollup.id and listed.awaits_first_roots for listed in directory.rollups):
+            raise LocalError(f"rollup: {rollup.name} takes no deposits before its first roots; start its executors")
 
     async def _deposit_through_vault(
         self, key: bytes, rollup: Rollup, recipient: bytes, gwei: int, seconds: float, payer: Account | None

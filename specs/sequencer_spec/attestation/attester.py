@@ -60,7 +60,7 @@ def are_roots_due(state: ChainState, rollup: RollupId, parent_ms: int) -> bool:
     parent_second = parent_ms // MS_PER_SECOND
     certified = get_certified_entry(state, state.amended_genesis.get_rollup(rollup))
     is_outdated = certified.state_root != own.state_root or certified.resolved_height < last_change
-    if second > parent_second and is_outdated:
+    if second > parent_second and (is_outdated or rollup in state.awaiting_roots):
         return True
     return (second + rollup) // REFRESH_SECONDS > (parent_second + rollup) // REFRESH_SECONDS
 

@@ -50,7 +50,8 @@ def is_serving(devnet: Devnet, executors: list[str]) -> bool:
         seats = [seat for rollup in client.get_directory().rollups for seat in rollup.seats]
         statuses = [devnet.call(name, "seq_status") for name in executors]
         has_keys = all(seat.public_key == seat.next_public_key for seat in seats)
-        return has_keys and not any(status["problems"] for status in statuses)
+        has_roots = not any(rollup.awaits_first_roots for rollup in client.get_directory().rollups)
+        return has_keys and has_roots and not any(status["problems"] for status in statuses)
     return False
 
 

@@ -271,7 +271,8 @@ def is_serving(devnet: Devnet, executor: str, public_key: bytes, gain: int) -> b
         seats = [seat for rollup in client.get_directory().rollups for seat in rollup.seats]
         has_keys = all(seat.public_key == seat.next_public_key for seat in seats)
         is_healthy = not devnet.call(executor, "seq_status")["problems"]
-        return has_keys and is_healthy and read_gain(client, public_key, "alice") == gain
+        has_roots = not any(rollup.awaits_first_roots for rollup in client.get_directory().rollups)
+        return has_keys and has_roots and is_healthy and read_gain(client, public_key, "alice") == gain
     return False
 
 

@@ -115,7 +115,7 @@ def wait_until_pruned(devnet: Devnet, height: int) -> None:
 @pytest.mark.parametrize(
     ("kind", "has_upgrade"),
     [
-        ("executors=2", False),
+        ("executors=3", False),
         pytest.param("executors=3", True, marks=pytest.mark.release),
         pytest.param("executors=1:security=optimistic", False, marks=pytest.mark.release),
         pytest.param("executors=1:security=validity", False, marks=[pytest.mark.release, needs_engine]),
@@ -212,7 +212,7 @@ def test_A49_executor_that_is_far_behind_skips_the_blocks_after_the_last_change(
 
 
 def test_A49_node_warns_before_retain_bytes_prunes_needed_blocks_and_late_executors_learn_what_they_lack() -> None:
-    rollups = "alpha,feed:data,quiet:transfer:executors=1,paid:transfer:executors=2"
+    rollups = "alpha,feed:data,quiet:transfer:executors=1,paid:transfer:executors=3"
     options = (*OPTIONS, "--retain-bytes", str(MIN_RETAIN_BYTES))
     with Devnet(1, rollups, full_nodes=1, options=options, time="virtual", seed=1) as devnet:
         devnet.change_setting("full0", "storage.archive", True)

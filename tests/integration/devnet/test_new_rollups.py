@@ -109,7 +109,7 @@ def test_A53_geth_rollup_of_the_guide_registers_and_moves_to_an_operators_geth_a
         terminal.wait_until_healthy(port)
 
     terminal.enter(f"KEY=0x{KEY.hex()} RECIPIENT=0x{RECIPIENT.hex()}")
-    terminal.run("sequencer devnet", "--epoch-seconds 1", {"executors=3": "executors=1"})
+    terminal.start_pruned_devnet("--epoch-seconds 1", {"executors=3": "executors=1"})
     assert terminal.follow("Start two external rollups")["status"] == "1 (success)"
 
     terminal.run("rollup register")
@@ -198,6 +198,7 @@ def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp
         stack.enter_context(run_executor(devnet, "safe", tmp_path / "safe", "--wait"))
         assert client.sync_rollups().get_rollup_by_name("safe").seat_accounts == (alice.address,)
         client.bond(alice, client.genesis.parameters.executor_bond)
+        wait_until(lambda: not any(rollup.awaits_first_roots for rollup in client.get_directory().rollups), 60, "roots")
         send = operation("send", 4, "gold", alice.address, 7)
         client.transact(BundleBuilder(client.genesis).add_leg("alpha", alice, [send]), alice)
         height = client.get_status().height

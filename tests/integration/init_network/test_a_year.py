@@ -55,8 +55,8 @@ class Team(OpenNetwork):
         self.user = self.keys["bob"]
         self._nonce = 0
         self._ledger: ValidityLedger | None = None
-        if self.rollup.is_secured:
-            assert self.run(self.call("bond", self.genesis.parameters.executor_bond)) == ["COMMIT"]
+        if self.rollup.is_external:
+            self.certify_first_roots()
         if self.rollup.has_operations:
             deposit = make_leg(ALPHA, self.user, "send", NEW, "gold", self.user.public_key, 1_000)
             assert self.run(self.bundle(self.user, deposit)) == ["COMMIT"]

@@ -5,7 +5,10 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
+import pytest
+
 from sequencer.api.errors import explain_abort
+from sequencer.execution.engine import epoch_end
 from sequencer.node.executor.geth.genesis import make_geth_genesis
 from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.codec import encode
@@ -58,10 +61,11 @@ def test_rollups_whose_executors_never_ran_prevent_no_upgrade() -> None:
 def test_upgrade_resets_no_registered_chain() -> None:
     network = OpenNetwork(executes=[NEW])
     network.register(CHAIN, replace(CHAIN, vm="geth"), EMBEDDED_CHAIN)
+    network.certify_first_roots()
     payment, embedded = (network.transaction(rollup, HONEST, value=5) for rollup in (NEW, NEW + 2))
     leg = make_plain_leg(NEW, [sign(payment)], STRANGER.public_key)
     assert network.run(network.bundle(STRANGER, leg), embedded) == ["COMMIT"] * 2
-    roots = RootAttestation(NEW, 2, 2, network.engine.get_state(NEW).root, bytes(32))
+    roots = RootAttestation(NEW, 3, 3, network.engine.get_state(NEW).root, bytes(32))
     assert network.run(network.certify(roots, get_seat(NEW))) == ["COMMIT"]
     geth = make_geth_genesis(network.genesis, network.genesis.get_rollup(NEW + 1))
     network.upgrade()
@@ -85,6 +89,7 @@ def test_U3_recovery_with_more_gas_per_chain_raises_the_limit_only_for_the_regis
 def test_dead_rollup_with_a_full_backlog_holds_up_no_transfer() -> None:
     network = OpenNetwork()
     network.register(LEDGER)
+    network.certify_first_roots()
     leg = Leg(NEW, STRANGER.public_key, (), (), None)
     room = network.genesis.parameters.max_pending_items_per_rollup
     backlog = [network.bundle(STRANGER, leg, decide_within=MAX_DECIDE_WITHIN) for _ in range(room + 1)]
@@ -135,6 +140,7 @@ def test_A51_abandoned_rollups_keep_their_places_and_assets_and_cost_a_block_lit
     network.run()
     before = count_calls(network.run)
     network.register(*[LEDGER, OPTIMISTIC] * (places // 2))
+    network.certify_first_roots()
     assert network.run(network.send_gold(NEW, bytes(32))) == ["COMMIT"]
     network.run(step_ms=network.genesis.parameters.unbonding_ms, closes=True)
     network.run()
@@ -151,3 +157,28 @@ def test_send_to_a_data_rollup_fails_because_it_has_no_balances() -> None:
     (reason,) = network.run(bundle)
     assert "BAD_DESTINATION" in reason
     assert "has balances" in explain_abort(reason)
+
+
+@pytest.mark.parametrize("vm", ["evm", "geth"])
+def test_A53_plain_transactions_abort_until_the_first_roots_even_after_an_upgrade(vm: str) -> None:
+    network = OpenNetwork(executes=[NEW])
+    network.register(replace(CHAIN, vm=vm))
+    standard_root = network.engine.get_state(NEW).root
+    leg = make_plain_leg(NEW, [sign(network.transaction(NEW, HONEST, value=5))], STRANGER.public_key)
+    for _ in range(2):
+        assert network.run(network.bundle(STRANGER, leg), step_ms=60_000, closes=True) == [f"SUSPENDED:r{NEW}"]
+        network.upgrade()
+    assert (network.engine.get_state(NEW).root, network.engine.get_changed_height(NEW)) == (standard_root, 0)
+    network.certify_first_roots()
+    assert network.run(network.bundle(STRANGER, leg)) == ["COMMIT"]
+
+
+def test_A53_rollup_that_an_earlier_release_started_takes_items_without_roots(monkeypatch: pytest.MonkeyPatch) -> None:
+    network = OpenNetwork(executes=[NEW])
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(epoch_end, "make_awaits_roots_key", lambda rollup: "unused")
+        network.register(LEDGER)
+    for total in (1, 2):
+        assert network.run(network.send_gold(NEW, bytes(32)), closes=True) == ["COMMIT"]
+        network.upgrade()
+        assert network.engine.get_state_value(NEW, f"balance/gold/{bytes(32).hex()}") == total

@@ -41,6 +41,7 @@ def sync(network: OpenNetwork) -> list[int]:
 def test_unfinished_uploads_put_the_system_state_on_disk_until_they_expire() -> None:
     network = OpenNetwork()
     network.register(OPTIMISTIC, EMBEDDED_CHAIN)
+    network.certify_first_roots()
     network.run(network.send_gold(NEW, bytes(32)))
     assert sync(network) == []
     for name in ("alice", "bob", "carol", "dave"):

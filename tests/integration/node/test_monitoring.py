@@ -117,6 +117,23 @@ def test_each_health_problem_fires_exactly_one_alert_while_it_is_present(tmp_pat
     check_firing_alerts(tmp_path, series, "problem", firing)
 
 
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
+@pytest.mark.parametrize(("is_registered", "counts"), [(True, {"warning": 3}), (False, {"warning": 2, "critical": 2})])
+def test_only_a_rollup_of_the_genesis_causes_critical_alerts(
+    tmp_path: Path, is_registered: bool, counts: dict[str, int]
+) -> None:
+    values = {
+        'registered{rollup="gone"}': int(is_registered),
+        'needed_blocks_ratio{rollup="gone"}': 1,
+        'executors_disagree{rollup="gone"}': 1,
+        'state_bytes{namespace="gone"}': 100,
+        'state_quota_bytes{namespace="gone"}': 100,
+    }
+    series = [{"series": f"sequencer_{name}", "values": f"{value}+0x10"} for name, value in values.items()]
+    firing = [{"labels": f'{{severity="{severity}"}}', "value": count} for severity, count in counts.items()]
+    check_firing_alerts(tmp_path, series, "severity", firing)
+
+
 def check_firing_alerts(directory: Path, series: object, label: str, counts: object) -> None:
     """Let promtool compare the number of alerts for each value of `label` after nine minutes of the input series."""
     query = {"expr": f'count by ({label}) (ALERTS{{alertstate="firing"}})', "eval_time": "9m", "exp_samples": counts}

@@ -100,16 +100,25 @@ def test_full_node_options_require_the_full_node_flag(tmp_path: Path, capsys: py
 def test_executors_get_homes_genesis_keys_and_allowlist_entries(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    arguments = ["--rollups", "alpha,gamma:key_value:executors=2", "--executors", "gamma=zoe@10.0.0.9:21000,gamma=yan"]
+    arguments = [
+        "--rollups",
+        "alpha,gamma:key_value:executors=3",
+        "--executors",
+        "gamma=zoe@10.0.0.9:21000,gamma=yan,gamma=zuri",
+    ]
     validators = ["--validators", "a=10.0.0.1:21500", "--home", str(tmp_path / "net"), "--json"]
     assert main(["init", *arguments, *validators]) == 0
     result = json.loads(capsys.readouterr().out)
     validator, *executors = (read_home(Path(home)) for home in result["homes"])
-    assert [home.config.name for home in executors] == ["yan", "zoe"]
-    assert [str(home.config.p2p.listen) for home in executors] == ["127.0.0.1:0", "10.0.0.9:21000"]
-    assert [str(home.config.rpc.listen) for home in executors] == ["127.0.0.1:8700", "127.0.0.1:8701"]
+    assert [home.config.name for home in executors] == ["yan", "zoe", "zuri"]
+    assert [str(home.config.p2p.listen) for home in executors] == ["127.0.0.1:0", "10.0.0.9:21000", "127.0.0.1:0"]
+    assert [str(home.config.rpc.listen) for home in executors] == ["127.0.0.1:8700", "127.0.0.1:8701", "127.0.0.1:8702"]
     identities = [find_executor_identity(home) for home in executors]
-    assert [(identity.rollup, identity.index) if identity else None for identity in identities] == [(2, 0), (2, 1)]
+    assert [(identity.rollup, identity.index) if identity else None for identity in identities] == [
+        (2, 0),
+        (2, 1),
+        (2, 2),
+    ]
     assert {home.accounts for home in executors} == {None}
     assert set(validator.config.p2p.allowed_peer_ids) == {compute_peer_ids(home.keys)["open"] for home in executors}
 
@@ -131,7 +140,7 @@ def test_executors_get_homes_genesis_keys_and_allowlist_entries(
 def test_invalid_executor_is_named_and_nothing_is_written(
     executors: str, detail: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    arguments = ["--rollups", "alpha,gamma:key_value:executors=2", "--executors", executors]
+    arguments = ["--rollups", "alpha,gamma:key_value:executors=3", "--executors", f"gamma=w,{executors}"]
     assert main(["init", "--validators", "a=10.0.0.1:21500", "--home", str(tmp_path / "net"), *arguments]) == 2
     assert detail in capsys.readouterr().err
     assert not (tmp_path / "net").exists()

@@ -208,5 +208,5 @@ def test_help_names_exactly_the_vms_and_options_that_are_accepted(
     for value in options.pop("security").split("|"):
         assert is_accepted(f"r:executors=1:security={value}")
     for name in options:
-        entries = f"r:evm:{name}=2", f"r:evm:executors=1:{name}=5000000", f"r:evm:{name}=0x{bytes(20).hex()}"
+        entries = f"r:evm:{name}=3", f"r:evm:executors=1:{name}=5000000", f"r:evm:{name}=0x{bytes(20).hex()}"
         assert any(map(is_accepted, entries))

@@ -168,7 +168,9 @@ def add_heartbeats(log: Log) -> None:
 def add_roots(log: Log) -> None:
     """Certify the roots of the block that has just ended, for inclusion in the next listed one."""
     may_lie = Feature.HONEST_EXECUTORS not in log.features
-    for rollup in log.rng.subset(sorted(log.state.rollups.external), 0.1):
+    rollups = set(log.rng.subset(sorted(log.state.rollups.external), 0.1))
+    rollups.update(log.rng.subset(sorted(log.state.awaiting_roots), 0.5))
+    for rollup in sorted(rollups):
         roots = make_root_attestation(log.state, rollup)
         if may_lie and log.errs():
             roots = replace(roots, state_root=log.rng.randbytes(32))

@@ -8,6 +8,7 @@ from typing import Any
 
 from sequencer_spec.encoding import U32_MAX, encode
 from sequencer_spec.execution.claims import WITHDRAWALS_ENABLED_KEY
+from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.execution.security.execution import make_true_assertion
 from sequencer_spec.generators.execution.client_legs import execute
 from sequencer_spec.generators.execution.network import (
@@ -33,6 +34,8 @@ from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import HeartbeatAttestation
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest, compute_possession_bytes
 from sequencer_spec.types.genesis import Genesis, Plugin, RegistrationRules, Security
+from sequencer_spec.types.steps import Applied
+from sequencer_spec.types.transfer import Transfer
 
 NEW = ZETA + 1
 """The id of the first rollup that a case registers."""
@@ -76,6 +79,14 @@ def set_executor(
     run(scenario, payer, "set_executor", encode(ExecutorKey(rollup, seat, get_key(key), proof)), expect=expect)
 
 
+def certify_first_roots(scenario: Scenario, *rollups: int) -> None:
+    """Certify the standard states of registered rollups at the previous height, so that they take items."""
+    height = scenario.state.height - 1
+    for rollup in rollups:
+        roots = replace(make_root_attestation(scenario.state, rollup), height=height, resolved_height=height)
+        scenario.certify(roots, "first roots")
+
+
 def _assert_segment(scenario: Scenario, segment: int, expect: str = "COMMIT") -> None:
     """Certify the true assertion on a segment of the first registered rollup."""
     scenario.certify(make_true_assertion(scenario.state, NEW, segment), "assertion", expect=expect)
@@ -114,14 +125,16 @@ def _(scenario: Scenario) -> None:
 
 @DIRECTORY.case("an external rollup starts once every seat has a key", "A50.2 A50.3 A52.3 A53.1")
 def _(scenario: Scenario) -> None:
-    register(scenario, "new", vm="transfer", seats=(BOB, ALICE))
+    register(scenario, "new", vm="transfer", seats=(BOB, ALICE, BOB))
     set_executor(scenario, NEW, seat=0, key="new-a")
+    set_executor(scenario, NEW, seat=2, key="new-c")
     scenario.advance(3)
     scenario.bundle(put(NEW), within=20, expect="UNKNOWN_ROLLUP")
     set_executor(scenario, NEW, seat=1, key="new-b", payer=ALICE)
     register(scenario, "news", vm="data")
     scenario.advance(restart=True)
     scenario.advance(2)
+    certify_first_roots(scenario, NEW)
     bundle = scenario.bundle(put(ALPHA), put(NEW))
     scenario.yes(bundle, NEW)
 
@@ -131,6 +144,7 @@ def _(scenario: Scenario) -> None:
     register(scenario, "new", vm="transfer", seats=(BOB,))
     set_executor(scenario, NEW, seat=0, key="new-a")
     scenario.advance(3)
+    certify_first_roots(scenario, NEW)
     funding = scenario.bundle(leg(ALPHA, op("burn", "usd", 5)), leg(NEW, op("mint", "usd", ALICE, 5)))
     scenario.yes(funding, NEW)
     theft = scenario.bundle(
@@ -185,6 +199,7 @@ def _(scenario: Scenario) -> None:
     plain = scenario.bundle(execute(rollup=NEW), expect="UNKNOWN_ROLLUP")
     while NEW not in scenario.state.base:
         scenario.advance()
+    certify_first_roots(scenario, NEW)
     scenario.repeat(plain)
     scenario.advance(restart=True)
 
@@ -253,7 +268,14 @@ def _(scenario: Scenario) -> None:
 @DIRECTORY.case("the registration fee is due for each seat", "A51.2 A51.3", fee_balances={ALICE: 2_500_000})
 def _(scenario: Scenario) -> None:
     register(scenario, "new", vm="transfer", seats=(BOB,) * 3, expect="NO:system:INSUFFICIENT@*")
-    register(scenario, "new", vm="transfer", seats=(BOB,) * 2)
+    register(scenario, "new", vm="transfer", seats=(BOB,))
+
+
+@DIRECTORY.case("a rollup cannot register with an even number of seats", "A51.2")
+def _(scenario: Scenario) -> None:
+    for count in (2, 4, 16):
+        register(scenario, "new", vm="transfer", seats=(BOB,) * count, expect=REFUSED)
+    register(scenario, "new", vm="transfer", seats=(BOB,) * 15)
 
 
 @DIRECTORY.case("the last rollup id can be taken once", "A51.2", last_id=U32_MAX - 1)
@@ -378,10 +400,15 @@ def _(scenario: Scenario) -> None:
     for rollup, name in enumerate(("new", "chain", "proven"), start=NEW):
         set_executor(scenario, rollup, seat=0, key=f"{name}-a")
     scenario.advance(3)
+    scenario.certify(
+        replace(make_root_attestation(scenario.state, NEW), height=3, resolved_height=3),
+        "first roots",
+        expect="UNBONDED",
+    )
+    run(scenario, BOB, "bond", 1_000_000)
+    certify_first_roots(scenario, NEW, NEW + 2)
     scenario.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5), op("send", NEW + 2, "usd", ALICE, 6)))
     scenario.advance(3, restart=True)
-    _assert_segment(scenario, 0, expect="UNBONDED")
-    run(scenario, BOB, "bond", 1_000_000)
     _assert_segment(scenario, 0)
     scenario.bundle(leg(NEW, op("send", ALPHA, "usd", ALICE, 5)), within=0)
     scenario.advance(2)
@@ -408,6 +435,7 @@ def _(scenario: Scenario) -> None:
 
 def _assert_false_yes(scenario: Scenario) -> None:
     """Let Bob's seat certify a false YES, and assert its segment. He is slashed once that is final."""
+    certify_first_roots(scenario, NEW)
     failing = scenario.bundle(fail(NEW))
     scenario.yes(failing, NEW, is_false=True)
     scenario.advance(2)
@@ -425,12 +453,14 @@ def _(scenario: Scenario) -> None:
     other = NEW + 1
     names = {NEW: "new", other: "other"}
     for rollup, name in names.items():
-        register(scenario, name, vm="transfer", **OPTIMISTIC | {"seats": (BOB, ALICE)})
+        register(scenario, name, vm="transfer", **OPTIMISTIC | {"seats": (BOB, BOB, ALICE)})
         set_executor(scenario, rollup, seat=0, key=f"{name}-a")
-        set_executor(scenario, rollup, seat=1, key=f"{name}-b", payer=ALICE)
+        set_executor(scenario, rollup, seat=1, key=f"{name}-b")
+        set_executor(scenario, rollup, seat=2, key=f"{name}-d", payer=ALICE)
     scenario.advance(3)
-    for account in (BOB, CAROL):
-        run(scenario, account, "bond", 1_000_000)
+    for account in (ALICE, BOB, CAROL):
+        run(scenario, account, "bond", 2_000_000)
+    certify_first_roots(scenario, other)
     _assert_false_yes(scenario)
     run(scenario, ALICE, "transfer_seat", NEW, 0, CAROL, fails="NOT_ALLOWED")
     scenario.advance(2)
@@ -441,9 +471,9 @@ def _(scenario: Scenario) -> None:
         run(scenario, ALICE, "transfer_seat", rollup, 0, CAROL)
         set_executor(scenario, rollup, seat=0, key=f"{name}-c", payer=CAROL)
     scenario.advance(3)
-    scenario.certify(HeartbeatAttestation(NEW, 1), "heartbeat", signers={0: 2}, expect="BAD_SIGNATURE")
+    scenario.certify(HeartbeatAttestation(NEW, 1), "heartbeat", signers={0: 2, 2: 3}, expect="BAD_SIGNATURE")
     bundle = scenario.bundle(put(other))
-    scenario.yes(bundle, other, signers={0: 2})
+    scenario.yes(bundle, other, signers={0: 2, 2: 3})
 
 
 @DIRECTORY.case("bundles cannot take the room of deliveries", "A19", max_pending_items_per_rollup=4)
@@ -461,7 +491,7 @@ def _(scenario: Scenario) -> None:
 )
 def _(scenario: Scenario) -> None:
     register(scenario, "new", vm="transfer", **OPTIMISTIC)
-    register(scenario, "attested", vm="transfer", seats=(BOB, ALICE))
+    register(scenario, "attested", vm="transfer", seats=(BOB, ALICE, ALICE))
     set_executor(scenario, NEW, seat=0, key="new-a")
     scenario.advance(3)
     run(scenario, BOB, "bond", 1_000_000)
@@ -481,6 +511,7 @@ def _start_secured_rollups(scenario: Scenario) -> int:
     set_executor(scenario, proven, seat=0, key="proven-a")
     scenario.advance(3)
     run(scenario, BOB, "bond", 1_000_000)
+    certify_first_roots(scenario, NEW, proven)
     return proven
 
 
@@ -522,6 +553,61 @@ def _(scenario: Scenario) -> None:
     _assert_segment(scenario, 0)
     scenario.advance(5)
     assert len(scenario.state.transfers.queues[proven].values) == 2
+
+
+@DIRECTORY.case("an external rollup takes nothing before its first roots", "A53.5 A53.6 A53.7 A53.8", has_l1=True)
+def _(scenario: Scenario) -> None:
+    register(scenario, "new", vm="transfer", seats=(BOB,))
+    register(scenario, "book", vm="client", seats=(BOB,), gas_per_second=50_000_000)
+    set_executor(scenario, NEW, seat=0, key="new-a")
+    set_executor(scenario, NEW + 1, seat=0, key="book-a")
+    scenario.advance(3)
+    send = leg(ALPHA, op("send", NEW, "usd", BOB, 5))
+    scenario.bundle(send, expect="SUSPENDED:new")
+    scenario.bundle(put(ALPHA), put(NEW), expect="SUSPENDED:new")
+    scenario.bundle(execute(rollup=NEW + 1), within=0, undeclared=[NEW + 1], expect="SUSPENDED:book")
+    with scenario.inbox_range():
+        scenario.entry(deposit(NEW, BOB, 1), "deposit", expect="BAD_DESTINATION")
+        scenario.bundle(send, payer=BOB, expect="SUSPENDED:new")
+    scenario.advance(restart=True)
+    scenario.certify(HeartbeatAttestation(NEW, 4), "heartbeat", expect="STALE")
+    certify_first_roots(scenario, NEW)
+    scenario.bundle(send)
+    scenario.expected_credits = {5: [5]}
+
+
+@DIRECTORY.case(
+    "a transfer from a false assertion stays queued until the first roots of its destination",
+    "A53.9",
+    is_negative=True,
+    **SECURED,
+)
+def _(scenario: Scenario) -> None:
+    later = _start_secured_rollups(scenario) + 1
+    scenario.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5)))
+    register(scenario, "later", vm="transfer", seats=(BOB,))
+    set_executor(scenario, later, seat=0, key="later-a")
+    # This step is void, because its destination has not started.
+    early = scenario.bundle(leg(NEW, op("send", later, "usd", ALICE, 5)), within=0)
+    scenario.advance(4)
+    assertion = make_true_assertion(scenario.state, NEW, 0)
+    transfer = Transfer(
+        source=NEW,
+        destination=later,
+        asset="usd",
+        sender=ALICE,
+        to=ALICE,
+        amount=5,
+        bundle_id=early,
+        leg=0,
+        operation=0,
+    )
+    results = (Applied(bytes(32), transfer), *assertion.results[1:])
+    scenario.certify(replace(assertion, results=results), "false assertion")
+    scenario.advance(4, restart=True)
+    assert len(scenario.state.transfers.queues[later].values) == 1
+    certify_first_roots(scenario, later)
+    scenario.expected_credits = {4: [5], 12: [5]}
 
 
 @DIRECTORY.case("a send to a data rollup fails for its destination, and not for a quota", "A28")

@@ -118,5 +118,6 @@ def _(scenario: Scenario) -> None:
     directory.register(scenario, "new", vm="transfer", seats=(BOB,))
     directory.set_executor(scenario, directory.NEW, seat=0, key="new-a")
     scenario.advance(3)
+    directory.certify_first_roots(scenario, directory.NEW)
     bundle = scenario.bundle(put(directory.NEW))
     scenario.yes(bundle, directory.NEW)

@@ -553,14 +553,14 @@ def _add_registrations(suite: Suite) -> None:
     name = "The executor of a registered rollup votes once that has started"
     scenario = suite.case(name, "A14.4", _start_with_registration())
     scenario.deliver_blocks(2)
+    scenario.deliver_block(make_root_attestation(scenario.state, NEW))
     bundle = scenario.add_bundle(put(NEW))
     scenario.deliver_block()
     scenario.expect_verdicts(yes=[bundle])
 
-    name = "The roots of a registered rollup are signed after a change, and again while they are outdated"
+    name = "The roots of a registered rollup are signed every second until the first ones are certified"
     scenario = suite.case(name, "A13.8", _start_with_registration())
     scenario.deliver_blocks(2)
-    scenario.add_transfer(NEW)
     for height in (3, 4):
         scenario.deliver_block(observe=["roots"])
         scenario.expect_published([f"roots {height}"])
@@ -570,7 +570,7 @@ def _add_registrations(suite: Suite) -> None:
     bundle = scenario.add_bundle(put(NEW))
     scenario.deliver_blocks(2)
     item = decode_payload(scenario.network.blocks[0].batches[0].payload)[-1]
-    scenario.deliver_block(item)
+    scenario.deliver_block(make_root_attestation(scenario.state, NEW), item)
     scenario.expect_verdicts(no=[bundle])
 
 
@@ -721,10 +721,11 @@ def _add_state_downloads(suite: Suite) -> None:
     scenario.receive_changes(0, scenario.network.end_epoch(0))
     scenario.install_snapshot()
     scenario.expect(height=3)
+    scenario.deliver_block(make_root_attestation(scenario.state, NEW))
     scenario.add_transfer(NEW)
     scenario.add_bundle(put(NEW))
     scenario.deliver_block(observe=["roots", "verdict"])
-    scenario.expect_published(["roots 4", "verdict"])
+    scenario.expect_published(["roots 5", "verdict"])
 
     name = "An alarm during the download of a rollup prevents the installation"
     scenario = suite.case(name, "E2.4", RollupScenario(observe=""))

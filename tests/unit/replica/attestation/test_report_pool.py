@@ -63,3 +63,19 @@ def test_A13_expired_heartbeat_votes_are_pruned_and_ignored(chain: LogHarness, v
         validator.on_block(chain.add())
     validator.receive(sign_vote(HeartbeatAttestation(GAMMA, 10), 1))
     assert (validator.verified, validator.exchange.get_bounds()["report_heights"][0]) == (1, 0)
+
+
+@pytest.mark.parametrize(
+    ("states", "is_reported"), [("", False), ("a", False), ("aa", False), ("ab", True), ("abc", True)]
+)
+def test_only_differing_roots_are_a_disagreement_and_a_certificate_ends_it(
+    chain: LogHarness, validator: VoteReceiver, states: str, is_reported: bool
+) -> None:
+    validator.receive(*(sign_vote(make_roots(10, state), seat) for seat, state in enumerate(states)))
+    for _ in range(RETENTION_HEIGHTS):
+        assert validator.exchange.find_disagreements() == {}
+        validator.on_block(chain.add())
+    assert validator.exchange.find_disagreements() == ({GAMMA: 10} if is_reported else {})
+    (certificate,) = validator.receive(*sign_votes(make_roots(RETENTION_HEIGHTS), (0, 1)))
+    validator.on_block(chain.add(certificate.item_bytes))
+    assert validator.exchange.find_disagreements() == {}

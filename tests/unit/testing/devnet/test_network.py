@@ -102,11 +102,11 @@ def test_corrupted_home_is_rejected_with_the_file_or_field_named(tmp_path: Path,
 
 
 def test_rollups_are_parsed_with_default_vms_and_executor_counts() -> None:
-    assert parse_rollups("alpha,beta:executors=1,shop:amm,x:amm:executors=16") == (
+    assert parse_rollups("alpha,beta:executors=1,shop:amm,x:amm:executors=15") == (
         RollupConfig("alpha", "transfer"),
         RollupConfig("beta", "amm", 1),
         RollupConfig("shop", "amm"),
-        RollupConfig("x", "amm", 16),
+        RollupConfig("x", "amm", 15),
     )
 
 
@@ -116,12 +116,14 @@ def test_rollups_are_parsed_with_default_vms_and_executor_counts() -> None:
         ("Alpha", "a-z0-9"),
         ("", "a-z0-9"),
         ("a,a", "duplicate"),
+        ("a:executors=2", "odd number"),
+        ("a:geth:executors=4", "odd number"),
         ("a:amm:x", ":VM"),
         ("a:executors=3:amm", ":VM"),
-        ("a:amm:executors", "1..16"),
-        ("a:amm:executors=0", "1..16"),
-        ("a:amm:executors=17", "1..16"),
-        (",".join(f"r{number}:executors=16" for number in range(17)), "256 executors"),
+        ("a:amm:executors", "1..15"),
+        ("a:amm:executors=0", "1..15"),
+        ("a:amm:executors=17", "1..15"),
+        (",".join(f"r{number}:executors=15" for number in range(18)), "256 executors"),
     ],
 )
 def test_invalid_rollup_list_is_rejected(text: str, reason: str) -> None:
@@ -186,7 +188,7 @@ def test_W1_impossible_security_setting_names_the_remedy(rollup: str, remedy: st
 
 
 def test_W13_genesis_lets_each_executor_of_an_optimistic_rollup_pay_for_a_challenge() -> None:
-    genesis = create_network(GenesisOptions("real", parse_rollups("r:executors=2:security=optimistic")), ["a"]).genesis
+    genesis = create_network(GenesisOptions("real", parse_rollups("r:executors=3:security=optimistic")), ["a"]).genesis
     balances = [dict(genesis.fee_balances)[each.public_key] for each in genesis.rollups[0].executors]
     assert min(balances) > 2 * genesis.parameters.upload_deposit
 
