@@ -156,12 +156,12 @@ def start_devnet(directory: Path, *arguments: str) -> Iterator[DevnetProcess]:
 
 
 def restart_with_settings(devnet: Devnet, settings: Mapping[str, object]) -> None:
-    """Change the settings of every node, restart them, and wait until they are healthy."""
+    """Change the settings of every node, restart them, and wait until they execute new blocks."""
     for name in devnet.nodes:
         for setting, value in settings.items():
             devnet.change_setting(name, setting, value)
         devnet.restart(name)
-    wait_until(lambda: not any(_read_status(devnet, "problems")), 120, "healthy nodes")
+    devnet.wait_for_height(devnet.nodes, max(_read_status(devnet, "height")) + 3, 120)
 
 
 def wait_for_pruning(devnet: Devnet) -> None:
