@@ -64,8 +64,6 @@ def test_B10_commands_deposit_withdraw_force_and_exit_from_a_home_and_a_proof_fi
 @pytest.mark.guide("bridge", "Bridge to your own chain")
 def test_A57_new_account_on_a_registered_geth_rollup_receives_swaps_and_withdraws(terminal: Terminal) -> None:
     terminal.start_pruned_devnet(replace={"--epoch-seconds 5": "--epoch-seconds 2"})
-    terminal.run("rollup register")
-    terminal.run("set-executor", f"--listen {terminal.get_address(8700)}")
     terminal.follow(before="withdraw --to")
     wait_until(lambda: terminal.run("withdraw --to")["status"] == "paid", 120, "the payment")
     assert float(terminal.enter(f"cast balance $NEW --ether --rpc-url {terminal.devnet['l1']['rpc']}").output) == 1

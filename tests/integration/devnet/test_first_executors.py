@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from sequencer import sdk
+from sequencer.api.keys import read_key
 from sequencer.api.mnemonic import derive_key
 from sequencer.node.genesis import rollups
 from sequencer.node.home.config_file import override
@@ -163,7 +164,7 @@ def test_A53_before_the_first_roots_a_gateway_waits_and_deposits_and_encrypted_s
             seat_executor(devnet, seat)
         wait_until(lambda: awaits_first_roots(devnet), MAX_SECONDS, "the start of the rollup")
         start_executor(devnet, 0)
-        gateway = make_gateway_signer(read_home(devnet.get_home("late-0")).keys).public_key
+        gateway = sdk.Account(read_key(devnet.get_home("late-0") / "keys/gateway.pem")).address
         with devnet.client() as client:
             rollup = client.sync_rollups().get_rollup_by_name("late")
             alice = sdk.Account(client.get_dev_accounts()[0].seed)

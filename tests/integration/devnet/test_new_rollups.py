@@ -19,6 +19,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation
 from sequencer.sdk.evm import Call, SyncEvmClient
 from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.rpc import call
 from tests.support.devnet import STOP_TIMEOUT_SECONDS, DevnetProcess, start_devnet
 from tests.support.geth import needs_geth
 from tests.support.terminal import Terminal
@@ -28,7 +29,6 @@ pytestmark = pytest.mark.release
 
 KEY = derive_key(0)
 RECIPIENT = b"\x77" * 20
-MAX_ATTEMPTS = 200
 OPTIONS = (
     *("--validators", "1", "--rollups", "alpha", "--epoch-seconds", "2", "--param", "idle_ms=100"),
     # A bundle that times out has a receipt only if the retention exceeds its 64 heights.
@@ -37,16 +37,19 @@ OPTIONS = (
 
 
 @contextmanager
-def run_executor(devnet: DevnetProcess, rollup: str, home: Path, *options: str) -> Iterator[str]:
-    """Give the rollup's only seat to a new home, run its node and yield its RPC URL."""
-    common = "--home", str(home), "--key", "alice", "--listen", "127.0.0.1:0", "--gateway-funds", "10000000"
-    devnet.run_json("rollup", "set-executor", rollup, *common, *options)
+def run_executor(devnet: DevnetProcess, rollup: str, home: Path, source: str | None = None) -> Iterator[str]:
+    """Run a new node of a rollup, give it the only seat, and yield its RPC URL once its key is in force."""
+    joining = "--full-node", "--executes", rollup, "--from", source or devnet.ready["rpc"]
+    devnet.run_json("init", *joining, "--home", str(home), "--rpc", "127.0.0.1:0")
     command = [sys.executable, "-m", "sequencer", "node", "--home", str(home), "--json", "--stop-when-stdin-closes"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=devnet.environment) as node:
         assert node.stdin is not None
         assert node.stdout is not None
         try:
-            yield json.loads(node.stdout.readline())["rpc"]
+            url = json.loads(node.stdout.readline())["rpc"]
+            wait_until(lambda: not call(url, "seq_status")["problems"], 120, "the node to catch up")
+            devnet.run_json("rollup", "set-executor", rollup, "--home", str(home), "--key", "alice", "--wait")
+            yield url
         finally:
             node.stdin.close()
             try:
@@ -66,25 +69,12 @@ def wait_for_height(client: SyncClient, height: int, is_pruned: bool = False) ->
 
 
 def move_gold(client: SyncClient, alice: Account, source: str, target: str, amount: int) -> bytes:
-    """Move gold and publish that in one bundle, which may time out while an executor starts. Return its id."""
-    for _ in range(MAX_ATTEMPTS):
-        builder = BundleBuilder(client.genesis).add_leg(source, alice, [operation("burn", "gold", amount)])
-        builder.add_leg(target, alice, [operation("mint", "gold", alice.address, amount)])
-        receipt = client.transact(builder.add_data("news", alice, [b"moved"]), alice, seconds=90)
-        if not receipt.reason.startswith(("TIMEOUT", "SUSPENDED")):
-            break
+    """Move gold and publish that in one bundle, and return its id."""
+    builder = BundleBuilder(client.genesis).add_leg(source, alice, [operation("burn", "gold", amount)])
+    builder.add_leg(target, alice, [operation("mint", "gold", alice.address, amount)])
+    receipt = client.transact(builder.add_data("news", alice, [b"moved"]), alice, seconds=90)
     assert (receipt.status, receipt.reason) == (Status.COMMIT, "")
     return receipt.bundle_id
-
-
-def wait_for_keys(client: SyncClient) -> int:
-    """Wait until every seat has its newest key, and return a height from which that is so."""
-    for _ in range(100 * MAX_ATTEMPTS):
-        if all(
-            seat.public_key == seat.next_public_key for each in client.get_directory().rollups for seat in each.seats
-        ):
-            return client.get_status().height + 1
-    raise AssertionError("the epoch does not end")
 
 
 def pay_ether(url: str, rollup: str) -> int:
@@ -97,26 +87,16 @@ def pay_ether(url: str, rollup: str) -> int:
 @needs_geth
 @needs_foundry
 @pytest.mark.guide("external-executors", "Start two external rollups", "Use geth", "Register a rollup")
-@pytest.mark.guide("external-executors", "Change the version of geth", "Replace a key")
-def test_A53_geth_rollup_of_the_guide_registers_and_moves_to_an_operators_geth_and_a_new_key(
+@pytest.mark.guide("external-executors", "Run a rollup node", "Change the version of geth")
+@pytest.mark.guide("external-executors", "Replace a key", "Promote a standby")
+def test_A53_geth_rollup_of_the_guide_registers_and_moves_to_an_operators_geth_a_new_key_and_a_standby(
     terminal: Terminal,
 ) -> None:
-    def wait_for_executor(port: int) -> None:
-        with (
-            SyncClient(terminal.devnet["rpc"]) as validator,
-            SyncClient(f"http://{terminal.get_address(port)}") as node,
-        ):
-            wait_for_height(node, wait_for_keys(validator))
-        terminal.wait_until_healthy(port)
-
     terminal.enter(f"KEY=0x{KEY.hex()} RECIPIENT=0x{RECIPIENT.hex()}")
     terminal.start_pruned_devnet("--epoch-seconds 1", {"executors=3": "executors=1"})
     assert terminal.follow("Start two external rollups")["status"] == "1 (success)"
 
-    terminal.run("rollup register")
-    terminal.run("set-executor", f"--listen {terminal.get_address(8700)}")
-    executor = terminal.follow("Register a rollup", before="export")
-    wait_for_executor(8700)
+    executor = terminal.follow("Register a rollup", before="set-executor")
     assert float(terminal.follow("Register a rollup").output) == 1
     terminal.stop(executor)
 
@@ -129,13 +109,16 @@ def test_A53_geth_rollup_of_the_guide_registers_and_moves_to_an_operators_geth_a
     terminal.follow("Use geth", before="--authrpc")
     ports = f"--http.port {terminal.get_port(8545)} --authrpc.port {terminal.get_port(8551)} --port 0"
     terminal.run("--authrpc", f"{ports} --nat none --ipcdisable")
-    terminal.follow("Use geth")
-    wait_for_executor(8700)
+    executor = terminal.follow("Use geth")
+    terminal.wait_until_healthy(8700)
     assert float(terminal.run("cast balance").output) == 1
 
-    terminal.follow("Replace a key")
-    wait_for_executor(8701)
+    terminal.follow("Run a rollup node")
+    terminal.wait_until_healthy(8701)
+    terminal.follow("Replace a key", "Promote a standby")
+    terminal.stop(executor)
     assert pay_ether(f"http://{terminal.get_address(8701)}", "mychain") == 1
+    assert call(f"http://{terminal.get_address(8701)}", "seq_status")["seat"] == 0
 
 
 def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Path) -> None:
@@ -149,13 +132,11 @@ def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Pat
         ):
             devnet.run_json("rollup", "register", name, *options, "--key", "alice")
         ledger = first.enter_context(run_executor(devnet, "ledger", tmp_path / "ledger"))
-        wait_for_height(stack.enter_context(SyncClient(ledger)), wait_for_keys(client))
         client.sync_rollups()
         move_gold(client, alice, "alpha", "ledger", 7)
 
         wait_for_height(client, client.get_status().height, is_pruned=True)
-        successor = stack.enter_context(run_executor(devnet, "ledger", tmp_path / "successor", "--peer", ledger))
-        wait_for_height(stack.enter_context(SyncClient(successor)), wait_for_keys(client))
+        successor = stack.enter_context(run_executor(devnet, "ledger", tmp_path / "successor", ledger))
         first.close()
         bundle_id = move_gold(client, alice, "ledger", "alpha", 7)
 
@@ -196,7 +177,7 @@ def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp
             assert evm.request("chain", "eth_getBlockByNumber", "latest", False)["miner"] == "0x" + "88" * 20
             assert evm.request("old", "eth_call", {"to": "0x" + RECIPIENT.hex()}, "0x1") == "0x"
 
-        stack.enter_context(run_executor(devnet, "safe", tmp_path / "safe", "--wait"))
+        stack.enter_context(run_executor(devnet, "safe", tmp_path / "safe"))
         assert client.sync_rollups().get_rollup_by_name("safe").seat_accounts == (alice.address,)
         client.bond(alice, client.genesis.parameters.executor_bond)
         wait_until(lambda: not any(rollup.awaits_first_roots for rollup in client.get_directory().rollups), 60, "roots")

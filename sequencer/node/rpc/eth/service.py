@@ -247,7 +247,8 @@ class EthereumService:
 
     def _make_relayed(self, rollup: Rollup) -> EthEndpoint:
         max_bytes = 2 * max(self._config.limits.max_trace_bytes, self._config.limits.max_response_bytes)
-        seen = relay.SeenHeight(self._start_height)  # The executors were at about this height during the previous run.
+        # The executors were at about this node's height when its previous run ended.
+        seen = relay.SeenHeight(self._start_height, lambda: self._node.stored_height)
         router = None
         if urls := self._config.list_executor_urls(rollup.name):
             # A second gateway would accept a transaction that conflicts with one in the pool of the first.

@@ -34,7 +34,7 @@ from tests.support.core.geth_rollup import GENESIS
 async def test_A39_base_fee_is_that_of_the_next_block_while_the_fee_history_lacks_an_open_block() -> None:
     answers = {"eth_baseFee": hex(49), "eth_feeHistory": {"baseFeePerGas": [hex(64), hex(56)]}}
     router = Mock(call=AsyncMock(side_effect=lambda method, params, path, rollup: answers[method]))
-    source = RelaySource(GENESIS.get_rollup(GAMMA), router, Mock(), GENESIS.hash, SeenHeight(0))
+    source = RelaySource(GENESIS.get_rollup(GAMMA), router, Mock(), GENESIS.hash, SeenHeight(0, lambda: 0))
     assert await source.get_base_fee() == 49
 
 
@@ -50,7 +50,7 @@ async def test_one_address_cannot_take_all_held_calls(nursery: trio.Nursery) -> 
         await source.call_held(GET_RECEIPT, bytes(32), 5_000)
         answered.append(client)
 
-    source = RelaySource(GENESIS.get_rollup(GAMMA), Mock(call=hold), Mock(), GENESIS.hash, SeenHeight(0))
+    source = RelaySource(GENESIS.get_rollup(GAMMA), Mock(call=hold), Mock(), GENESIS.hash, SeenHeight(0, lambda: 0))
     for client in [*["attacker"] * MAX_HELD_CALLS, "user"]:
         nursery.start_soon(wait, client)
         await trio.testing.wait_all_tasks_blocked()
@@ -95,6 +95,14 @@ async def test_refusal_by_a_second_gateway_does_not_hide_an_attempt_that_may_hav
     monkeypatch.setattr(Router, "_survey", AsyncMock())
     monkeypatch.setattr(Endpoint, "call", AsyncMock(side_effect=[first, ResponseError(code, "refused", {})]))
     async with Router(["http://first", "http://second"], rejections_to_believe=1) as router:
-        source = RelaySource(GENESIS.get_rollup(GAMMA), router, Mock(), GENESIS.hash, SeenHeight(0))
+        source = RelaySource(GENESIS.get_rollup(GAMMA), router, Mock(), GENESIS.hash, SeenHeight(0, lambda: 0))
         with pytest.raises(UnavailableError):
             await source.call("eth_sendRawTransaction", ["0x"])
+
+
+def test_false_height_of_an_executor_counts_only_a_little_above_that_of_the_relay() -> None:
+    seen = SeenHeight(0, get_own_height=lambda: 100)
+    seen.on_headers([(b"sequencer-height", b"101")])
+    assert seen.height == 101
+    seen.on_headers([(b"sequencer-height", b"9" * 20)])
+    assert seen.height == 132
