@@ -1,6 +1,6 @@
 # The image that you have built from deploy/docker/Dockerfile.
 image: ""
-# Executors copy geth from this image. They accept no other version.
+# Executors and rollup nodes copy geth from this image. They accept no other version.
 gethImage: docker.io/ethereum/client-go:v1.17.10
 
 # The text of an upgrade plan, as in `--set-file upgradePlan=upgrade.toml`. A change restarts no pod.
@@ -19,7 +19,14 @@ executors: {}
 rpc:
   replicas: 2
 
-# Each validator, each executor and `rpc` can override these.
+# Groups of RPC nodes that also execute an external rollup, without a seat. Each group serves its rollup's users behind
+# the Service RELEASE-NAME. Its pod N needs the key N.gateway.pem in the Secret RELEASE-NAME-keys.
+#   mychain-rpc: {rollup: mychain, geth: true, replicas: 2}
+# For a rollup that is not in the genesis, `from` is the URL of any running node, which proves the registration.
+#   later-rpc: {rollup: later, replicas: 2, from: "http://testnet-rpc:21003"}
+rollupNodes: {}
+
+# Each validator, each executor, `rpc` and each group of rollup nodes can override these.
 defaults:
   storage: 50Gi
   # Empty for the cluster's default class. It must provide block storage, not a network file system.

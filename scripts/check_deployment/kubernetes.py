@@ -1,7 +1,7 @@
 """Install and operate the Helm chart with the commands of the guides.
 
 The guide's network runs in two parts, so that two cores suffice: four validators with an RPC node,
-and one validator with the geth executor and an RPC node.
+and one validator with the geth executor, a rollup node and an RPC node.
 """
 
 from __future__ import annotations
@@ -25,8 +25,9 @@ OPERATIONS = "operations.md"
 UPGRADES = "guides/upgrades.md"
 VALUES_FILE = Path("testnet.yaml")
 HELM_UPGRADE = "helm upgrade testnet deploy/helm --reuse-values"
-PORTS = dict(zip(("rpc", "a", "b", "c", "d", "mychain-0"), range(30000, 30006), strict=True))
+PORTS = dict(zip(("rpc", "a", "b", "c", "d", "mychain-0", "mychain-rpc"), range(30000, 30007), strict=True))
 """The port on which the host reaches the RPC server behind each node's Service."""
+ROLLUP_NODE_POD = "testnet-mychain-rpc-0"
 EPOCH_MS = 30_000
 """An upgrade waits for the end of an epoch, so the default would take too long."""
 RECIPIENT = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8"
@@ -43,6 +44,11 @@ def _list_members() -> list[str]:
     return [*values["validators"], *values["executors"]]
 
 
+def _list_nodes() -> list[str]:
+    """Return the names of the members and of the groups of RPC nodes."""
+    return [*_list_members(), "rpc", *_read_values()["rollupNodes"]]
+
+
 def _connect(name: str) -> Node:
     return Node(PORTS[name])
 
@@ -55,6 +61,7 @@ def _adapt_guide(page: str, text: str) -> str:
     script = re.sub(r"--validators \S+", f"--validators {addresses} --param epoch_ms={EPOCH_MS}", script)
     script = re.sub(r"registry.example.org/\S+", get_image_name("next-release"), script)
     script = script.replace("a b c d mychain-0", " ".join(_list_members()))
+    script = script.replace("http://127.0.0.1:21003", _connect("a").url)
     if not values["executors"]:
         script = script.replace("mychain:geth:executors=1", "evm-b:evm")
     return script
@@ -81,8 +88,8 @@ def check_budgets() -> None:
 
 
 def install_four_validators() -> None:
-    """Install the guide's network without its executor."""
-    _install({"executors": {}})
+    """Install the guide's network without its external rollup."""
+    _install({"executors": {}, "rollupNodes": {}})
 
 
 def install_geth_executor() -> None:
@@ -94,12 +101,14 @@ def _install(changes: dict[str, object]) -> None:
     values = yaml.safe_load(read_guide(OPERATIONS, "validators: {")) | changes
     values["image"] = get_image_name("sequencer")
     values["gethImage"] = get_image_name("geth")
-    values["rpc"]["replicas"] = 1
+    groups = {"rpc": values["rpc"], **values["rollupNodes"]}
+    for group in groups.values():
+        group["replicas"] = 1
     values["defaults"] = {
         "resources": {"requests": {"cpu": "150m", "memory": "256Mi"}},
         "pod": {"spec": {"tolerations": [{"key": "dedicated", "operator": "Exists"}]}},
     }
-    for name, node in {"rpc": values["rpc"], **values["validators"], **values["executors"]}.items():
+    for name, node in {**groups, **values["validators"], **values["executors"]}.items():
         ports = [{"name": "rpc", "port": 21003, "nodePort": PORTS[name]}]
         node["service"] = {"spec": {"type": "NodePort", "ports": ports}}
         if name in values["validators"]:
@@ -107,7 +116,7 @@ def _install(changes: dict[str, object]) -> None:
     VALUES_FILE.write_text(yaml.safe_dump(values))
     run("kubectl taint --overwrite node guest dedicated:NoSchedule")  # Pods now run only if the value `pod` works.
     run(f"helm lint --strict deploy/helm --values {VALUES_FILE}")
-    run("rm -rf net")
+    run("rm -rf gateways net new-key")
     run(_adapt_guide(OPERATIONS, "helm install"))
     for name in _list_members():
         cluster.wait_for_log(f"testnet-{name}-0", "prepare", "waiting for /data/home")
@@ -116,8 +125,8 @@ def _install(changes: dict[str, object]) -> None:
 
 
 def send_bundle() -> None:
-    """Send the guide's bundle through the RPC Service, and require that it pays on geth."""
-    node = _connect("rpc")
+    """Send the guide's bundle through the rollup node, and require that it pays on geth."""
+    node = _connect("mychain-rpc")
 
     def get_balance() -> int:
         return int(node.call("eth_getBalance", RECIPIENT, "latest", rollup="mychain"), 16)
@@ -133,6 +142,22 @@ def send_bundle_again() -> None:
     balance = _connect("mychain-0").call("eth_getBalance", RECIPIENT, "latest", rollup="mychain")
     require(int(balance, 16) == 10**18, f"the recipient's balance has changed to {balance}")
     send_bundle()
+
+
+def replace_executor_key() -> None:
+    """Require that the running executor keeps its seat with a new key. Later steps need that key from the Secret."""
+    executor = _connect("mychain-0")
+    with _expect_restarts():
+        run(_adapt_guide(OPERATIONS, "--home new-key"))
+        epoch = _connect("a").get_status()["epoch"]
+        wait_for("the next epoch", lambda: executor.get_status()["epoch"] > epoch)
+        require(executor.get_status()["seat"] == 0, "the executor has lost its seat")
+
+
+def lose_volume_of_rollup_node() -> None:
+    """Require that the rollup node returns by itself. The next bundle needs the funds of its gateway."""
+    with _expect_restarts(ROLLUP_NODE_POD):
+        run(f"kubectl delete pvc/data-{ROLLUP_NODE_POD} pod/{ROLLUP_NODE_POD}")
 
 
 def update_one_at_a_time() -> None:
@@ -156,10 +181,12 @@ def grow_volumes() -> None:
 
 
 def change_image_too_early() -> None:
-    """Require that the next release refuses a network that has not halted, and that a rollback repairs the pod."""
-    with _expect_restarts("testnet-rpc-0"):
+    """Require that the next release refuses a network that has not halted, and that a rollback repairs the pods."""
+    pods = ("testnet-rpc-0", ROLLUP_NODE_POD)
+    with _expect_restarts(*pods):
         run(f"{HELM_UPGRADE} --set image={get_image_name('next-release')}")
-        wait_for("the next release to exit with 2", lambda: cluster.has_exited_with("testnet-rpc-0", 2))
+        for pod in pods:
+            wait_for(f"the next release to exit with 2 in {pod}", partial(cluster.has_exited_with, pod, 2))
         run("helm rollback testnet")
 
 
@@ -179,7 +206,7 @@ def _publish_plan(changes: str = "") -> None:
 
 
 def _wait_for_new_genesis(old_hash: str) -> None:
-    nodes = [_connect(name) for name in (*_list_members(), "rpc")]
+    nodes = [_connect(name) for name in _list_nodes()]
 
     def have_all_switched() -> bool:
         hashes = {node.get_status()["genesis_hash"] for node in nodes}
@@ -221,7 +248,7 @@ def cut_power() -> None:
     with keep_sending(_connect("rpc")):
         guest.cut_power()
         guest.boot()
-        for name in _list_members():
+        for name in _list_nodes():
             _connect(name).wait_until_healthy()
 
 
@@ -263,13 +290,15 @@ GETH_STEPS = (
     cluster.start_control_plane,
     cluster.start_kubelet,
     install_geth_executor,
+    replace_executor_key,
     send_bundle,
     cut_power,
     grow_volumes,
     change_image_too_early,
     upgrade_release,
-    send_bundle_again,
     add_rpc_node,
+    lose_volume_of_rollup_node,
+    send_bundle_again,
     upgrade_parameters,
     stop_and_export,
 )

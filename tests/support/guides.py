@@ -22,6 +22,7 @@ EXEMPTIONS = {
     ("operations", "Running as a service"): "It needs root and systemd. See scripts/check_deployment.",
     ("operations", "Containers"): "It needs a Docker engine. See scripts/check_deployment.",
     ("operations", "Kubernetes"): _NEEDS_CLUSTER,
+    ("operations", "Giving an executor a key"): _NEEDS_CLUSTER,
     ("operations", "Growing a volume"): _NEEDS_CLUSTER,
     ("upgrades", "kubectl "): _NEEDS_CLUSTER,
     ("upgrades", "helm "): _NEEDS_CLUSTER,

@@ -5,10 +5,22 @@ if [ "$ROLE" = rpc ]; then
   # Only a new home reads the ConfigMap. An upgrade replaces the genesis inside the home.
   if [ ! -d /data/home ]; then
     rm -rf /data/new
-    sequencer init --full-node --genesis /genesis/genesis.bin --home /data/new
+    # The output would name a peer id and accounts whose keys are replaced below.
+    sequencer init --full-node --genesis /genesis/genesis.bin --home /data/new ${ROLLUP:+--executes "$ROLLUP"} \
+      ${FROM:+--from "$FROM" --peers "$(xargs < /genesis/peers.txt | tr ' ' ,)"} ${TRUST:+--trust "$TRUST"} > /dev/null
     mv /data/new /data/home
   fi
-  install -m 600 "/rpc-identities/${HOSTNAME##*-}.pem" /data/home/keys/p2p-open.pem
+  ordinal=${HOSTNAME##*-}
+  install -m 600 "/rpc-identities/${GROUP:+$GROUP.}$ordinal.pem" /data/home/keys/p2p-open.pem
+  if [ -n "${ROLLUP:-}" ]; then
+    # The accounts that `init` has generated would be lost with the volume, and so would their funds.
+    if [ ! -e "/secret/$ordinal.gateway.pem" ]; then
+      echo "add $ordinal.gateway.pem to the Secret ${HOSTNAME%-*}-keys; see \"Kubernetes\" in docs/operations.md" >&2
+      exit 1
+    fi
+    install -m 600 "/secret/$ordinal.gateway.pem" /data/home/keys/gateway.pem
+    [ ! -e "/secret/$ordinal.watcher.pem" ] || install -m 600 "/secret/$ordinal.watcher.pem" /data/home/keys/watcher.pem
+  fi
 else
   # A home that was recreated on an empty volume would lack its votes, and could sign conflicting ones.
   [ -d /data/home ] || echo 'waiting for /data/home; see "Kubernetes" in docs/operations.md'

@@ -13,7 +13,7 @@ sequencer/node: {{ .name | quote }}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 {{- end }}
 
-{{- /* The Service and the StatefulSet of one validator, of one executor, or of all RPC nodes. */}}
+{{- /* The Service and the StatefulSet of one validator, of one executor, or of one group of RPC nodes. */}}
 {{- define "sequencer.node" }}
 {{- $release := .root.Release }}
 {{- $name := printf "%s-%s" $release.Name .name }}

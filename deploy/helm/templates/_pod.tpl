@@ -4,16 +4,11 @@
 {{- $name := .fullName }}
 {{- $node := .node }}
 {{- $isRpc := eq .role "rpc" }}
+{{- $hasSecret := or (not $isRpc) $node.rollup }}
 {{- $image := required "image: build deploy/docker/Dockerfile, push it, and set this value to its name" .root.Values.image }}
 {{- $host := printf "%s.%s" $name $release.Namespace }}
 {{- $hosts := list $name $host (printf "%s.svc" $host) (printf "%s.svc.cluster.local" $host) }}
-{{- $executors := list }}
-{{- range $other, $values := .root.Values.executors }}
-  {{- if ne $values.rollup ($node.rollup | default "") }}
-    {{- $executors = append $executors (printf "%s=http://%s-%s:21003" $values.rollup $release.Name $other) }}
-  {{- end }}
-{{- end }}
-{{- $settings := mergeOverwrite (dict "rpc.executors" $executors) $node.settings }}
+{{- $settings := mergeOverwrite (include "sequencer.rollupSettings" . | fromYaml) $node.settings }}
 {{- $_ := set $settings "rpc.allowed_hosts" (concat $hosts (get $settings "rpc.allowed_hosts" | default list)) }}
 {{- $_ := set $settings "rpc.listen" "0.0.0.0:21003" }}
 metadata:
@@ -34,7 +29,7 @@ spec:
       whenUnsatisfiable: DoNotSchedule
       nodeTaintsPolicy: Honor
       labelSelector:
-        matchLabels: {{- include "sequencer.roleLabels" . | nindent 10 }}
+        matchLabels: {{- include (ternary "sequencer.nodeLabels" "sequencer.roleLabels" $isRpc) . | nindent 10 }}
   initContainers:
     {{- if $node.geth }}
     - name: geth
@@ -58,6 +53,14 @@ spec:
         {{- end }}
       env:
         - {name: ROLE, value: {{ .role }}}
+        {{- if and $isRpc $node.rollup }}
+        - {name: GROUP, value: {{ quote .name }}}
+        - {name: ROLLUP, value: {{ quote $node.rollup }}}
+        {{- with $node.from }}
+        - {name: FROM, value: {{ quote . }}}
+        - {name: TRUST, value: {{ get $settings "sync.trust" | quote }}}
+        {{- end }}
+        {{- end }}
       {{ include "sequencer.securityContext" . }}
       volumeMounts:
         - {name: data, mountPath: /data}
@@ -69,8 +72,10 @@ spec:
         {{- if $isRpc }}
         - {name: genesis, mountPath: /genesis, readOnly: true}
         {{- else }}
-        - {name: secret, mountPath: /secret, readOnly: true}
         - {name: keys, mountPath: /keys}
+        {{- end }}
+        {{- if $hasSecret }}
+        - {name: secret, mountPath: /secret, readOnly: true}
         {{- end }}
   containers:
     - name: node
@@ -91,7 +96,8 @@ spec:
         - {name: tmp, mountPath: /tmp}
         - {name: plan, mountPath: /plan, readOnly: true}
         {{- if not $isRpc }}
-        - {name: keys, mountPath: /keys, readOnly: true}
+        # An executor gets a new key while it runs.
+        - {name: keys, mountPath: /keys, readOnly: {{ eq .role "validator" }}}
         {{- end }}
         {{- if $node.geth }}
         - {name: geth, mountPath: /usr/local/sbin, readOnly: true}
@@ -103,8 +109,10 @@ spec:
     {{- if $isRpc }}
     - {name: genesis, configMap: {name: {{ $release.Name }}-genesis}}
     {{- else }}
-    - {name: secret, secret: {secretName: {{ $name }}-keys, defaultMode: 0440}}
     - {name: keys, emptyDir: {medium: Memory}}
+    {{- end }}
+    {{- if $hasSecret }}
+    - {name: secret, secret: {secretName: {{ $name }}-keys, defaultMode: 0440}}
     {{- end }}
     {{- if $node.geth }}
     - {name: geth, emptyDir: {}}
