@@ -393,3 +393,23 @@ def test_network_stays_live_and_no_button_moves_when_the_first_validator_is_cut_
         expect(page.locator("#nodes tbody tr").first).to_contain_text("partition val0 | val1,val2,val3")
         assert [button.bounding_box() for button in page.get_by_role("button").all()] == places
         page.goto("about:blank")
+
+
+@pytest.mark.release
+def test_labels_of_rollup_nodes_follow_the_seat(page: Page) -> None:
+    with Devnet(1, "alpha,gamma:transfer:executors=1", options=["--epoch-seconds", "5"]) as devnet:
+        devnet.add_rollup_node("standby", "gamma")
+        page.goto(devnet.get_url("standby"))
+        page.get_by_role("link", name="Dashboard").click()
+        expect(page.locator("#node")).to_contain_text("standby (gamma node, no seat)")
+
+        page.goto(devnet.ready["dashboard"])
+        labels = page.locator("#nodes tbody td:first-child", has_text="gamma")
+        expect(labels).to_have_text(["gamma-0 gamma executor", "standby gamma node, no seat"])
+        is_any_cut_off = "labels => labels.some((label) => label.scrollWidth > label.clientWidth)"
+        assert not page.locator("#nodes td:first-child, #nodes .role").evaluate_all(is_any_cut_off)
+        devnet.set_executor("standby")
+        expect(labels).to_have_text(["gamma-0 gamma node, no seat", "standby gamma executor"])
+        devnet.kill("gamma-0")
+        expect(labels).to_have_text(["gamma-0 gamma node", "standby gamma executor"])
+        page.goto("about:blank")

@@ -70,7 +70,7 @@ function makeRow(chain, node) {
   const stake = chain.stakes.find((each) => each.name === name);
   const faults = chain.cluster?.faults.filter(({ nodes }) => nodes.includes(name)).map(({ text }) => text).join("; ");
   const cells = [
-    [html("b", {}, name), " ", stake ? describeStake(stake) : html("span", { class: "muted" }, describeRole(node))],
+    [html("b", {}, name), " ", stake ? describeStake(stake) : html("span", { class: "muted role" }, describeRole(node))],
     statusLabel(tone, condition),
     status ? formatNumber(status.height) : "–",
     member && chain.status && drawVotes(chain, member),
