@@ -6,10 +6,12 @@ import os
 import re
 import signal
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from sequencer.cli.main import main
+from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.testing import Devnet
 from sequencer.testing.chaos import runner
 from sequencer.testing.chaos.checker import Checker, ViolationError
@@ -55,6 +57,31 @@ def test_diverged_nodes_are_reported_with_the_key_and_both_values(
         wait_until(lambda: bool(checker.violations), 60, "a violation")
     pattern = r"Agreement .*state_root .*system.* meter/.* val\d has (0x\w+), but val\d has (?!\1)0x\w+.* A54"
     assert re.match(pattern, str(raised.value))
+
+
+@pytest.mark.parametrize("joins_during_run", [False, True])
+def test_rollup_node_without_a_seat_is_reported_if_it_serves_another_state(
+    joins_during_run: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    list_entries = NodeBackend.list_entries
+
+    async def list_doubled_entries(backend: NodeBackend, height: int, rollup: int, prefix: str) -> Any:
+        """Change only what the node serves, because a wrong root would make it raise an alarm by itself."""
+        listing = await list_entries(backend, height, rollup, prefix)
+        if backend._name != "public" or rollup != backend.amended_genesis.get_rollup_by_name("gamma").id:
+            return listing
+        return listing._replace(entries=tuple((key, 2 * value) for key, value in listing.entries))
+
+    monkeypatch.setattr(NodeBackend, "list_entries", list_doubled_entries)
+    devnet = Devnet(1, "alpha,gamma:transfer:executors=1", time="virtual", seed=1)
+    with pytest.raises(ViolationError), devnet:  # noqa: PT012
+        if not joins_during_run:
+            devnet.add_rollup_node("public", "gamma")
+        with Checker(devnet) as checker:
+            checker.wait_for_commits()
+            if joins_during_run:
+                devnet.add_rollup_node("public", "gamma")
+    assert checker.violations[0].node == "public"
 
 
 @pytest.mark.parametrize("event", ["error", "SIGTERM", "teardown"])
