@@ -167,7 +167,7 @@ def test_A14_blocks_that_were_made_while_the_executor_was_busy_cause_no_republic
 
 def test_A14_new_connection_republishes_outstanding_votes(gamma: AttesterHarness) -> None:
     (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
-    gamma.attester.republish()
+    gamma.attester.on_connected()
     (votes,) = gamma.run_empty(1)
     assert get_verdicts(votes) == get_verdicts([vote])
 
