@@ -413,7 +413,7 @@ GET_BACKLOG = Method("seq_getBacklog", validity.BacklogParams, validity.BacklogR
 GET_PROVEN_BALANCES = Method(
     "seq_getProvenBalances", validity.ProvenBalancesParams, validity.ProvenBalancesResponse, _STATE_ERRORS
 )
-"""Returns a page of a validity rollup's balances after its last final step. Only its executors have them."""
+"""Returns a page of a validity rollup's balances after its last final step. Only its own nodes have them."""
 STATUS = Method("seq_status", NoParams, StatusResponse, is_open_during_alarm=True)
 """Returns the status of the node."""
 VALIDATORS = Method(

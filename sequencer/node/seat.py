@@ -48,7 +48,7 @@ class SeatChecker:
         seat = identity.find_seat(self._replica.engine.amended_genesis)
         if seat is None or self._find_next_seat(identity) is not None:
             return {}
-        problem = f"seat {seat.position} has a key that this node lacks from the next epoch on"
+        problem = f"seat {seat.position} is about to get a key that this node lacks"
         remedy = f"make sure that the node with that key runs, or copy its file into {KEY_DIRECTORY}/"
         return {"seat_ending": f"{problem}; {remedy}"}
 
@@ -72,13 +72,13 @@ class SeatChecker:
         yield Problem.NOT_SEATED, f"no seat has an executor key of this node, so it signs nothing; {remedy}"
 
     def _find_next_seat(self, identity: RollupNodeIdentity) -> int | None:
-        """Return the position of the seat whose newest or accepted key is one of this node's, if there is one."""
+        """Return the position of the seat whose accepted or else newest key is one of this node's, if there is one."""
         assert self._rollup is not None
         read = self._replica.engine.get_system_value
         own_keys = {key.public_key for key in identity.executor_keys}
         for position in range(len(self._rollup.executors)):
             _, accepted_key = read_offer(read, identity.rollup, position)
-            if read_seat(read, self._rollup, position).newest in own_keys or accepted_key in own_keys:
+            if (accepted_key or read_seat(read, self._rollup, position).newest) in own_keys:
                 return position
         return None
 

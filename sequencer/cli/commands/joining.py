@@ -130,8 +130,9 @@ def _select_rollup_nodes(urls: Sequence[str], genesis: Genesis, rollup: Rollup) 
             seats[url] = status.seat
     if seats and len(set(seats.values()) - {None}) < rollup.executor_threshold:
         print_diagnostic(
-            f"these nodes are not a majority of the executors of {rollup.name}, so the new node can verify their state "
-            "only while the rollup is idle; to believe them, set executor.trust_peers to true"
+            f"these nodes are not a majority of the executors of {rollup.name}, so they cannot vouch for its state; "
+            "if the validators have pruned, name such a majority, or believe these with "
+            "`sequencer node config set --home DIR executor.trust_peers true`"
         )
     return tuple(seats)
 

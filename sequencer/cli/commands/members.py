@@ -47,7 +47,8 @@ def create_member(
         assert account is not None
         member = describe_validator(name, address, _add_recovery_keys(home, name, passphrase), account)
     elif rollup is not None:
-        keys = NodeKeys((), None, None, secrets.token_bytes(32), RollupKeys.from_executor_key(secrets.token_bytes(32)))
+        rollup_keys = RollupKeys.for_genesis(executor_key=secrets.token_bytes(32), gateway=secrets.token_bytes(32))
+        keys = NodeKeys((), None, None, secrets.token_bytes(32), rollup_keys)
         member = describe_executor(name, address, keys, rollup, account)
         write_keys(home, keys, passphrase)
     else:

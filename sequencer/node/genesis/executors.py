@@ -67,7 +67,9 @@ def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str]
                 votes=None,
                 data=None,
                 open=derive(f"{config.name} open"),
-                rollup=RollupKeys.from_executor_key(derive(f"{config.name} executor")),
+                rollup=RollupKeys.for_genesis(
+                    executor_key=derive(f"{config.name} executor"), gateway=derive(f"{config.name} gateway")
+                ),
             ),
             *make_stake_accounts([config.name], derive),
         )

@@ -18,42 +18,54 @@ from sequencer.protocol.host.events import Event, ExecutorKeyAdded, KeysAdded
 POLL_SECONDS = 0.5
 
 
-async def watch_keys(home: Home, deliver: Callable[[Event], None], log: FilteringBoundLogger) -> None:
-    """Deliver each new key set or executor key once, until cancelled. An unusable one is logged and tried again."""
-    directory = home.path / KEY_DIRECTORY
-    if home.keys.rollup is None:
-        list_paths = list_key_sets
-        known = {keys.public_key for keys in home.keys.key_sets}
-    else:
-        list_paths = list_executor_keys
-        known = {Ed25519Signer(seed).public_key for seed in home.keys.rollup.executor_keys}
-    loaded: set[Path] = {directory}
-    reported: set[str] = set()
+class KeyWatcher:
+    """Finds the key sets or executor keys that a home gains, and reports those that the node cannot read."""
 
-    def report(error: Exception) -> None:
-        if str(error) not in reported:
-            reported.add(str(error))
-            log.error("keys_unusable", reason=str(error))
+    def __init__(self, home: Home, log: FilteringBoundLogger) -> None:
+        self._home = home
+        self._log = log
+        self._directory = home.path / KEY_DIRECTORY
+        self._loaded = {self._directory}
+        self._errors: list[str] = []
+        if home.keys.rollup is None:
+            self._list_paths = list_key_sets
+            self._known = {keys.public_key for keys in home.keys.key_sets}
+        else:
+            self._list_paths = list_executor_keys
+            self._known = {Ed25519Signer(seed).public_key for seed in home.keys.rollup.executor_keys}
 
-    while True:
-        await trio.sleep(POLL_SECONDS)
+    def find_warnings(self) -> dict[str, str]:
+        """Return a description by its code if a key is unusable, and otherwise nothing."""
+        if not self._errors:
+            return {}
+        return {"keys_unusable": f"{'; '.join(self._errors)}; the node can neither use that key nor restart with it"}
+
+    async def run(self, deliver: Callable[[Event], None]) -> None:
+        """Deliver each new key once, until cancelled. An unusable one is tried again."""
+        while True:
+            # A wrong passphrase costs a key derivation each time.
+            await trio.sleep(10 * POLL_SECONDS if self._errors else POLL_SECONDS)
+            self._errors = await self._load_new_keys(deliver)
+
+    async def _load_new_keys(self, deliver: Callable[[Event], None]) -> list[str]:
+        """Deliver the readable keys that are new, and return the errors of the others."""
         try:
-            paths = [path for path in list_paths(directory) if path not in loaded]
+            paths = [path for path in self._list_paths(self._directory) if path not in self._loaded]
         except OSError as error:
-            report(error)
-            continue
+            return [str(error)]
+        errors = []
         for path in paths:
             try:
-                public_key, event = await trio.to_thread.run_sync(_read_keys, home, path)
+                public_key, event = await trio.to_thread.run_sync(_read_keys, self._home, path)
             except KeyFileError as error:
-                report(error)
-                await trio.sleep(10 * POLL_SECONDS)  # A wrong passphrase costs a key derivation each time.
+                errors.append(str(error))
                 continue
-            loaded.add(path)
-            if public_key not in known:
-                known.add(public_key)
+            self._loaded.add(path)
+            if public_key not in self._known:
+                self._known.add(public_key)
                 deliver(event)
-                log.info("keys_added", public_key=public_key.hex())
+                self._log.info("keys_added", public_key=public_key.hex())
+        return errors
 
 
 def _read_keys(home: Home, path: Path) -> tuple[bytes, Event]:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from sequencer.api.keys import read_key, write_key
 from sequencer.node.store.disk import Disk
+from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 
 GATEWAY_KEY_FILE = "gateway.pem"
@@ -36,9 +37,18 @@ class RollupKeys:
         return cls(secrets.token_bytes(32), secrets.token_bytes(32))
 
     @classmethod
-    def from_executor_key(cls, seed: bytes) -> RollupKeys:
+    def for_genesis(cls, *, executor_key: bytes, gateway: bytes) -> RollupKeys:
         """Return the keys of an executor of the genesis, which funds the account of its key for challenges."""
-        return cls(_derive_gateway_key(seed), seed, (seed,))
+        return cls(gateway=gateway, watcher=executor_key, executor_keys=(executor_key,))
+
+    def list_exposed_accounts(self, rollup: Rollup) -> list[str]:
+        """Return the files of the accounts that this rollup uses, and that the thief of an executor key could spend."""
+        files = []
+        if rollup.is_ethereum and self.gateway in map(_derive_gateway_key, self.executor_keys):
+            files.append(GATEWAY_KEY_FILE)
+        if rollup.is_optimistic and self.watcher in self.executor_keys:
+            files.append(WATCHER_KEY_FILE)
+        return files
 
 
 def _derive_gateway_key(seed: bytes) -> bytes:

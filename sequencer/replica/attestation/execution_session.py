@@ -11,7 +11,7 @@ verdict in the cache.
 from __future__ import annotations
 
 import math
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
@@ -84,6 +84,8 @@ class ExecutionSession:
         """Whether the log has sealed the head, so that a bundle that has failed in it would have frozen the rollup."""
         self._hashes: dict[int, Digest] = {}
         """The hashes of the client's recent blocks by number."""
+        self._certified_hashes: deque[tuple[int, Digest]] = deque(maxlen=MAX_HELD_BLOCKS)
+        """The number and the hash of each certified block that has yet to be compared with the client's."""
         self._bundles: dict[Digest, Bundle] = {}
         """The decoded items of the block above the head."""
         self._held: OrderedDict[int, _HeldBlock] = OrderedDict()
@@ -177,7 +179,19 @@ class ExecutionSession:
         first = max(sealed, self._cursor.certified, self._cursor.sealed - MAX_HELD_BLOCKS) + 1
         for number in range(first, self._cursor.sealed + 1):
             self._hold(number)
+        self._note_certified_hash()
         self._audit()
+
+    def _note_certified_hash(self) -> None:
+        """Remember the block hash in the latest commitment, which later roots may replace before the client is ready.
+
+        It can differ from the cursor's, because roots that certify no further block leave the cursor as it is.
+        """
+        if not self._engine.get_certified_height(self._rollup):
+            return
+        certified = self._cursor.certified, self._engine.get_committed_entry(self._rollup).receipt_root
+        if not self._certified_hashes or self._certified_hashes[-1] != certified:
+            self._certified_hashes.append(certified)
 
     def _hold(self, number: int) -> None:
         block = read_block(self._state, number)
@@ -257,8 +271,13 @@ class ExecutionSession:
         cursor = self._cursor
         if head is None or not self._is_active:
             return
-        if cursor.certified and self._hashes.get(cursor.certified) not in (None, cursor.certified_hash):
-            self._freeze(cursor.certified_hash, "false roots", f"block {cursor.certified} has another certified hash")
+        comparable = [(cursor.certified, cursor.certified_hash)] if cursor.certified else []
+        while self._certified_hashes and self._certified_hashes[0][0] <= head.number:
+            comparable.append(self._certified_hashes.popleft())
+        for number, certified_hash in comparable:
+            if self._hashes.get(number) not in (None, certified_hash):
+                self._freeze(certified_hash, "false roots", f"block {number} has another certified hash")
+                break
         if self._is_audited or head.number > cursor.sealed:
             return
         if head.failed is not None:

@@ -14,6 +14,7 @@ from sequencer_spec.execution.layout import pack_u64
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.item_checks import judge_entries
 from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.genesis import VMS_WITH_CLIENTS
 from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.outcome import NO_FAILURE, FailureReason, Status
 from sequencer_spec.types.primitives import Digest, RollupId
@@ -48,12 +49,18 @@ class Client:
         self.sealed: list[tuple[Block, list[Bundle]]] = []
         self.is_contradicted = False
         self._bundles: dict[Digest, Bundle] = {}
+        self._committed_hashes: set[tuple[int, Digest]] = set()
+        """The number and the hash of the certified block in each commitment so far."""
 
     def on_executed(self, state: ChainState) -> bool:
         """Record the block that the latest height has sealed, and return whether there is one (A38)."""
         for _, checked in state.items:
             if isinstance(checked, SignedBundle):
                 self._bundles[checked.bundle.id] = checked.bundle
+
+        if self.rollup in state.roots and state.amended_genesis.get_rollup(self.rollup).vm in VMS_WITH_CLIENTS:
+            cursor = self._read(state, "cursor", Cursor) or Cursor()
+            self._committed_hashes.add((cursor.certified, state.roots[self.rollup].receipt_root))
 
         block, bundles = self._read_next_block(state)
         if block is None or block.sealed_height == 0:
@@ -76,6 +83,9 @@ class Client:
         cursor = self._read(state, "cursor", Cursor) or Cursor()
         if 0 < cursor.certified <= chain.head and chain.hashes[cursor.certified] != cursor.certified_hash:
             self.is_contradicted = True
+        for number, block_hash in self._committed_hashes:
+            if number <= chain.head and chain.hashes[number] != block_hash:
+                self.is_contradicted = True
 
     def _commit(self, state: ChainState, block: Block, bundles: list[Bundle]) -> None:
         """Commit a sealed block in the client, and store whether a bundle with a YES has failed in it (A37)."""

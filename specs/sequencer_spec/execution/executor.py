@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from sequencer_spec.execution.certificates import AUDITED_HEIGHTS
 from sequencer_spec.execution.commitment import compute_execution_entry
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.types.attestation import ExecutorCertificate, RootAttestation
 from sequencer_spec.types.primitives import Height, RollupId
-
-AUDITED_HEIGHTS = 1_024
 
 
 def make_root_attestation(state: ChainState, rollup: RollupId) -> RootAttestation:

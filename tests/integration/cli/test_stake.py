@@ -34,7 +34,9 @@ def test_validators_join_rotate_leave_return_and_are_slashed_as_in_the_guide(
     cli = JsonCli(capsys)
     owner = "net/accounts/val0-stake.pem"
     # A validator that gets little CPU must not be jailed.
-    terminal.run("devnet", "--rollups alpha --param jail_min_views=10000", {"--epoch-seconds 5": "--epoch-seconds 1"})
+    terminal.start_pruned_devnet(
+        "--rollups alpha --param jail_min_views=10000", {"--epoch-seconds 5": "--epoch-seconds 1"}
+    )
     assert "BELOW_MINIMUM" in cli("stake", "bond", 1, "--key", "alice", code=1)["reason"]
     assert "NOT_JAILED" in cli("stake", "unjail", "--key", owner, code=1)["reason"]
     cli("stake", "set-keys", "--home", "net/val0", "--key", "alice", code=1)

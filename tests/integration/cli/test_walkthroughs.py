@@ -25,7 +25,7 @@ SWAP = "docs/examples/bundles/swap.json"
 @pytest.mark.timeout(600)
 @pytest.mark.guide("README", "Quick start")
 def test_quick_start_works_while_one_validator_is_dead_or_paused(terminal: Terminal) -> None:
-    terminal.run("sequencer devnet")
+    terminal.start_pruned_devnet()
     devnet = Devnet.attach()
     sale = json.loads(Path(SWAP).read_text())
     validator = "val0"  # This is the hardest case, because it is also the devnet's default RPC node.
@@ -58,7 +58,7 @@ def test_programs_and_commands_print_what_the_tutorial_shows(terminal: Terminal)
     text = (ROOT / "docs/tutorial.md").read_text()
     for name, program in re.findall(r"this as `(\w+\.py)`:\n\n```python\n(.*?)```", text, re.DOTALL):
         Path(name).write_text(program)
-    devnet = terminal.run("sequencer devnet")
+    devnet = terminal.start_pruned_devnet()
     terminal.follow(before="Verify the receipt")
     terminal.stop(devnet)
     terminal.follow()
@@ -135,7 +135,7 @@ def test_devnet_starts_from_the_state_of_anvil_and_obeys_its_controls(terminal: 
 @pytest.mark.guide("operations", "A local devnet")
 @pytest.mark.guide("fault-injection", "Inject faults by hand")
 def test_local_devnet_takes_faults_and_keeps_its_home(terminal: Terminal) -> None:
-    devnet = terminal.run("sequencer devnet")
+    devnet = terminal.start_pruned_devnet()
     terminal.run("fault partition")
     assert "partition" in terminal.run("fault list").output
     terminal.run("fault heal")

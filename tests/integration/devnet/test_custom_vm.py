@@ -80,7 +80,7 @@ def test_plugin_state_from_the_guide_survives_a_crash_and_a_clean_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, terminal: Terminal
 ) -> None:
     terminal.enter(f"export UV_NO_SYNC=1 UV_PROJECT='{ROOT}' UV_PROJECT_ENVIRONMENT='{sys.prefix}'")
-    first = terminal.run("sequencer devnet")
+    first = terminal.start_pruned_devnet()
     terminal.run("bundle simulate")
     terminal.run("bundle send")
     assert "limit reached" in terminal.run("bundle send", code=1)["reason"]

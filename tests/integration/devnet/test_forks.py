@@ -279,7 +279,7 @@ def test_commands_of_the_guide_spend_a_holders_tokens_from_the_other_chain(
     make_empty_cache(Path("cache"))
     terminal.enter("export XDG_CACHE_HOME=$PWD/cache")
     terminal.enter(f"OP_URL='{a.proxy.url}' BASE_URL='{b.proxy.url}' TOKEN={b.exchange.tokens[0]} HOLDER={HOLDER}")
-    terminal.run("sequencer devnet", "--validators 1", {"30000000": b.pin})
+    terminal.start_pruned_devnet("--validators 1", {"30000000": b.pin})
     assert terminal.follow().has_printed("1000")
 
 

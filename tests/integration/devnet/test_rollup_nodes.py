@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from sequencer.api.keys import read_key, write_key
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation
@@ -122,7 +123,10 @@ def test_A52_standby_that_gets_the_key_of_a_lost_executor_signs_within_the_epoch
         swap(devnet, "standby")
         devnet.kill("gamma-0")
         (backup,) = list_executor_keys(devnet, "gamma-0")
-        shutil.copy(backup, devnet.get_home("standby") / "keys")
+        copy = devnet.get_home("standby") / "keys" / backup.name
+        write_key(copy, read_key(backup), b"another passphrase")
+        wait_until(lambda: "keys_unusable" in get_status(devnet, "standby")["warnings"], WAIT_SECONDS, "the warning")
+        shutil.copy(backup, copy)
         swap(devnet, "standby")
         assert get_status(devnet, "standby")["epoch"] == 0
 
@@ -189,17 +193,31 @@ def test_A52_archive_keeps_its_history_through_a_promotion_a_rotation_and_an_upg
 
 
 @pytest.mark.release
-def test_new_archive_of_an_evm_rollup_does_not_skip_the_rollups_history() -> None:
+def test_new_archive_of_an_evm_rollup_skips_no_history_and_starts_from_a_copy_of_another() -> None:
     with Devnet(1, "outer:evm:executors=1", options=PRUNING, time="virtual", seed=1) as devnet:
+        wait_for_pruning(devnet)
+        devnet.add_rollup_node("first", "outer", {"storage.archive": True})
+        wait_until_healthy(devnet, "first")
         pay(devnet, "outer-0")
         wait_for_pruning(devnet)
         devnet.add_rollup_node("archive", "outer", {"storage.archive": True})
 
         def names_remedy() -> bool:
-            return "add another archive node" in (get_status(devnet, "archive")["sync_state"] or "")
+            return "copy the data of a stopped one" in (get_status(devnet, "archive")["sync_state"] or "")
 
         wait_until(names_remedy, WAIT_SECONDS, "the remedy")
         assert devnet.get_height("archive") == 0
+
+        devnet.kill("first")
+        devnet.kill("archive")
+        home = devnet.get_home("archive")
+        emptied = home.rename(home.with_name("emptied"))
+        shutil.copytree(devnet.get_home("first"), home, ignore=shutil.ignore_patterns("keys", "config.toml"))
+        for name in ("keys", "config.toml"):
+            (emptied / name).rename(home / name)
+        devnet.restart("archive")
+        wait_until_healthy(devnet, "archive")
+        assert [read_balance(devnet, "archive", hex(number)) for number in range(2)] == [0, 1]
 
 
 @pytest.mark.release

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -56,6 +57,13 @@ class Indexer:
         wait_until(lambda: self.read() and not self.is_syncing(), 90, "the current state")
 
 
+def delete_store(home: Path) -> None:
+    for name in (BLOCK_DIRECTORY, SNAPSHOT_DIRECTORY, STATE_DIRECTORY):
+        shutil.rmtree(home / name)
+    for path in home.glob(f"{INDEX_FILE}*"):
+        path.unlink()
+
+
 def test_A39_relay_refuses_an_executor_that_is_behind_the_last_one_also_after_its_own_restart() -> None:
     with Devnet(1, "chain:evm:executors=3", time="virtual", seed=1) as devnet:
         devnet.partition("chain-2", ["val0", "chain-0", "chain-1"])
@@ -99,17 +107,32 @@ def test_node_that_has_lost_its_store_refuses_reads_until_it_has_caught_up(is_pr
         devnet.kill("chain-0")
         devnet.wait_for_height(["val0"], devnet.get_height("val0") + 40)
         assert (devnet.call("val0", "seq_status")["oldest_height"] > 20) == is_pruned
-        home = devnet.get_home("chain-0")
-        for name in (BLOCK_DIRECTORY, SNAPSHOT_DIRECTORY, STATE_DIRECTORY):
-            shutil.rmtree(home / name)
-        for path in home.glob(f"{INDEX_FILE}*"):
-            path.unlink()
+        delete_store(devnet.get_home("chain-0"))
         devnet.partition("chain-0", ["val0", "chain-1", "chain-2"])
         devnet.restart("chain-0")
         assert not indexer.read()
         assert indexer.is_syncing()
         devnet.heal()
         devnet.delay("val0", 300, to="chain-0")
+        indexer.wait_for_recovery()
+
+
+@pytest.mark.release
+def test_node_that_restarts_during_its_initial_sync_still_refuses_reads_and_filters() -> None:
+    with Devnet(1, "chain:evm:executors=1", time="virtual", seed=1) as devnet:
+        devnet.wait_for_height(["val0"], 150, 120)
+        indexer = Indexer(devnet, "chain-0")
+        devnet.kill("chain-0")
+        delete_store(devnet.get_home("chain-0"))
+        devnet.delay("val0", 300)
+        devnet.restart("chain-0")
+        devnet.wait_for_height(["chain-0"], 1)
+        devnet.partition("chain-0")
+        devnet.restart("chain-0")
+        assert 0 < devnet.get_height("chain-0") < 150
+        assert not indexer.read()
+        assert "error" in call_batch(indexer.url, "eth_newBlockFilter", [[]], 30)[0]
+        devnet.heal()
         indexer.wait_for_recovery()
 
 

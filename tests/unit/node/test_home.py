@@ -54,7 +54,7 @@ def test_malformed_file_is_reported_with_its_name(home: Home, file: str, text: s
 
 
 def test_passphrase_encrypts_every_key(home: Home, tmp_path: Path) -> None:
-    keys = replace(home.keys, rollup=RollupKeys.from_executor_key(bytes(32)))
+    keys = replace(home.keys, rollup=RollupKeys.for_genesis(executor_key=bytes(32), gateway=b"g" * 32))
     path = tmp_path / "encrypted"
     write_home(path, home.config, keys, home.genesis, passphrase=b"secret")
     assert ["ENCRYPTED" in file.read_text() for file in (path / "keys").iterdir()] == [True] * 9

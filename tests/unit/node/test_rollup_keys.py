@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -28,7 +30,8 @@ def home(tmp_path: Path) -> Home:
 def test_home_of_release_0_5_keeps_its_accounts_when_its_first_key_is_replaced_and_deleted(tmp_path: Path) -> None:
     write_key(tmp_path / "executor.pem", SEED)
     before = read_rollup_keys(tmp_path, None)
-    assert before == RollupKeys.from_executor_key(SEED)
+    assert before == RollupKeys(hashlib.sha256(b"sequencer gateway\0" + SEED).digest(), SEED, (SEED,))
+    assert before.list_exposed_accounts(Mock(is_ethereum=True, is_optimistic=True)) == ["gateway.pem", "watcher.pem"]
 
     added = add_executor_key(tmp_path, before, None)
     (tmp_path / "executor.pem").unlink()
@@ -49,3 +52,8 @@ def test_passphrase_of_an_account_does_not_encrypt_the_new_keys_of_an_unencrypte
     assert unlocked.choose_passphrase_for_new_keys() is None
     write_key(home.path / KEY_DIRECTORY / "p2p-open.pem", home.keys.open, b"secret")
     assert unlocked.choose_passphrase_for_new_keys() == b"secret"
+
+
+def test_gateway_of_a_new_genesis_does_not_follow_from_the_executor_key(home: Home) -> None:
+    assert home.keys.rollup is not None
+    assert home.keys.rollup.list_exposed_accounts(Mock(is_ethereum=True, is_optimistic=False)) == []

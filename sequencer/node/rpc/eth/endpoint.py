@@ -17,7 +17,6 @@ from sequencer import __version__
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.methods import Method, NoParams
-from sequencer.api.min_height import is_read
 from sequencer.api.waiting import to_wait_ms
 from sequencer.node.fork.loader import run_loading
 from sequencer.node.health import HealthMonitor
@@ -156,11 +155,11 @@ class EthEndpoint:
         if self.source.rollup.is_external:
             self.add("eth_getTransactionReceipt", api.HashParams, get_receipt)
 
-    def refuse_reads_during_initial_sync(self, health: HealthMonitor) -> None:
-        """Make the reads that have been added so far fail until the node has caught up for the first time.
+    def refuse_calls_during_initial_sync(self, health: HealthMonitor) -> None:
+        """Make the methods that have been added so far fail until the node has caught up for the first time.
 
         The node may have lost its disk, or may have replaced another one at the same URL. An Ethereum answer names no
-        height, so a client would take a missing receipt or log for the truth.
+        height, so a client would take a missing receipt or a lack of funds for the truth.
         """
 
         async def run(handler: Handler[Any, Any], call: CallContext, params: Struct) -> object:
@@ -173,7 +172,7 @@ class EthEndpoint:
             return await handler.run(call, params)
 
         for name, handler in self.handlers.items():
-            if is_read(name) and name not in self._node_methods:
+            if name not in self._node_methods:
                 self.handlers[name] = Handler(handler.method, partial(run, handler))
 
     async def _count_peers(self, source: ChainSource, params: NoParams) -> str:

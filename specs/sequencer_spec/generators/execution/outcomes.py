@@ -547,6 +547,13 @@ def _(scenario: Scenario) -> None:
     scenario.roots(of_height=1, expect="STALE")
 
 
+@CERTIFICATES.case("roots are stale after 1,024 blocks", "A11.7")
+def _(scenario: Scenario) -> None:
+    scenario.advance(1025)
+    scenario.roots(of_height=1, expect="STALE")
+    scenario.roots(of_height=2)
+
+
 @CERTIFICATES.case("an admitted certificate does not satisfy a dep", "A16.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.hold()

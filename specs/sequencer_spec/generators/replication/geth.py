@@ -232,6 +232,16 @@ def _add_audits(suite: Suite) -> None:
     scenario.deliver_block(replace(scenario.make_roots(), receipt_root=WRONG_DIGEST), b"item")
     scenario.expect_published([])
 
+    name = "Another hash for a block that is already certified freezes the rollup"
+    scenario = suite.case(name, "A38.6", GethScenario("verdict"), is_negative=True)
+    scenario.add_plain(nonce=0)
+    scenario.deliver_blocks(2)
+    scenario.deliver_block(scenario.make_roots())
+    scenario.deliver_block(replace(scenario.make_roots(), receipt_root=WRONG_DIGEST))
+    scenario.add_bound(nonce=1)
+    scenario.deliver_block()
+    scenario.expect_published([])
+
 
 def _add_recoveries(suite: Suite) -> None:
     """Add cases in which the node or its client has lost or missed blocks."""

@@ -71,15 +71,15 @@ def test_A39_transactions_that_fit_into_one_wrapper_keep_their_order() -> None:
     assert [entry.transaction for entry in pool.take(1, max_gas=MAX_WRAPPER_GAS)] == sent
 
 
-def test_A39_new_sender_displaces_only_gas_beyond_one_wrapper_from_a_full_pool(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A39_transaction_displaces_only_much_more_gas_from_a_full_pool(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transactions, "MAX_TRANSACTIONS", 2)
     pool = TransactionPool()
-    add(pool, 0, gas=MAX_WRAPPER_GAS)
-    last = add(pool, 1)
+    large = [add(pool, 0, sender=sender, gas=MAX_WRAPPER_GAS) for sender in (4, 5)]
     add(pool, 0, sender=2)
+    add(pool, 1, sender=2)
     with pytest.raises(RpcError, match="txpool is full"):
         add(pool, 0, sender=3)
-    assert pool.dropped == {last.hash: BundleStatus.EVICTED}
+    assert pool.dropped == {transaction.hash: BundleStatus.EVICTED for transaction in large}
 
 
 def test_A39_skipped_transaction_is_wrapped_three_times_and_then_reported() -> None:

@@ -210,6 +210,27 @@ async def test_A38_client_that_diverges_from_a_certified_hash_freezes_its_execut
     assert (good.engine.disputes, good.engine.is_frozen(GAMMA), bad.engine.is_frozen(GAMMA)) == ((), False, True)
 
 
+async def test_A38_false_hash_that_is_replaced_before_the_client_has_its_block_is_still_disputed() -> None:
+    network = Network(prompt := Executor(NonceClient()), late := Executor(NonceClient()))
+    for nonce in range(2):
+        network.tick(network.plain(make(nonce=nonce)))
+        network.tick()
+        if nonce == 0:
+            first_height = late.engine.height
+            first = late.engine.get_local_entry(GAMMA)
+    await prompt.run()
+    second_height = late.engine.height
+    second = late.engine.get_local_entry(GAMMA)
+    true_hash = prompt.session.get_block_hash(2)
+    for height, entry, block_hash in ((first_height, first, b"f" * 32), (second_height, second, true_hash)):
+        assert entry is not None
+        assert block_hash is not None
+        network.certify(RootAttestation(GAMMA, height, entry.resolved_height, entry.state_root, block_hash))
+    assert not late.engine.disputes
+    await late.run()
+    assert [dispute.offence for dispute in late.engine.disputes] == ["false roots"]
+
+
 async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
     network = Network(gamma := Executor(client := NonceClient()))
     sizes = []

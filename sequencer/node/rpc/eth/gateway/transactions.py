@@ -20,7 +20,6 @@ from sequencer.ordering.mempool.replacement import PRICE_BUMP_PERCENT
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Digest
 
@@ -144,8 +143,8 @@ class TransactionPool:
         require(admission.check_funds(transaction.sender, account.balance, cost))
         is_gapped = transaction.nonce > queue.nonce + sum(1 for _ in queue.list_executable())
         share = PARKED_SHARE if is_gapped or transaction.max_fee_per_gas < base_fee else 1
-        if share == 1 and not queue.entries:
-            self._make_room()
+        if share == 1 and self._is_full() and len(others) < MAX_PER_SENDER:
+            self._make_room(queue.sum_waiting_gas() + transaction.gas)
         if self._is_full(share) or len(others) >= MAX_PER_SENDER:
             remedy = "send the sender's earlier nonces first" if is_gapped else "retry later"
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, f"txpool is full: {remedy}", {"limit": "gateway"})
@@ -163,15 +162,14 @@ class TransactionPool:
     def _is_full(self, share: int = 1) -> bool:
         return len(self.entries) * share >= MAX_TRANSACTIONS or self._bytes * share >= MAX_BYTES
 
-    def _make_room(self) -> None:
-        """Evict the last transactions of the sender with the most waiting gas, while that exceeds one wrapper.
+    def _make_room(self, own_gas: int) -> None:
+        """Evict the last transactions of the sender with the most waiting gas, while that exceeds twice `own_gas`.
 
-        Large gas limits leave the pool slowly, so a few senders could otherwise keep it full for hours.
+        Large gas limits leave the pool slowly, so they could otherwise keep it full for hours. The factor keeps senders
+        with similar queues from evicting each other.
         """
-        if not self._is_full():
-            return
         queue = max(self._queues.values(), key=_Queue.sum_waiting_gas)
-        while self._is_full() and queue.sum_waiting_gas() > MAX_WRAPPER_GAS:
+        while self._is_full() and queue.sum_waiting_gas() > 2 * own_gas:
             last_nonce = max(nonce for nonce, entry in queue.entries.items() if not entry.is_wrapped)
             self._remove(queue.entries[last_nonce], BundleStatus.EVICTED)
 
