@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -11,6 +12,7 @@ from sequencer.cli.light import make_client
 from sequencer.cli.output import print_diagnostic
 
 if TYPE_CHECKING:
+    from sequencer.api.results.status import StatusResponse
     from sequencer.node.home.home import RollupFile
     from sequencer.protocol.chain.genesis import Genesis, Rollup
     from sequencer.sdk.client import Client
@@ -56,7 +58,9 @@ def fetch_network(
 
     from sequencer.sdk.client import Client
 
-    urls = list(dict.fromkeys(map(resolve_node, sources)))
+    # A user of a rollup knows only its Ethereum endpoint.
+    urls = list(dict.fromkeys(re.sub(r"/evm/[\w-]+/?$", "", resolve_node(source)) for source in sources))
+    statuses = _read_statuses(urls, genesis_file)
     trusted = make_client(urls[0], genesis_file, trust)
 
     async def fetch() -> RunningNetwork:
@@ -79,7 +83,22 @@ def fetch_network(
     network = trio.run(fetch)
     if network.rollup is None:
         return network
-    return network._replace(rollup_urls=_select_rollup_nodes(urls, network.genesis, network.rollup))
+    return network._replace(rollup_urls=_select_rollup_nodes(statuses, network.rollup))
+
+
+def _read_statuses(urls: Sequence[str], genesis_file: Path | None) -> dict[str, StatusResponse]:
+    """Return the status of each node, or raise `CommandError` unless they and the genesis are of one network."""
+    from sequencer.api.genesis_file import read_genesis
+
+    statuses = {}
+    for url in urls:
+        with connect(url) as client:
+            statuses[url] = client.get_status()
+    network_id = statuses[urls[0]].network_id if genesis_file is None else read_genesis(genesis_file).network_id
+    for url, status in statuses.items():
+        if status.network_id != network_id:
+            raise CommandError(f"--from {url}: is of another network than {genesis_file or urls[0]}; name another node")
+    return statuses
 
 
 def _lists_rollup(genesis: Genesis, name: str) -> bool:
@@ -97,11 +116,11 @@ async def _prove_rollup(client: Client, name: str) -> RollupFile:
     """Return a rollup with its proven listing, so that the node that is asked cannot choose its VM or first state."""
     from sequencer.node.home.home import RollupFile
 
-    names = [rollup.name for rollup in (await client.get_directory()).rollups]
-    if name not in names:
-        raise CommandError(
-            f"--executes {name}: there is no such rollup; register it, or choose from {', '.join(names)}"
-        )
+    rollups = (await client.get_directory()).rollups
+    if all(rollup.name != name for rollup in rollups):
+        external = ", ".join(rollup.name for rollup in rollups if rollup.seats)
+        remedy = f"register it, or choose from {external}" if external else "register it first"
+        raise CommandError(f"--executes {name}: there is no such rollup; {remedy}")
     await include_earlier_commands(client)
     return RollupFile(*await client.prove_listing(name))
 
@@ -118,16 +137,16 @@ async def _fetch_peers(client: Client) -> tuple[str, ...]:
     return peers
 
 
-def _select_rollup_nodes(urls: Sequence[str], genesis: Genesis, rollup: Rollup) -> tuple[str, ...]:
+def _select_rollup_nodes(statuses: Mapping[str, StatusResponse], rollup: Rollup) -> tuple[str, ...]:
     """Return the URLs of the nodes that execute a rollup, and warn if they cannot vouch for its state (A49)."""
-    seats = {}
-    for url in urls:
-        with connect(url) as client:
-            status = client.get_status()
-        if status.network_id != genesis.network_id:
-            raise CommandError(f"--from {url}: this node belongs to another network; omit it")
-        if status.executes == rollup.name:
-            seats[url] = status.seat
+    seats = {url: status.seat for url, status in statuses.items() if status.executes == rollup.name}
+    first = next(iter(statuses.values()))
+    has_run = any(other.name == rollup.name and other.certified_resolved_height for other in first.rollups)
+    if not seats and has_run and first.oldest_height > 1:
+        print_diagnostic(
+            f"the network has pruned, and none of these nodes has the state of {rollup.name}; list its nodes "
+            "with `sequencer node config set --home DIR executor.peers '[\"URL\"]'`"
+        )
     if seats and len(set(seats.values()) - {None}) < rollup.executor_threshold:
         print_diagnostic(
             f"these nodes are not a majority of the executors of {rollup.name}, so they cannot vouch for its state; "

@@ -192,14 +192,20 @@ class StateSync:
         return self._phase is not StateSyncPhase.IDLE or is_about_to_start
 
     def describe(self) -> str | None:
-        """Return a progress message, or the last failure if no round is running."""
+        """Return the progress of the current round and the last failure, either of which may be missing."""
+        progress = self._describe_round()
+        if progress and self._last_failure:
+            return f"{progress}, after this failure: {self._last_failure}"
+        return progress or self._last_failure
+
+    def _describe_round(self) -> str | None:
         if self._phase is StateSyncPhase.CHUNKS and self._download is not None:
             return self._download.describe()
         if self._phase is StateSyncPhase.OFFERS:
             return "requesting snapshot offers"
         if self._phase is StateSyncPhase.INSTALLING:
             return "installing a snapshot"
-        return self._last_failure
+        return None
 
     def get_faulty_peers(self) -> dict[ValidatorId, str]:
         """Return the peers that have served invalid data since startup, with the latest reason for each."""

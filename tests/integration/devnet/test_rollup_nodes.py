@@ -11,6 +11,7 @@ import pytest
 
 from sequencer.api.keys import read_key, write_key
 from sequencer.api.mnemonic import derive_key
+from sequencer.node.home.home import read_home
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation
 from sequencer.sdk.evm import Call, SyncEvmClient
@@ -285,5 +286,25 @@ def test_set_executor_can_be_repeated_and_never_guesses_or_doubles_a_seat(tmp_pa
 
         with pytest.raises(DevnetError, match="every node executes this embedded rollup"):
             devnet.add_rollup_node("second", "alpha")
-        with pytest.raises(DevnetError, match="choose from alpha, gamma"):
+        with pytest.raises(DevnetError, match="choose from gamma"):
             devnet.add_rollup_node("second", "gama")
+
+
+def test_commands_warn_of_a_home_without_a_source_of_state_or_a_running_node(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with Devnet(1, GAMMA, options=PRUNING, time="virtual", seed=1) as devnet:
+        swap(devnet, "val0")
+        wait_for_pruning(devnet)
+        joining = ["init", "--full-node", "--executes", "gamma", "--home"]
+        run_command([*joining, str(tmp_path / "alone"), "--from", devnet.get_url("val0")])
+        assert "none of these nodes has the state" in capsys.readouterr().err
+        run_command([*joining, str(tmp_path / "new"), "--from", f"{devnet.get_url('gamma-0')}/evm/gamma"])
+        assert read_home(tmp_path / "new").config.executor.peers == (devnet.get_url("gamma-0"),)
+
+        devnet.set_executor("gamma-0")
+        assert "warning" not in capsys.readouterr().err
+        owner = devnet.get_home("val0").with_name("accounts") / "gamma-0-stake.pem"
+        options = ["--home", str(tmp_path / "new"), "--key", str(owner), "--rpc", devnet.get_url("val0")]
+        run_command(["rollup", "set-executor", "gamma", *options])
+        assert "is not ready" in capsys.readouterr().err

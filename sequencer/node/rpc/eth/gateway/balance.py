@@ -30,6 +30,8 @@ class GatewayBalance(Collector):
         if self.account is None:
             return {}
         engine = self.replica.engine
+        if engine.height == 0 or self.replica.get_statistics().is_behind:
+            return {}  # The payment may be in a block that the node lacks.
         balance = engine.get_fee_balance(self.account)
         if balance >= LOW_BALANCE_WORK * engine.amended_genesis.parameters.fee_per_work:
             return {}

@@ -82,8 +82,9 @@ class GethPort:
         return await batcher.call((method, params))
 
     async def _send_batch(self, calls: Sequence[_Call]) -> list[Any]:
-        # A replay can take long, so the caller should soon try another node.
-        deadline = trio.current_time() + CATCH_UP_SECONDS if self._reads.client.has_failed else self.choose_deadline()
+        # A replay can take long, so the caller should soon try another node. A new chain has nothing to replay.
+        seconds = CATCH_UP_SECONDS if self._reads.client.has_failed else WAIT_SECONDS
+        deadline = trio.current_time() + seconds if self._reads.sealed_number else self.choose_deadline()
         committed_number = await self._reads.wait_until_current(deadline)
         with convert_errors():
             async with hold_external_slot(self._slots, call_count=len(calls)):
