@@ -235,7 +235,7 @@ def test_A49_node_warns_before_retain_bytes_prunes_needed_blocks_and_late_execut
         for name in devnet.executors:
             devnet.restart(name)
         wait_until_working(devnet, user, ["quiet"])
-        advice = rf"blocks {devnet.get_height('paid-0') + 1} to \d+.*no executor.*p2p\.peers"
+        advice = rf"blocks {devnet.get_height('paid-0') + 1} to \d+.*no node.*p2p\.peers"
 
         def has_advice() -> bool:
             return bool(re.search(advice, devnet.call("paid-0", "seq_status")["sync_state"] or ""))

@@ -136,7 +136,7 @@ class ExecutionHarness:
     def _make_group(self, rollup: RollupId, offline: Iterable[RollupId]) -> ExecutorGroup:
         engine = ExecutionEngine(self.genesis, frozenset({rollup}))
         signers = [KEYS.make_signer(f"executor {rollup} {index}") for index in range(VOTING_EXECUTORS)]
-        identities = [RollupNodeIdentity.from_executor_key(rollup, signer) for index, signer in enumerate(signers)]
+        identities = [RollupNodeIdentity.from_executor_key(rollup, signer) for signer in signers]
         attesters = [Attester(identity, self.genesis, engine) for identity in identities]
         pool = VerdictPool(engine)
         return ExecutorGroup(engine, [] if rollup in offline else attesters, pool)
