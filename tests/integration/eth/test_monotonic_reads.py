@@ -10,6 +10,7 @@ import pytest
 
 from sequencer.node.executor.block_store import BLOCKS_FILE
 from sequencer.node.executor.geth.process import GETH_DIRECTORY
+from sequencer.node.initial_sync import INITIAL_SYNC_FILE
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, INDEX_FILE
 from sequencer.node.store.node_store import SNAPSHOT_DIRECTORY
 from sequencer.node.store.states import STATE_DIRECTORY
@@ -82,6 +83,8 @@ def test_A39_relay_refuses_an_executor_that_is_behind_the_last_one_also_after_it
 def test_node_serves_the_same_state_without_peers_after_a_power_cut(rollup: str) -> None:
     with Devnet(1, "chain:evm:executors=1,embedded:evm", time="virtual", seed=1) as devnet:
         indexer = Indexer(devnet, "chain-0", rollup)
+        marker = devnet.get_home("chain-0") / INITIAL_SYNC_FILE
+        wait_until(lambda: not marker.exists(), 30, "the end of the initial sync")
         height = devnet.get_height("chain-0")
         devnet.power_cut("chain-0")
         devnet.kill("val0")
