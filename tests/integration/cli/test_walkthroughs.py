@@ -54,11 +54,12 @@ def test_cross_chain_calls_print_what_the_guide_shows_without_foundry(terminal: 
 
 
 @pytest.mark.guide("tutorial")
-def test_programs_and_commands_print_what_the_tutorial_shows(terminal: Terminal) -> None:
+@pytest.mark.parametrize("is_pruned", [False, pytest.param(True, marks=pytest.mark.release)])
+def test_programs_and_commands_print_what_the_tutorial_shows(terminal: Terminal, is_pruned: bool) -> None:
     text = (ROOT / "docs/tutorial.md").read_text()
     for name, program in re.findall(r"this as `(\w+\.py)`:\n\n```python\n(.*?)```", text, re.DOTALL):
         Path(name).write_text(program)
-    devnet = terminal.start_pruned_devnet()
+    devnet = terminal.start_pruned_devnet() if is_pruned else terminal.run("sequencer devnet")
     terminal.follow(before="Verify the receipt")
     terminal.stop(devnet)
     terminal.follow()

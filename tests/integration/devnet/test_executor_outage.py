@@ -211,6 +211,7 @@ def test_A49_executor_that_is_far_behind_skips_the_blocks_after_the_last_change(
         assert devnet.get_metrics("paid-0")['sequencer_events_total{event="sync_snapshots_installed"}'] >= 1
 
 
+@pytest.mark.release
 def test_A49_node_warns_before_retain_bytes_prunes_needed_blocks_and_late_executors_learn_what_they_lack() -> None:
     rollups = "alpha,feed:data,quiet:transfer:executors=1,paid:transfer:executors=3"
     options = (*OPTIONS, "--retain-bytes", str(MIN_RETAIN_BYTES))

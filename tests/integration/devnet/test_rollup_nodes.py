@@ -80,6 +80,7 @@ def list_executor_keys(devnet: Devnet, node: str) -> list[Path]:
     return list(devnet.get_home(node).glob("keys/executor*.pem"))
 
 
+@pytest.mark.release
 def test_node_without_a_seat_joins_after_pruning_and_serves_without_any_executor() -> None:
     with Devnet(1, "outer:evm:executors=1", options=PRUNING, time="virtual", seed=1) as devnet:
         pay(devnet, "outer-0")
@@ -290,6 +291,7 @@ def test_set_executor_can_be_repeated_and_never_guesses_or_doubles_a_seat(tmp_pa
             devnet.add_rollup_node("second", "gama")
 
 
+@pytest.mark.release
 def test_commands_warn_of_a_home_without_a_source_of_state_or_a_running_node(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

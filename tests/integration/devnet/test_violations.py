@@ -60,6 +60,7 @@ def test_diverged_nodes_are_reported_with_the_key_and_both_values(
 
 
 @pytest.mark.parametrize("joins_during_run", [False, True])
+@pytest.mark.release
 def test_rollup_node_without_a_seat_is_reported_if_it_serves_another_state(
     joins_during_run: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
