@@ -339,7 +339,7 @@ class NodeStore:
         is_from_peers = snapshot is not None and can_replay and not index.has_block(base)
         if snapshot is not None and is_from_peers:
             # The history up to a snapshot from peers does not connect to later blocks (R2).
-            if self.archive is None:  # An archive installs none, so it has only lost that one block.
+            if self.archive is None:  # An archive with earlier blocks installs none, so it has lost only that one.
                 index.delete_below(base + 1)
             with index.transaction():
                 index.delete_orphan_batches(snapshot.metadata.header)
@@ -392,6 +392,8 @@ class NodeStore:
         if not self._export.path.exists():
             if self.archive is None:
                 return None
+            if self._export.external_rollup is not None and self.archive.heights.stop <= 1:
+                return None  # A new rollup node may start from a snapshot that loses none of its rollup's history.
             problem = f"{self._export.path} is missing, and an archive node without a snapshot must replay from it"
             raise LocalError(f"{problem}; {remedy}", check="export.missing")
         try:
