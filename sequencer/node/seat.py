@@ -62,6 +62,8 @@ class SeatChecker:
             return
         if identity.find_seat(self._replica.engine.amended_genesis) is not None:
             return
+        if self._replica.engine.height == 0 or self._replica.get_statistics().is_behind:
+            return  # A block that the node lacks may give the key a seat, so its operator must not delete it.
         if (position := self._find_next_seat(identity)) is not None:
             remedy = f"it gets seat {position} in a later epoch, so keep that seat's executor running until then"
         else:

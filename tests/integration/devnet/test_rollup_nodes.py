@@ -119,6 +119,18 @@ def test_A52_health_follows_a_seat_from_an_executor_to_a_standby() -> None:
         assert [get_status(devnet, node)["role"] for node in ("gamma-0", "standby")] == ["full", "executor"]
 
 
+def test_node_that_lacks_the_block_with_its_key_does_not_advise_deleting_it() -> None:
+    with Devnet(1, GAMMA, time="virtual", seed=1, strict=False) as devnet:
+        devnet.delay("val0", 5_000)
+        devnet.add_rollup_node("standby", "gamma")
+        devnet.partition("standby")
+        devnet.set_executor("standby")
+        devnet.restart("standby")
+        status = get_status(devnet, "standby")
+        assert status["height"] == 0
+        assert "not_seated" not in status["problems"]
+
+
 def test_A52_standby_that_gets_the_key_of_a_lost_executor_signs_within_the_epoch() -> None:
     with Devnet(1, GAMMA, time="virtual", seed=1) as devnet:
         devnet.add_rollup_node("standby", "gamma")
