@@ -23,6 +23,7 @@ from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.devnet.ready import publish
 from sequencer.testing.rpc import call_batch
 
+SHORT_RETENTION = "--retain 8 --set storage.retain_empty_heights=0"
 STOP_TIMEOUT_SECONDS = 60
 COMMAND_TIMEOUT_SECONDS = 90
 LOG_LINES = 30
@@ -168,6 +169,13 @@ def wait_for_pruning(devnet: Devnet) -> None:
     """Wait until no node has any of the blocks that exist now."""
     height = max(_read_status(devnet, "height"))
     wait_until(lambda: min(_read_status(devnet, "oldest_height")) > height + 1, 120, "pruning")
+
+
+def prune_first_blocks(devnet: Devnet) -> None:
+    """Let a devnet that was started with `SHORT_RETENTION` prune its first blocks, and keep the later ones."""
+    wait_for_pruning(devnet)
+    # So short a retention would also prune the receipts that a guide is about to use.
+    restart_with_settings(devnet, {"storage.retain_heights": 10_000})
 
 
 def _read_status(devnet: Devnet, field: str) -> list[Any]:

@@ -23,7 +23,7 @@ from sequencer.cli.common import DEFAULT_RPC_URL
 from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.devnet.ports import HOST, find_free_addresses
 from sequencer.testing.rpc import call_batch, send
-from tests.support.devnet import STOP_TIMEOUT_SECONDS, restart_with_settings, wait_for_pruning
+from tests.support.devnet import SHORT_RETENTION, STOP_TIMEOUT_SECONDS, prune_first_blocks
 from tests.support.guides import Step
 
 WAIT_SECONDS = 120
@@ -126,11 +126,8 @@ class Terminal:
 
     def start_pruned_devnet(self, options: str = "", replace: Mapping[str, object] | None = None) -> Job:
         """Run the guide's devnet, and let it prune its first blocks, as every lasting network has."""
-        job = self.run("sequencer devnet", f"{options} --retain 8 --set storage.retain_empty_heights=0", replace)
-        devnet = Devnet.attach()
-        wait_for_pruning(devnet)
-        # So short a retention would also prune the receipts that the guide is about to use.
-        restart_with_settings(devnet, {"storage.retain_heights": 10_000})
+        job = self.run("sequencer devnet", f"{options} {SHORT_RETENTION}", replace)
+        prune_first_blocks(Devnet.attach())
         return job
 
     def enter(self, command: str, host: str = "", code: int = 0) -> Job:

@@ -14,7 +14,9 @@ from sequencer.protocol.ethereum.transaction import Transaction, sign_transactio
 from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key, get_address
+from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.rpc import call_batch
+from tests.support.devnet import SHORT_RETENTION, prune_first_blocks
 from tests.support.geth import needs_geth
 from tests.support.terminal import WAIT_SECONDS, Terminal
 from tests.support.tools import needs_foundry
@@ -49,7 +51,9 @@ def test_chain_that_has_left_keeps_its_state_and_its_courier_cannot_send(termina
         }
         return ask_geth("testing_buildBlockV1", parent["hash"], attributes, transactions, "0x")
 
-    devnet = terminal.enter("sequencer devnet --validators 1 --rollups mychain:geth:executors=1 --home network")
+    options = f"--validators 1 --rollups mychain:geth:executors=1 --home network {SHORT_RETENTION}"
+    devnet = terminal.enter(f"sequencer devnet {options}")
+    prune_first_blocks(Devnet.attach())
     with SyncEvmClient(terminal.devnet["rpc"]) as evm:
         evm.transact(Call("mychain", PAYEE, key=KEY, value=5))
         evm.transact(Call("mychain", b"", key=KEY, data=STORE_SEVEN))

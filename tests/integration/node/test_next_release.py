@@ -55,6 +55,21 @@ class Network:
             self._jobs[name] = self._terminal.run("node --home a", replace={"--home a": f"--home {name}"})
         self._wait_for_all(lambda status: not status["problems"])
 
+    def start_pruned(self) -> None:
+        """Start the nodes, and let all but the archive prune their first blocks."""
+        # The archive must have the first blocks before its peers prune them.
+        self.start()
+        pruning = [name for name in self.urls if name != "archive"]
+        for name in pruning:
+            change_setting(Path(name), "storage.retain_heights", "60")
+            change_setting(Path(name), "storage.retain_empty_heights", "0")
+            change_setting(Path(name), "storage.retain_seconds", "0")
+        self.start()
+        wait_until(lambda: all(self.get_status(name)["oldest_height"] > 1 for name in pruning), WAIT_SECONDS, "pruning")
+        for name in pruning:
+            change_setting(Path(name), "storage.retain_heights", "10000")
+        self.start()
+
     def call(self, name: str, path: str, method: str, parameters: object) -> Any:
         request = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters})
         response = json.loads(send(self.urls[name] + path, request, WAIT_SECONDS)[1])
@@ -155,7 +170,7 @@ def test_U4_network_with_every_role_and_an_l1_keeps_its_balances_through_new_par
     for name in "ab":
         change_setting(Path(name), "l1.poll_seconds", "0.5")
     network = Network(terminal, monkeypatch, *"ab", "far-0", "full", "archive")
-    network.start()
+    network.start_pruned()
 
     rpc = f"--rpc {network.urls['far-0']}"
     for rollup in ("east", "west", "far"):

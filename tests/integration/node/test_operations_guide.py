@@ -20,6 +20,7 @@ from typing import Any
 
 import pytest
 
+from sequencer.node.home.home import change_setting
 from sequencer.testing.devnet.api import wait_until
 from tests.support.cli import JsonCli
 from tests.support.guides import Step, read_blocks
@@ -149,7 +150,12 @@ def follow_guide() -> None:
         "openssl req -x509 -newkey ed25519 -nodes -subj /CN=d -addext subjectAltName=DNS:d.example.org "
         "-keyout d.example.org.key -out d.example.org.crt"
     )
+    hosts.run("init --home net", "--retain 60")
+    for name in "abcd":
+        change_setting(Path("net", name), "storage.retain_empty_heights", "0")
     hosts.follow("Validators on several hosts")
+    for name in "abcd":
+        hosts.wait_for(name, "oldest_height", 2)
     hosts.follow("Configuration")
     hosts.stop(hosts.nodes["d"])
     hosts.follow("Behind nginx")
