@@ -69,10 +69,10 @@ def test_audits_pass_on_a_correct_devnet_and_call_every_method_that_is_not_exemp
     called: set[str] = set()
     invoke = RpcDispatcher.invoke
 
-    async def record(dispatcher: RpcDispatcher, charge: Any, method: str, parameters: Any) -> object:
+    async def record(dispatcher: RpcDispatcher, charge: Any, method: str, parameters: Any, **options: Any) -> object:
         served.update(dispatcher._handlers)
         called.add(method)
-        return await invoke(dispatcher, charge, method, parameters)
+        return await invoke(dispatcher, charge, method, parameters, **options)
 
     def list_missing() -> set[str]:
         # The clients draw the method for each submission, so a short run may lack one.
