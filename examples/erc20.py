@@ -9,12 +9,11 @@ from __future__ import annotations
 import trio
 
 from examples.bridge import connect
-from examples.l1_tokens.client import OPERATOR_KEY, WAIT_SECONDS, ClaimKind, EscrowClient, deploy_on_anvil
-from examples.l1_tokens.compiler import compile_contracts
+from examples.l1_tokens.client import OPERATOR_KEY, SOURCES, WAIT_SECONDS, ClaimKind, EscrowClient, deploy_on_anvil
 from examples.reporting import Checklist, Log, make_log, report_result
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import DEFAULT_FREEZE_DELAY_SECONDS, Bridge, L1Error
-from sequencer.sdk.evm import derive_key, get_address, load_contract
+from sequencer.sdk.evm import compile_contracts, derive_key, get_address, load_contract
 from sequencer.testing import Devnet, find_anvil
 
 ERIN_KEY = derive_key(3)
@@ -99,7 +98,7 @@ def main(is_json: bool = False) -> int:
     find_anvil()
     log = make_log(is_json)
     log("Compiling the contracts.")
-    escrow_code = compile_contracts()["TokenEscrow"]
+    escrow_code = compile_contracts(*SOURCES)["TokenEscrow"]
     log("Starting anvil and two validators.")
     with make_devnet() as devnet:
         checks = trio.run(run, devnet, escrow_code, log)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 import trio
@@ -19,6 +20,7 @@ TOKEN_BRIDGE = (0xB0D7).to_bytes(20)
 """The address of the contract that moves tokens between rollups."""
 OPERATOR_KEY = derive_key(2)
 """The key that sends the transactions which anyone may send. It has no rights."""
+SOURCES = sorted(Path(__file__).parent.glob("*.sol"))
 CLAIM = "claim(uint32,uint8,address,uint256,(bytes32,uint128,bool)[])"
 CLAIM_HISTORY = "claimHistory(uint8,address,uint256)(uint256)"
 REFUND = "refund(uint64,uint32,address,address,uint256,(bytes32,uint128,bool)[])"

@@ -10,6 +10,10 @@ genesis. Call results, logs, gas and revert reasons are the node's report.
 
 Transactions for an external rollup travel in a *wrapper* (A36), for which a gateway pays unless the caller does. One of
 the nodes must execute that rollup or relay to its executors, as every node of a devnet does.
+
+A browser wallet cannot sign the transactions of a bundle. Its *owner* signs a *wallet bundle* instead, which is one
+EIP-712 structure with all calls, and any *relayer* sends that. The calls come from the owner's *bundle account*, a
+contract that only she controls.
 """
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, Contract, compute_create2_address, load_contract
@@ -20,8 +24,10 @@ from sequencer.protocol.ethereum.signatures import recover_address, sign_digest
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.sdk.evm.client import EvmClient, SyncEvmClient
+from sequencer.sdk.evm.compiler import compile_contracts
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign, verify_proof
 from sequencer.sdk.evm.types import BundleReport, Call, LegResult, Outcome, RevertedError, SignedItem
+from sequencer.sdk.evm.wallet import SignedWalletBundle, WalletBundle, WalletBundles, WalletCall, WalletLeg
 
 __all__ = [
     "CREATE2_DEPLOYER",
@@ -35,10 +41,16 @@ __all__ = [
     "Outcome",
     "RevertedError",
     "SignedItem",
+    "SignedWalletBundle",
     "SyncEvmClient",
     "Transaction",
+    "WalletBundle",
+    "WalletBundles",
+    "WalletCall",
+    "WalletLeg",
     "add_payer_marker",
     "bind_and_sign",
+    "compile_contracts",
     "compute_create2_address",
     "derive_key",
     "get_address",

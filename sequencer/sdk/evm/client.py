@@ -246,16 +246,20 @@ class EvmClient(AsyncResource):
         return bind_and_sign(self.client.genesis.network_id, transactions, keys, valid_until, conditions)
 
     async def _choose_deadline(self, calls: Sequence[Call]) -> int:
-        """Return a bundle's default `valid_until`, counted from the latest of three clocks.
+        return await self.get_timestamp(call.rollup for call in calls) + DEFAULT_VALID_SECONDS
 
-        They are the local clock, the network's block time, and the chain's latest block, which a test control can date.
+    async def get_timestamp(self, rollups: Iterable[str | int]) -> int:
+        """Return the time in seconds from which to count a deadline on these rollups.
+
+        It is the latest of the local clock, the network's block time, and the latest block of an embedded chain, which
+        a test control can date.
         """
         timestamp = (await self.client.get_account(bytes(32))).time_ms // 1_000
-        embedded = [call.rollup for call in calls if not self.get_rollup(call.rollup).executors]
+        embedded = [rollup for rollup in rollups if not self.get_rollup(rollup).executors]
         if embedded:
             block = await self.request(embedded[0], "eth_getBlockByNumber", "latest", False)
             timestamp = max(timestamp, read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$"))
-        return max(timestamp, int(time.time())) + DEFAULT_VALID_SECONDS
+        return max(timestamp, int(time.time()))
 
     async def sign_wrapper(
         self,

@@ -17,6 +17,7 @@ from examples.bridge import connect
 from examples.erc20 import ROLLUPS, freeze, make_devnet
 from examples.l1_tokens.client import (
     CLAIM,
+    SOURCES,
     WAIT_SECONDS,
     ClaimKind,
     Deposit,
@@ -25,12 +26,11 @@ from examples.l1_tokens.client import (
     read_l1,
     send_on_anvil,
 )
-from examples.l1_tokens.compiler import compile_contracts
 from sequencer.protocol.ethereum.l1_messages import L1_MESSAGES_ADDRESS
 from sequencer.sdk import ResponseError
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import Bridge
-from sequencer.sdk.evm import Call, RevertedError, derive_key, get_address, keccak
+from sequencer.sdk.evm import Call, RevertedError, compile_contracts, derive_key, get_address, keccak
 from sequencer.testing import Devnet
 from tests.support.devnet import restart_with_settings, wait_for_pruning
 from tests.support.repository import ROOT
@@ -53,7 +53,7 @@ SHORT_RETENTION = {
 @pytest.fixture(scope="module")
 def initcodes() -> dict[str, bytes]:
     with chdir(ROOT):
-        return compile_contracts(Path(__file__).with_name("OddToken.sol"))
+        return compile_contracts(*SOURCES, Path(__file__).with_name("OddToken.sol"))
 
 
 @pytest.fixture(autouse=True)

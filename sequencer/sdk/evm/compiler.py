@@ -1,4 +1,7 @@
-"""Compile the bridge's contracts with the npm packages `solc` and `@openzeppelin/contracts`."""
+"""Compile Solidity with the npm packages `solc` and `@openzeppelin/contracts`.
+
+This package ships no bytecode of other projects, so a contract that builds on OpenZeppelin's is compiled when needed.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ import subprocess
 from importlib.resources import files
 from pathlib import Path
 
-from sequencer.sdk import LocalError
+from sequencer.protocol.errors import LocalError
 
 _REMEDY = "install Node.js, and run `npm install` in a checkout or `npm install solc @openzeppelin/contracts` elsewhere"
 _COMPILE = """
@@ -19,23 +22,29 @@ process.stdout.write(require("solc").compile(fs.readFileSync(0, "utf8"), { impor
 """
 
 
-def compile_contracts(*others: Path) -> dict[str, bytes]:
-    """Return the initcode of the bridge's contracts, and of the one that each other file is named after, by name.
+def compile_contracts(*paths: Path) -> dict[str, bytes]:
+    """Return the initcode of the contract that each file is named after, by name.
+
+    The files can import each other, `@openzeppelin/contracts`, and included sources such as `sequencer/IMailbox.sol`.
 
     Raises:
         LocalError: Node.js does not find the packages from the working directory, or a source has an error.
     """
     if shutil.which("node") is None:
-        raise LocalError(f"this example compiles Solidity; {_REMEDY}")
-    paths = [*Path(__file__).parent.glob("*.sol"), *others]
+        raise LocalError(f"the Solidity compiler needs Node.js; {_REMEDY}")
     sources = {path.name: {"content": path.read_text()} for path in paths}
     selection = {path.name: {path.stem: ["evm.bytecode.object"]} for path in paths}
-    settings = {"evmVersion": "cancun", "optimizer": {"enabled": True}, "outputSelection": selection}
+    settings = {
+        "evmVersion": "cancun",
+        "optimizer": {"enabled": True},
+        "metadata": {"appendCBOR": False},  # Otherwise a new comment would change a CREATE2 address.
+        "outputSelection": selection,
+    }
     request = json.dumps({"language": "Solidity", "sources": sources, "settings": settings})
     command = ["node", "-e", _COMPILE, str(files("sequencer") / "api/contracts/src")]
     process = subprocess.run(command, input=request, capture_output=True, text=True, check=False)
     if "MODULE_NOT_FOUND" in process.stderr:
-        raise LocalError(f"this example needs solc and OpenZeppelin's contracts; {_REMEDY}")
+        raise LocalError(f"the working directory lacks solc or OpenZeppelin's contracts; {_REMEDY}")
     if process.returncode != 0:
         raise LocalError(f"the Solidity compiler failed: {process.stderr[-1000:]}")
     output = json.loads(process.stdout)

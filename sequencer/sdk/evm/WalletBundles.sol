@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+pragma solidity ^0.8.24;
+
+import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
+import {ERC1155Holder} from "@openzeppelin/contracts/token/ERC1155/utils/ERC1155Holder.sol";
+import {ERC721Holder} from "@openzeppelin/contracts/token/ERC721/utils/ERC721Holder.sol";
+import {LowLevelCall} from "@openzeppelin/contracts/utils/LowLevelCall.sol";
+import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
+import {ECDSA} from "@openzeppelin/contracts/utils/cryptography/ECDSA.sol";
+import {MessageHashUtils} from "@openzeppelin/contracts/utils/cryptography/MessageHashUtils.sol";
+import {SignatureChecker} from "@openzeppelin/contracts/utils/cryptography/SignatureChecker.sol";
+import {MAILBOX} from "sequencer/IMailbox.sol";
+
+/// @notice One call on one chain.
+struct Leg {
+    uint256 chainId;
+    address to;
+    uint256 value;
+    /// @dev A signature such as "transfer(address,uint256)". The selector is derived from it, so that the name which
+    /// the wallet shows is true. If it is empty, `data` is the whole calldata.
+    string method;
+    bytes data;
+}
+
+/// @notice What the owner signs (EIP-712).
+struct Bundle {
+    address owner;
+    /// @dev Any value that the owner has not used. Nonces have no order.
+    bytes32 nonce;
+    /// @dev The last block timestamp at which a leg can run.
+    uint256 deadline;
+    Leg[] legs;
+}
+
+/// @notice Makes the calls of one owner. It can hold assets, or move those for which the owner has approved it.
+contract BundleAccount is ERC721Holder, ERC1155Holder {
+    address private immutable WALLET_BUNDLES = msg.sender;
+
+    receive() external payable {}
+
+    function forward(address to, uint256 value, bytes calldata data) external {
+        require(msg.sender == WALLET_BUNDLES, "BundleAccount: call WalletBundles.execute instead");
+        require(value <= address(this).balance, "BundleAccount: too little ether; send some to this account");
+        // Such a call would succeed without an effect, and the other legs would commit.
+        require(data.length == 0 || to.code.length != 0, "BundleAccount: the target has no code on this chain");
+        if (!LowLevelCall.callNoReturn(to, value, data)) LowLevelCall.bubbleRevert();
+    }
+}
+
+/// @notice Runs all legs of a signed bundle or none, whoever relays them. It has no owner, and is unaudited.
+/// @dev A relayer calls `runLeg` once for each leg, within one bundle of the sequencer. Each leg leaves messages in
+/// the mailbox that later legs take. A leg reverts if a message is missing, and the sequencer aborts a bundle that
+/// leaves one untaken, so a relayer can neither omit nor reorder a leg.
+contract WalletBundles is ReentrancyGuardTransient {
+    enum Status {
+        Unused,
+        Executed,
+        Cancelled
+    }
+
+    address private constant CREATE2_DEPLOYER = 0x4e59b44847b379578588920cA78FbF26c0B4956C;
+    /// @dev The name, version, verifying contract and salt (ERC-5267). Each leg names its own chain instead.
+    bytes1 private constant DOMAIN_FIELDS = 0x1b;
+    string private constant LEG_TYPE = "Leg(uint256 chainId,address to,uint256 value,string method,bytes data)";
+    string private constant BUNDLE_TYPE = "Bundle(address owner,bytes32 nonce,uint256 deadline,Leg[] legs)";
+
+    /// @notice The id of the sequencer's network, which is the salt of the EIP-712 domain.
+    bytes32 public immutable networkId;
+    address private immutable ACCOUNT_CODE = address(new BundleAccount());
+
+    mapping(address owner => mapping(bytes32 nonce => Status)) public getStatus;
+
+    event Executed(address indexed owner, bytes32 indexed nonce);
+    event Cancelled(address indexed owner, bytes32 indexed nonce);
+
+    constructor(bytes32 networkId_) {
+        // The contract trusts its own address on other chains. Only CREATE2 makes that address a hash of this code.
+        require(msg.sender == CREATE2_DEPLOYER, "WalletBundles: deploy with CREATE2");
+        networkId = networkId_;
+    }
+
+    /// @notice Returns the address from which the owner's legs come. It is the same on every chain.
+    function getAccount(address owner) public view returns (address) {
+        return Clones.predictDeterministicAddress(ACCOUNT_CODE, bytes20(owner));
+    }
+
+    /// @notice Runs the leg with this index. Anybody may call it.
+    function runLeg(Bundle calldata bundle, uint256 index, bytes calldata signature) external nonReentrant {
+        Leg calldata leg = bundle.legs[index];
+        bytes32 digest = _hash(bundle);
+        require(leg.chainId == block.chainid, "WalletBundles: the leg is for another chain");
+        require(block.timestamp <= bundle.deadline, "WalletBundles: the deadline has passed");
+        require(_isSignedBy(bundle.owner, digest, signature), "WalletBundles: the owner has not signed this bundle");
+        // Any further leg on this chain needs a message from the first, so it cannot be repeated either.
+        if (!_hasChain(bundle.legs, 0, index, block.chainid)) _useNonce(bundle.owner, bundle.nonce);
+        _takeMessages(bundle.legs, index, digest);
+        _call(_openAccount(bundle.owner), leg);
+        _sendMessages(bundle.legs, index, digest);
+    }
+
+    /// @notice Cancels the caller's bundle on all its chains, if this is one of them. Reverts if it has already run.
+    function cancel(bytes32 nonce) external {
+        require(getStatus[msg.sender][nonce] != Status.Executed, "WalletBundles: the bundle has already run");
+        getStatus[msg.sender][nonce] = Status.Cancelled;
+        emit Cancelled(msg.sender, nonce);
+    }
+
+    /// @notice Makes any call from the caller's account, for example to take assets out of it without a relayer.
+    function execute(address to, uint256 value, bytes calldata data) external {
+        _openAccount(msg.sender).forward(to, value, data);
+    }
+
+    function _useNonce(address owner, bytes32 nonce) private {
+        Status status = getStatus[owner][nonce];
+        require(status != Status.Executed, "WalletBundles: the bundle has already run");
+        require(status != Status.Cancelled, "WalletBundles: the owner has cancelled the bundle");
+        getStatus[owner][nonce] = Status.Executed;
+        emit Executed(owner, nonce);
+    }
+
+    function _openAccount(address owner) private returns (BundleAccount) {
+        address account = getAccount(owner);
+        if (account.code.length == 0) Clones.cloneDeterministic(ACCOUNT_CODE, bytes20(owner));
+        return BundleAccount(payable(account));
+    }
+
+    /// @dev The relayer chooses the gas, and could give so little that an inner call fails which the target catches.
+    /// Each caller of that inner call keeps only 1/64 of its gas (EIP-150), which adds up to less than half within 44
+    /// levels. If half is left, no call within that depth has therefore failed because of the relayer's limit.
+    function _call(BundleAccount account, Leg calldata leg) private {
+        bytes memory data = leg.data;
+        if (bytes(leg.method).length != 0) data = bytes.concat(bytes4(keccak256(bytes(leg.method))), data);
+        uint256 gasBefore = gasleft();
+        account.forward(leg.to, leg.value, data);
+        require(gasleft() >= gasBefore / 2, "WalletBundles: a call needs twice the gas that it uses");
+    }
+
+    function _takeMessages(Leg[] calldata legs, uint256 index, bytes32 digest) private {
+        for (uint256 earlier = 0; earlier < index; earlier++) {
+            if (!_needsMessage(legs, earlier, index)) continue;
+            MAILBOX.take(legs[earlier].chainId, address(this), keccak256(abi.encode(digest, index)));
+        }
+    }
+
+    function _sendMessages(Leg[] calldata legs, uint256 index, bytes32 digest) private {
+        for (uint256 later = index + 1; later < legs.length; later++) {
+            if (!_needsMessage(legs, index, later)) continue;
+            MAILBOX.send(legs[later].chainId, address(this), keccak256(abi.encode(digest, later)), "");
+        }
+    }
+
+    /// @dev Two legs need a message unless a leg between them is on one of their own chains. If only neighbours
+    /// exchanged one, the executors of a third chain could forge theirs, and so separate the legs of honest chains.
+    function _needsMessage(Leg[] calldata legs, uint256 earlier, uint256 later) private pure returns (bool) {
+        return !_hasChain(legs, earlier + 1, later, legs[earlier].chainId)
+            && !_hasChain(legs, earlier + 1, later, legs[later].chainId);
+    }
+
+    /// @dev Returns whether a leg from `start` up to, but excluding, `end` is on this chain.
+    function _hasChain(Leg[] calldata legs, uint256 start, uint256 end, uint256 chainId) private pure returns (bool) {
+        for (uint256 index = start; index < end; index++) {
+            if (legs[index].chainId == chainId) return true;
+        }
+        return false;
+    }
+
+    /// @dev The key comes first, because an account with a delegation (EIP-7702) has code but may lack ERC-1271.
+    function _isSignedBy(address owner, bytes32 digest, bytes calldata signature) private view returns (bool) {
+        (address signer, ECDSA.RecoverError problem,) = ECDSA.tryRecoverCalldata(digest, signature);
+        if (problem == ECDSA.RecoverError.NoError && signer == owner) return true;
+        return SignatureChecker.isValidSignatureNowCalldata(owner, digest, signature);
+    }
+
+    function _hash(Bundle calldata bundle) private view returns (bytes32) {
+        bytes32[] memory legHashes = new bytes32[](bundle.legs.length);
+        for (uint256 index = 0; index < legHashes.length; index++) {
+            legHashes[index] = _hashLeg(bundle.legs[index]);
+        }
+        bytes32 typeHash = keccak256(abi.encodePacked(BUNDLE_TYPE, LEG_TYPE));
+        bytes32 legsHash = keccak256(abi.encodePacked(legHashes));
+        bytes32 bundleHash = keccak256(abi.encode(typeHash, bundle.owner, bundle.nonce, bundle.deadline, legsHash));
+        bytes32 domain = MessageHashUtils.toDomainSeparator({
+            fields: DOMAIN_FIELDS,
+            name: "WalletBundles",
+            version: "1",
+            chainId: 0,
+            verifyingContract: address(this),
+            salt: networkId
+        });
+        return MessageHashUtils.toTypedDataHash(domain, bundleHash);
+    }
+
+    function _hashLeg(Leg calldata leg) private pure returns (bytes32) {
+        bytes32 typeHash = keccak256(bytes(LEG_TYPE));
+        bytes32 methodHash = keccak256(bytes(leg.method));
+        return keccak256(abi.encode(typeHash, leg.chainId, leg.to, leg.value, methodHash, keccak256(leg.data)));
+    }
+}

@@ -1,0 +1,263 @@
+"""Sign and relay wallet bundles. `WalletBundles.sol` is the contract that runs them."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Sequence
+from dataclasses import KW_ONLY, dataclass
+from pathlib import Path
+from typing import Annotated, Any, Literal, Self, TypeAlias, get_args
+
+import anyio.to_thread
+from msgspec import Meta, structs
+
+from sequencer.api.contracts import compute_create2_address
+from sequencer.api.encoding import StrictStruct, from_json, to_hex
+from sequencer.api.ethereum import Address, Data, Hash, Quantity
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.signatures import sign_digest
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.parameters import MAX_LEGS
+from sequencer.sdk.abi import encode_call, parse_signature
+from sequencer.sdk.builder import Account
+from sequencer.sdk.client import DEFAULT_WAIT_SECONDS
+from sequencer.sdk.evm.client import EvmClient
+from sequencer.sdk.evm.compiler import compile_contracts
+from sequencer.sdk.evm.types import Call, Outcome, RevertedError
+
+DEFAULT_VALID_SECONDS = 300
+"""This includes the time for which a person reads the bundle in her wallet."""
+WalletBundleStatus: TypeAlias = Literal["unused", "executed", "cancelled"]
+
+_SOURCE = Path(__file__).with_name("WalletBundles.sol")
+_SALT = bytes(32)
+_RUN_LEG = "runLeg((address,bytes32,uint256,(uint256,address,uint256,string,bytes)[]),uint256,bytes)"
+_TYPES = {
+    "EIP712Domain": {"name": "string", "version": "string", "verifyingContract": "address", "salt": "bytes32"},
+    "Bundle": {"owner": "address", "nonce": "bytes32", "deadline": "uint256", "legs": "Leg[]"},
+    "Leg": {"chainId": "uint256", "to": "address", "value": "uint256", "method": "string", "data": "bytes"},
+}
+
+
+@dataclass(frozen=True, slots=True)
+class WalletCall:
+    """A call that the owner's bundle account is to make."""
+
+    rollup: str | int
+    """The rollup's name or EIP-155 chain id."""
+    to: bytes
+    method: str = ""
+    """A signature such as `transfer(address,uint256)`. It is empty for a payment of ether."""
+    arguments: Sequence[object] = ()
+    _: KW_ONLY
+    value: int = 0
+    """The wei to send, which the bundle account must hold."""
+
+
+class WalletLeg(StrictStruct, frozen=True, rename="camel"):
+    """A call as the owner signs it. The calldata is the selector of `method`, unless that is empty, and `data`."""
+
+    chain_id: Quantity
+    to: Address
+    value: Quantity
+    method: Annotated[str, Meta(pattern=r"^[!-~]*\Z")]
+    data: Data
+
+    def to_json(self) -> dict[str, str]:
+        return {
+            "chainId": hex(self.chain_id),
+            "to": to_hex(self.to),
+            "value": hex(self.value),
+            "method": self.method,
+            "data": to_hex(self.data),
+        }
+
+
+class WalletBundle(StrictStruct, frozen=True):
+    """What the owner signs."""
+
+    owner: Address
+    nonce: Hash
+    deadline: Quantity
+    """The last block timestamp, in seconds, at which the bundle can run."""
+    legs: Annotated[tuple[WalletLeg, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+
+    def to_json(self) -> dict[str, object]:
+        return {
+            "owner": to_hex(self.owner),
+            "nonce": to_hex(self.nonce),
+            "deadline": hex(self.deadline),
+            "legs": [leg.to_json() for leg in self.legs],
+        }
+
+
+class SignedWalletBundle(StrictStruct, frozen=True):
+    """What the owner gives to a relayer. Its JSON is the same as in the TypeScript client."""
+
+    bundle: WalletBundle
+    signatures: tuple[Data, ...]
+    """One for each leg. They differ only for a contract wallet whose signatures name a chain."""
+
+    def __post_init__(self) -> None:
+        if len(self.signatures) != len(self.bundle.legs):
+            raise ValueError(f"signatures must have one element for each of the {len(self.bundle.legs)} legs")
+
+    @classmethod
+    def from_json(cls, value: object) -> Self:
+        """Read parsed JSON from anybody, or raise `DecodeError`. Only the contract checks the signatures."""
+        return from_json(value, cls)
+
+    def to_json(self) -> dict[str, object]:
+        return {"bundle": self.bundle.to_json(), "signatures": list(map(to_hex, self.signatures))}
+
+
+@dataclass(frozen=True, slots=True)
+class WalletBundles:
+    """A client of the contract that runs wallet bundles, which has the same address on each of its rollups.
+
+    The methods raise `LocalError` if a rollup does not have this network's contract at that address.
+
+    Example:
+        bundles = await WalletBundles.deploy(evm, ["east", "west"], key=relayer_key)
+        calls = [WalletCall(rollup, token, "transfer(address,uint256)", [bob, 5]) for rollup in ("east", "west")]
+        signed = await bundles.sign(calls, key=owner_key)
+        await bundles.relay(signed, key=relayer_key)
+    """
+
+    evm: EvmClient
+    address: bytes
+
+    @classmethod
+    async def deploy(cls, evm: EvmClient, rollups: Sequence[str | int], *, key: bytes) -> Self:
+        """Create the contract on those of these rollups that lack it. `key` pays for the gas, and gains no rights.
+
+        The address depends on the network, and on the versions of the packages that `compile_contracts` needs.
+        """
+        compiled = await anyio.to_thread.run_sync(compile_contracts, _SOURCE)
+        initcode = compiled[_SOURCE.stem] + evm.client.genesis.network_id
+        address = compute_create2_address(_SALT, initcode)
+        for rollup in rollups:
+            if await evm.request(rollup, "eth_getCode", address, "latest") == "0x":
+                await evm.deploy(rollup, initcode, key=key, salt=_SALT)
+        return cls(evm, address)
+
+    async def get_account(self, rollup: str | int, owner: bytes) -> bytes:
+        """Return the address of the owner's bundle account, which she can fund or approve before its first use."""
+        await self._check_deployment(rollup)
+        account = await self.evm.read(rollup, self.address, "getAccount(address)(address)", owner)
+        return bytes.fromhex(account[2:])
+
+    async def prepare(self, calls: Sequence[WalletCall], *, owner: bytes, deadline: int | None = None) -> WalletBundle:
+        """Return an unsigned bundle with a random nonce. The default deadline is five minutes from now."""
+        if not 1 <= len(calls) <= MAX_LEGS:
+            raise LocalError(f"calls: a bundle needs 1 to {MAX_LEGS} calls, not {len(calls)}")
+        rollups = [call.rollup for call in calls]
+        await self._check_deployment(*rollups)
+        if deadline is None:
+            deadline = await self.evm.get_timestamp(rollups) + DEFAULT_VALID_SECONDS
+        legs = tuple(map(self._make_leg, calls))
+        bundle = WalletBundle(owner=owner, nonce=secrets.token_bytes(32), deadline=deadline, legs=legs)
+        return from_json(bundle.to_json(), WalletBundle, "bundle")  # This checks the size of each field.
+
+    def make_typed_data(self, bundle: WalletBundle) -> dict[str, Any]:
+        """Return the JSON that `eth_signTypedData_v4` takes, for a signer whose key you do not have."""
+        types = {}
+        for struct, fields in _TYPES.items():
+            types[struct] = [{"name": name, "type": kind} for name, kind in fields.items()]
+        domain = {
+            "name": "WalletBundles",
+            "version": "1",
+            "verifyingContract": to_hex(self.address),
+            "salt": to_hex(self.evm.client.genesis.network_id),
+        }
+        return {"types": types, "primaryType": "Bundle", "domain": domain, "message": bundle.to_json()}
+
+    async def sign(self, calls: Sequence[WalletCall], *, key: bytes, deadline: int | None = None) -> SignedWalletBundle:
+        """Prepare a bundle and sign it with the owner's key, as her wallet would."""
+        from eth_account.messages import encode_typed_data  # This import would slow the start of every node.
+
+        bundle = await self.prepare(calls, owner=get_address(key), deadline=deadline)
+        message = encode_typed_data(full_message=self.make_typed_data(bundle))
+        digest = keccak(b"\x19" + message.version + message.header + message.body)
+        return SignedWalletBundle(bundle, (sign_digest(key, digest),) * len(calls))
+
+    def make_calls(self, signed: SignedWalletBundle, *, key: bytes) -> list[Call]:
+        """Return the transactions in which the relayer with this key sends the legs, for example to simulate them."""
+        bundle = signed.bundle
+        fields = (bundle.owner, bundle.nonce, bundle.deadline, list(map(structs.astuple, bundle.legs)))
+        calls = []
+        for index, leg in enumerate(bundle.legs):
+            data = encode_call(_RUN_LEG, fields, index, signed.signatures[index])
+            calls.append(Call(leg.chain_id, self.address, data, key=key))
+        return calls
+
+    async def relay(
+        self,
+        signed: SignedWalletBundle,
+        *,
+        key: bytes,
+        payer: Account | None = None,
+        seconds: float = DEFAULT_WAIT_SECONDS,
+    ) -> Outcome:
+        """Simulate and send a bundle, and return its outcome once it has committed.
+
+        `key` pays for the gas on each chain, and `payer` for the wrapper if the bundle needs one. The errors are those
+        of `EvmClient.send_bundle`. Relaying a bundle again is always safe, because it runs at most once.
+        """
+        chain_ids = [leg.chain_id for leg in signed.bundle.legs]
+        await self._check_deployment(*chain_ids)
+        if not any(self.evm.get_rollup(chain_id).is_external for chain_id in chain_ids):
+            payer = None
+        return await self.evm.send_bundle(self.make_calls(signed, key=key), payer=payer, seconds=seconds)
+
+    async def get_status(self, bundle: WalletBundle) -> WalletBundleStatus:
+        """Return what the chains report about a bundle's nonce. An unused bundle can still run until its deadline."""
+        for chain_id in dict.fromkeys(leg.chain_id for leg in bundle.legs):
+            await self._check_deployment(chain_id)
+            method = "getStatus(address,bytes32)(uint8)"
+            number = await self.evm.read(chain_id, self.address, method, bundle.owner, bundle.nonce)
+            status: WalletBundleStatus = get_args(WalletBundleStatus)[number]
+            if status != "unused":
+                return status
+        return "unused"
+
+    async def cancel(self, rollup: str | int, bundle: WalletBundle, *, key: bytes) -> Outcome:
+        """Cancel a bundle with a transaction on one of its rollups. Raise `RevertedError` if it has already run."""
+        if get_address(key) != bundle.owner:
+            raise LocalError(f"key: must be that of the bundle's owner, {to_hex(bundle.owner)}")
+        if all(leg.chain_id != self.evm.get_rollup(rollup).chain_id for leg in bundle.legs):
+            raise LocalError(f"rollup: the bundle has no leg on {rollup}; name one of its rollups")
+        await self._check_deployment(rollup)
+        data = encode_call("cancel(bytes32)", bundle.nonce)
+        return await self.evm.transact(Call(rollup, self.address, data, key=key))
+
+    async def execute(self, call: WalletCall, *, key: bytes) -> Outcome:
+        """Make one call from the bundle account of this key, in an ordinary transaction that needs no relayer."""
+        await self._check_deployment(call.rollup)
+        calldata = encode_call(call.method or "()", *call.arguments)
+        data = encode_call("execute(address,uint256,bytes)", call.to, call.value, calldata)
+        return await self.evm.transact(Call(call.rollup, self.address, data, key=key))
+
+    def _make_leg(self, call: WalletCall) -> WalletLeg:
+        # The contract hashes the text as it is, so `uint` must become `uint256`, for example.
+        signature = parse_signature(call.method or "()")
+        inputs = f"({','.join(signature.inputs)})"
+        return WalletLeg(
+            chain_id=self.evm.get_rollup(call.rollup).chain_id,
+            to=call.to,
+            value=call.value,
+            method=signature.name + inputs if signature.name else "",
+            data=encode_call(inputs, *call.arguments),
+        )
+
+    async def _check_deployment(self, *rollups: str | int) -> None:
+        """Refuse an address without code, whose calls would succeed, and the contract of another network."""
+        for rollup in dict.fromkeys(rollups):
+            try:
+                network_id = await self.evm.call(Call(rollup, self.address, encode_call("networkId()")))
+            except RevertedError:
+                network_id = None
+            if network_id != self.evm.client.genesis.network_id:
+                problem = f"is not this network's WalletBundles on {self.evm.get_rollup(rollup).name}"
+                raise LocalError(f"address: {to_hex(self.address)} {problem}; check it, or deploy the contract there")

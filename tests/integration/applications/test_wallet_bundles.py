@@ -1,0 +1,347 @@
+"""Wallet bundles run completely or not at all on every kind of Ethereum rollup, whatever their relayer does."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import chdir
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+from eth_account import Account as EthereumAccount
+from msgspec import structs
+
+from sequencer.api.encoding import from_json
+from sequencer.protocol.ethereum.mailbox import Message
+from sequencer.sdk import Account, DecodeError, LocalError, RejectedError, sign_bundle
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.builder import with_suggested_price
+from sequencer.sdk.evm import (
+    Authorization,
+    BundleReport,
+    Call,
+    EvmClient,
+    RevertedError,
+    SignedWalletBundle,
+    SyncEvmClient,
+    WalletBundles,
+    WalletCall,
+    compile_contracts,
+    derive_key,
+    get_address,
+    keccak,
+    sign_digest,
+    wallet,
+)
+from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages
+from sequencer.testing import Devnet
+from tests.support.devnet import SHORT_RETENTION, prune_first_blocks
+from tests.support.geth import needs_geth
+from tests.support.repository import ROOT
+from tests.support.tools import needs_node
+
+pytestmark = [pytest.mark.release, needs_geth, needs_node]
+
+KINDS = {"embedded": "evm", "neighbour": "evm", "attested": "evm:executors=1", "geth": "geth:executors=1"}
+RELAYER_KEY = derive_key(1)
+SIGNER_KEY = derive_key(2)
+"""The key that controls the contract wallet."""
+ADD = "add(uint256)"
+GAS = 500_000
+compile_once = cache(compile_contracts)
+on_each_pair = pytest.mark.parametrize(
+    "rollups",
+    [("attested", "geth"), ("geth", "embedded"), ("embedded", "attested"), ("embedded", "neighbour")],
+    ids="-".join,
+)
+
+
+class Deployment(NamedTuple):
+    url: str
+    contract: bytes
+    foreign_contract: bytes
+    """A copy of the contract that another network has."""
+    target: bytes
+
+
+class RelayedLeg(NamedTuple):
+    """A relayer's transaction, and the messages that its wrapper declares for it."""
+
+    call: Call
+    messages: Sequence[Message]
+
+
+@dataclass
+class Scenario:
+    """A new owner, and a relayer that has its own payer."""
+
+    evm: EvmClient
+    bundles: WalletBundles
+    target: bytes
+    payer: Account
+    key: bytes
+
+    async def sign(self, rollups: Sequence[str], amount: int = 1, method: str = ADD) -> SignedWalletBundle:
+        calls = [WalletCall(rollup, self.target, method, [amount]) for rollup in rollups]
+        return await self.bundles.sign(calls, key=self.key)
+
+    async def relay(self, signed: SignedWalletBundle) -> None:
+        await self.bundles.relay(signed, key=RELAYER_KEY, payer=self.payer)
+
+    async def fund(self, rollup: str, address: bytes, wei: int = 10**17) -> None:
+        await self.evm.transact(Call(rollup, address, value=wei, key=RELAYER_KEY))
+
+    async def read_totals(self, rollups: Sequence[str], owner: bytes | None = None) -> list[int]:
+        account = await self.bundles.get_account(rollups[0], owner or get_address(self.key))
+        return [await self.evm.read(rollup, self.target, "totals(address)(uint256)", account) for rollup in rollups]
+
+    async def list_legs(self, signed: SignedWalletBundle) -> list[RelayedLeg]:
+        """Return the legs that an honest relayer would send."""
+        calls = self.bundles.make_calls(signed, key=RELAYER_KEY)
+        request = {"txs": list(map(self.evm.make_call_object, calls))}
+        report = from_json(await self.evm.request(calls[0].rollup, "seq_simulateRawBundle", request), BundleReport)
+        assert report.status == "committed"
+        return [
+            RelayedLeg(replace(call, gas=GAS), list_messages(leg)) for call, leg in zip(calls, report.legs, strict=True)
+        ]
+
+    async def force(self, *legs: RelayedLeg) -> str:
+        """Send legs without any simulation. Return "committed", or the reason of the abort or the rejection."""
+        item = await self.evm.sign_bundle([leg.call for leg in legs])
+        if not any(self.evm.get_rollup(chain_id).is_external for chain_id in item.chain_ids):
+            await self.evm.submit(item)
+            return (await self.evm.wait(item)).reason or "committed"
+        genesis = self.evm.client.genesis
+        draft = draft_wrapper(
+            genesis=genesis,
+            payer=self.payer.address,
+            parts=[structs.replace(transaction, access_list=()) for transaction in item.transactions],
+            keys=[RELAYER_KEY] * len(legs),
+            valid_until=item.valid_until,
+            messages=[leg.messages for leg in legs],
+        )
+        account = await self.evm.client.get_account(self.payer.address)
+        wrapper = with_suggested_price(
+            draft.build(account.pending_sequences[0], account.height), genesis, account.prices
+        )
+        try:
+            receipt = await self.evm.client.send_and_wait(sign_bundle(wrapper, [self.payer]))
+        except RejectedError as error:
+            return error.reason
+        return receipt.reason or "committed"
+
+
+@pytest.fixture(scope="module")
+def deployment() -> Iterator[Deployment]:
+    rollups = ",".join(f"{name}:{kind}" for name, kind in KINDS.items())
+    with Devnet(validators=1, rollups=rollups, options=SHORT_RETENTION.split(), time="real") as devnet:
+        prune_first_blocks(devnet)
+        with chdir(ROOT), pytest.MonkeyPatch.context() as patch, SyncEvmClient(devnet.ready["rpc"]) as evm:
+            patch.setattr(wallet, "compile_contracts", compile_once)
+            first = evm.run(WalletBundles.deploy, ["geth"], key=RELAYER_KEY)
+            bundles = evm.run(WalletBundles.deploy, list(KINDS), key=RELAYER_KEY)
+            assert bundles.address == first.address
+            foreign_code = compile_once(wallet._SOURCE)["WalletBundles"] + keccak(b"another network")
+            target_code = compile_once(Path(__file__).with_name("WalletTargets.sol"))["WalletTargets"]
+            target_code += encode_call("(address)", get_address(SIGNER_KEY))
+            for rollup in KINDS:
+                foreign = evm.deploy(rollup, foreign_code, key=RELAYER_KEY, salt=bytes(32))
+                target = evm.deploy(rollup, target_code, key=RELAYER_KEY, salt=bytes(32))
+        yield Deployment(url=devnet.ready["rpc"], contract=bundles.address, foreign_contract=foreign, target=target)
+
+
+@pytest.fixture
+async def scenario(deployment: Deployment) -> AsyncIterator[Scenario]:
+    async with EvmClient(deployment.url) as evm:
+        yield Scenario(
+            evm=evm,
+            bundles=WalletBundles(evm, deployment.contract),
+            target=deployment.target,
+            payer=Account((await evm.client.get_dev_accounts())[0].seed),
+            key=secrets.token_bytes(32),
+        )
+
+
+def change_call(
+    leg: RelayedLeg, *, to: bytes | None = None, data: bytes | None = None, gas: int | None = None
+) -> RelayedLeg:
+    call = leg.call
+    return leg._replace(call=replace(call, to=to or call.to, data=data or call.data, gas=gas or call.gas))
+
+
+async def test_owner_without_ether_commits_twice_on_all_kinds_at_once(scenario: Scenario) -> None:
+    for total in (1, 2):
+        signed = await scenario.sign([*KINDS, "attested"], method="add(uint)")
+        assert await scenario.bundles.get_status(signed.bundle) == "unused"
+        await scenario.relay(SignedWalletBundle.from_json(signed.to_json()))
+        assert await scenario.bundles.get_status(signed.bundle) == "executed"
+        assert await scenario.read_totals(list(KINDS)) == [total, total, 2 * total, total]
+
+
+@on_each_pair
+async def test_relayer_that_omits_swaps_changes_mixes_or_repeats_legs_has_no_effect(
+    scenario: Scenario, deployment: Deployment, rollups: Sequence[str]
+) -> None:
+    signed = await scenario.sign(rollups)
+    first, second = await scenario.list_legs(signed)
+    other_first, other_second = await scenario.list_legs(await scenario.sign(rollups, amount=10))
+    first_filler, second_filler = (change_call(leg, to=b"\x77" * 20) for leg in (first, second))
+    changed_leg = structs.replace(signed.bundle.legs[1], data=(100).to_bytes(32))
+    changed = structs.replace(signed.bundle, legs=(signed.bundle.legs[0], changed_leg))
+    _, changed_call = scenario.bundles.make_calls(SignedWalletBundle(changed, signed.signatures), key=RELAYER_KEY)
+    attacks = {
+        "only the first leg": [first],
+        "only the first leg, with its message undeclared": [first._replace(messages=[])],
+        "only the second leg": [second],
+        "another second leg": [first, second_filler],
+        "another first leg that declares the message": [first_filler, second],
+        "the reverse order": [second, first, second_filler],
+        "the chains swapped": [change_call(first, data=second.call.data), change_call(second, data=first.call.data)],
+        "another amount": [first, change_call(second, data=changed_call.data)],
+        "two bundles mixed": [first, other_second],
+        "two bundles mixed, with the other's message": [first._replace(messages=other_first.messages), other_second],
+        "a whole bundle and half of another": [first, other_first, second],
+        "the first leg twice": [first, first._replace(messages=[]), second],
+        "the second leg twice": [first, second, second],
+        "too little gas for the first leg": [change_call(first, gas=80_000), second],
+        "too little gas for the second leg": [first, change_call(second, gas=80_000)],
+        "another network": [change_call(leg, to=deployment.foreign_contract) for leg in (first, second)],
+    }
+    for name, legs in attacks.items():
+        assert (await scenario.force(*legs)).startswith(("NO:", "MALFORMED")), name
+        assert await scenario.read_totals(rollups) == [0, 0], name
+    for leg in (first, second):
+        with pytest.raises(RevertedError):
+            await scenario.evm.transact(leg.call)
+
+    assert await scenario.force(first, second) == "committed"
+    assert "REVERT" in await scenario.force(first, second)
+    assert await scenario.read_totals(rollups) == [1, 1]
+
+
+@on_each_pair
+async def test_relayer_cannot_starve_an_inner_call_whose_failure_the_target_ignores(
+    scenario: Scenario, rollups: Sequence[str]
+) -> None:
+    signed = await scenario.sign(rollups, method="addIfGasSuffices(uint256)")
+    first, second = await scenario.list_legs(signed)
+    reason = await scenario.force(change_call(first, gas=1_600_000), change_call(second, gas=700_000))
+    assert "REVERT@legs[1]" in reason
+    await scenario.relay(signed)
+    assert await scenario.read_totals(rollups) == [1, 1]
+
+
+async def test_legs_around_a_third_chain_exchange_a_message_that_it_cannot_forge(scenario: Scenario) -> None:
+    for last in ("geth", "embedded"):
+        first, *later = await scenario.list_legs(await scenario.sign(["embedded", "attested", last]))
+        assert [message.chain_id for message in first.messages] == [leg.call.rollup for leg in later]
+
+
+@on_each_pair
+async def test_aborted_bundle_moves_nothing_and_can_run_once_its_account_has_ether(
+    scenario: Scenario, rollups: Sequence[str]
+) -> None:
+    calls = [WalletCall(rollup, scenario.target, ADD, [1], value=value) for value, rollup in enumerate(rollups)]
+    signed = await scenario.bundles.sign(calls, key=scenario.key)
+    with pytest.raises(RevertedError, match="too little ether"):
+        await scenario.relay(signed)
+    forced = [replace(call, gas=GAS) for call in scenario.bundles.make_calls(signed, key=RELAYER_KEY)]
+    with pytest.raises(RevertedError) as caught:
+        await scenario.evm.send_bundle(forced, payer=None if "neighbour" in rollups else scenario.payer)
+    assert caught.value.outcome is not None
+    assert caught.value.outcome.height is not None
+    assert await scenario.read_totals(rollups) == [0, 0]
+
+    await scenario.fund(rollups[1], await scenario.bundles.get_account(rollups[1], signed.bundle.owner))
+    await scenario.relay(signed)
+    assert await scenario.read_totals(rollups) == [1, 1]
+
+
+@pytest.mark.parametrize("rollup", ["attested", "geth", "embedded"])
+async def test_cancellation_on_one_chain_stops_all_legs_unless_it_is_late_or_a_strangers(
+    scenario: Scenario, rollup: str
+) -> None:
+    rollups = ["attested", "geth", "embedded"]
+    await scenario.fund(rollup, get_address(scenario.key))
+    signed = await scenario.sign(rollups)
+    legs = await scenario.list_legs(signed)
+    for _ in range(2):
+        await scenario.bundles.cancel(rollup, signed.bundle, key=scenario.key)
+    assert await scenario.bundles.get_status(signed.bundle) == "cancelled"
+    assert (await scenario.force(*legs)).startswith(f"NO:{rollup}:REVERT")
+
+    signed = await scenario.sign(rollups)
+    cancel = encode_call("cancel(bytes32)", signed.bundle.nonce)
+    await scenario.evm.transact(Call(rollup, scenario.bundles.address, cancel, key=RELAYER_KEY))
+    await scenario.relay(signed)
+    with pytest.raises(RevertedError, match="already run"):
+        await scenario.bundles.cancel(rollup, signed.bundle, key=scenario.key)
+    assert await scenario.read_totals(rollups) == [1, 1, 1]
+
+
+@pytest.mark.parametrize("rollup", ["attested", "geth", "embedded"])
+async def test_only_the_owner_takes_ether_out_of_her_account_without_a_relayer(scenario: Scenario, rollup: str) -> None:
+    account = await scenario.bundles.get_account(rollup, get_address(scenario.key))
+    payee = secrets.token_bytes(20)
+    await scenario.fund(rollup, get_address(scenario.key))
+    for total in (5, 10):
+        await scenario.fund(rollup, account, wei=6)
+        await scenario.bundles.execute(WalletCall(rollup, payee, value=5), key=scenario.key)
+        assert await scenario.evm.get_balance(rollup, payee) == total
+    theft = encode_call("forward(address,uint256,bytes)", payee, 1, b"")
+    with pytest.raises(RevertedError, match=r"call WalletBundles\.execute"):
+        await scenario.evm.transact(Call(rollup, account, theft, key=RELAYER_KEY))
+
+
+@pytest.mark.parametrize("names_chain", [False, True])
+async def test_contract_wallet_commits_only_with_signatures_that_it_accepts(
+    scenario: Scenario, names_chain: bool
+) -> None:
+    rollups = ["attested", "geth"]
+    calls = [WalletCall(rollup, scenario.target, ADD, [1]) for rollup in rollups]
+    bundle = await scenario.bundles.prepare(calls, owner=scenario.target)
+    typed_data = scenario.bundles.make_typed_data(bundle)
+    digest = bytes(EthereumAccount.sign_typed_data(SIGNER_KEY, full_message=typed_data).message_hash)
+    digests = [keccak(digest + leg.chain_id.to_bytes(32)) if names_chain else digest for leg in bundle.legs]
+
+    def sign(key: bytes) -> SignedWalletBundle:
+        return SignedWalletBundle(bundle, tuple(sign_digest(key, signed_digest) for signed_digest in digests))
+
+    before = await scenario.read_totals(rollups, bundle.owner)
+    with pytest.raises(RevertedError, match="has not signed"):
+        await scenario.relay(sign(RELAYER_KEY))
+    await scenario.relay(sign(SIGNER_KEY))
+    assert await scenario.read_totals(rollups, bundle.owner) == [total + 1 for total in before]
+
+
+async def test_key_still_signs_for_an_account_that_has_delegated(scenario: Scenario) -> None:
+    authorization = Authorization(0, scenario.target, 0).sign(scenario.key)
+    await scenario.evm.transact(Call("embedded", b"\x77" * 20, key=RELAYER_KEY, authorizations=(authorization,)))
+    assert await scenario.evm.request("embedded", "eth_getCode", get_address(scenario.key), "latest") != "0x"
+    await scenario.relay(await scenario.sign(["embedded", "geth"]))
+
+
+async def test_expired_bundle_and_call_to_an_address_without_code_revert(scenario: Scenario) -> None:
+    call = WalletCall("geth", scenario.target, ADD, [1])
+    with pytest.raises(RevertedError, match="deadline has passed"):
+        await scenario.relay(await scenario.bundles.sign([call], key=scenario.key, deadline=1))
+    with pytest.raises(RevertedError, match="no code on this chain"):
+        await scenario.relay(await scenario.bundles.sign([call, replace(call, to=b"\x77" * 20)], key=scenario.key))
+
+
+async def test_client_refuses_a_wrong_contract_a_futile_cancellation_and_missing_signatures(
+    scenario: Scenario, deployment: Deployment
+) -> None:
+    signed = await scenario.sign(["attested", "geth"])
+    for address in (deployment.foreign_contract, deployment.target, b"\x77" * 20):
+        with pytest.raises(LocalError, match="is not this network's WalletBundles on attested"):
+            await WalletBundles(scenario.evm, address).relay(signed, key=RELAYER_KEY)
+    with pytest.raises(LocalError, match="no leg on embedded"):
+        await scenario.bundles.cancel("embedded", signed.bundle, key=scenario.key)
+    with pytest.raises(LocalError, match="bundle's owner"):
+        await scenario.bundles.cancel("geth", signed.bundle, key=RELAYER_KEY)
+    with pytest.raises(DecodeError, match="each of the 2 legs"):
+        SignedWalletBundle.from_json(signed.to_json() | {"signatures": []})
