@@ -64,7 +64,8 @@ const LEG_FIELDS = ["rollup", "account", "nonce", "to", "data", ...AMOUNT_FIELDS
 /** Throws a MalformedError if a leg has an unknown field, an amount that is not a bigint, or an account that cannot sign. */
 export function checkLeg(leg: Partial<EvmLeg>, path: string, otherFields: string[] = []): void {
   c.checkFields(leg, path, [...LEG_FIELDS, ...otherFields]);
-  c.check(leg.account?.signTransaction, `${path}.account`, "a local account, as viem's privateKeyToAccount returns it");
+  const expected = "a local account, as viem's privateKeyToAccount returns it; for a wallet, use WalletBundles";
+  c.check(leg.account?.address && leg.account.signTransaction, `${path}.account`, expected);
   for (const name of AMOUNT_FIELDS) {
     c.check(leg[name] === undefined || typeof leg[name] === "bigint", `${path}.${name}`, "a bigint");
   }

@@ -35,4 +35,6 @@ export type { BundleOutcome, LegOutcome } from "./reports.js";
 export { verifyProof, type ProofKind, type ProofRequest, type Proven } from "./requests.js";
 export { verifyState, type ProvenState, type StateQuery } from "./state.js";
 export { BlockVerifier, type FinalBlock } from "./stream.js";
+export { WalletBundles, walletBundlesAbi } from "./wallet.js";
+export type { SignedWalletBundle, Wallet, WalletBundle, WalletCall } from "./wallet.js";
 export { buildWrapper, type Message, type WrappedLeg, type WrapperRequest } from "./wrapper.js";

@@ -117,8 +117,13 @@ async function chooseFees(node: Connection, leg: TransactionRequest, route: Rout
   return { maxFeePerGas: FEE_HEADROOM * price + tip, maxPriorityFeePerGas: tip };
 }
 
-/** Returns the default deadline, counted from the latest of the local clock, block time and an embedded chain's clock. */
+/** Returns the default deadline of a bundle. */
 export async function chooseDeadline(node: Connection, requests: TransactionRequest[]): Promise<bigint> {
+  return (await getTimestamp(node, requests)) + VALID_SECONDS;
+}
+
+/** Returns the latest of the local clock, block time and an embedded chain's clock, in seconds. */
+export async function getTimestamp(node: Connection, requests: readonly { rollup: string }[]): Promise<bigint> {
   const timesMs = [Date.now(), (await node.request<{ time_ms: number }>("seq_getBlock")).time_ms];
   const leg = requests.find(({ rollup }) => getEvmRollup(node.genesis, rollup, "bundle.legs", true).kind === "embedded");
   if (leg) {
@@ -126,5 +131,5 @@ export async function chooseDeadline(node: Connection, requests: TransactionRequ
     const block = await node.requestChain<{ timestamp: Hex }>(leg.rollup, "eth_getBlockByNumber", "latest", false);
     timesMs.push(1000 * Number(block.timestamp));
   }
-  return BigInt(Math.max(...timesMs)) / 1000n + VALID_SECONDS;
+  return BigInt(Math.max(...timesMs)) / 1000n;
 }

@@ -1,0 +1,237 @@
+/** Signs and relays wallet bundles, which need only one EIP-712 signature (docs/guides/wallets.md). */
+import { decodeFunctionResult, encodeAbiParameters, encodeFunctionData, getAbiItem, isAddress, parseAbi } from "viem";
+import { toFunctionSignature, toHex, type Abi, type Address, type Hex } from "viem";
+import type { Client } from "./client.js";
+import { check, checkFields } from "./codec.js";
+import { RpcError } from "./errors.js";
+import { getEvmRollup, type EvmLeg } from "./evm.js";
+import type { Rollup } from "./genesis.js";
+import { getTimestamp, type SendOptions } from "./preparation.js";
+import type { BundleOutcome } from "./reports.js";
+
+/** This includes the time for which a person reads the bundle in her wallet. */
+const VALID_SECONDS = 300n;
+const MAX_LEGS = 16;
+const EXECUTION_REVERTED = 3;
+const STATUSES = ["unused", "executed", "cancelled"] as const;
+
+/** The contract's ABI. The owner calls `cancel` and `execute` with ordinary transactions. */
+export const walletBundlesAbi = parseAbi([
+  "struct Leg { uint256 chainId; address to; uint256 value; string method; bytes data; }",
+  "struct Bundle { address owner; bytes32 nonce; uint256 deadline; Leg[] legs; }",
+  "function networkId() view returns (bytes32)",
+  "function getAccount(address owner) view returns (address)",
+  "function getStatus(address owner, bytes32 nonce) view returns (uint8)",
+  "function runLeg(Bundle bundle, uint256 index, bytes signature)",
+  "function cancel(bytes32 nonce)",
+  "function execute(address to, uint256 value, bytes data)",
+  "event Executed(address indexed owner, bytes32 indexed nonce)",
+  "event Cancelled(address indexed owner, bytes32 indexed nonce)",
+]);
+
+const TYPES = {
+  Bundle: [
+    { name: "owner", type: "address" },
+    { name: "nonce", type: "bytes32" },
+    { name: "deadline", type: "uint256" },
+    { name: "legs", type: "Leg[]" },
+  ],
+  Leg: [
+    { name: "chainId", type: "uint256" },
+    { name: "to", type: "address" },
+    { name: "value", type: "uint256" },
+    { name: "method", type: "string" },
+    { name: "data", type: "bytes" },
+  ],
+} as const;
+
+/** A call that the owner's bundle account is to make. The wallet can show its method only if it has an `abi`. */
+export type WalletCall = { rollup: string; to: Address; value?: bigint } & (
+  | { abi: Abi | readonly unknown[]; functionName: string; args?: readonly unknown[] }
+  | { data?: Hex }
+);
+
+/** What the owner signs. Numbers are hex quantities, so it is plain JSON. */
+export interface WalletBundle {
+  owner: Address;
+  nonce: Hex;
+  /** The last block timestamp, in seconds, at which the bundle can run. */
+  deadline: Hex;
+  legs: { chainId: Hex; to: Address; value: Hex; method: string; data: Hex }[];
+}
+
+/** What the owner gives to a relayer. */
+export interface SignedWalletBundle {
+  bundle: WalletBundle;
+  /** One for each leg. They differ only for a contract wallet whose signatures name a chain. */
+  signatures: Hex[];
+}
+
+/** The part of a viem wallet client that signing needs, so that any version of viem or wagmi fits. */
+export interface Wallet {
+  account?: { address: Address };
+  signTypedData(typedData: any): Promise<Hex>;
+}
+
+/**
+ * A client of the contract that runs wallet bundles, which has the same address on each of its rollups.
+ *
+ * The methods throw a MalformedError for an invalid field, and if a rollup lacks this network's contract at that address.
+ */
+export class WalletBundles {
+  constructor(
+    readonly client: Client,
+    readonly address: Address,
+  ) {
+    check(isAddress(address), "address", "the address of the contract WalletBundles");
+  }
+
+  /** Returns the address of the owner's bundle account, which she can fund or approve before its first use. */
+  async getAccount(rollup: string, owner: Address): Promise<Address> {
+    await this.#checkDeployment([getEvmRollup(this.client.genesis, rollup, "rollup", true)]);
+    const method = { abi: walletBundlesAbi, functionName: "getAccount" } as const;
+    const data = await this.#call(rollup, encodeFunctionData({ ...method, args: [owner] }));
+    return decodeFunctionResult({ ...method, data });
+  }
+
+  /** Returns an unsigned bundle with a random nonce. The default deadline is five minutes from now. */
+  async prepare(owner: Address, calls: readonly WalletCall[], options: { deadline?: bigint } = {}): Promise<WalletBundle> {
+    checkFields(options, "options", ["deadline"]);
+    checkLength(calls, "calls");
+    const legs = calls.map((call, index) => this.#makeLeg(call, `calls[${index}]`));
+    const deadline = options.deadline ?? (await getTimestamp(this.client, calls)) + VALID_SECONDS;
+    check(typeof deadline === "bigint", "options.deadline", "a timestamp in seconds, as a bigint");
+    const nonce = toHex(crypto.getRandomValues(new Uint8Array(32)));
+    const bundle = { owner, nonce, deadline: toHex(deadline), legs };
+    await this.#checkBundle(bundle);
+    return bundle;
+  }
+
+  /** Returns the argument of viem's `signTypedData`. Its domain has no chain id, so the wallet can be on any chain. */
+  makeTypedData(bundle: WalletBundle) {
+    const salt = this.client.genesis.networkId;
+    const domain = { name: "WalletBundles", version: "1", verifyingContract: this.address, salt };
+    return { domain, types: TYPES, primaryType: "Bundle" as const, message: toStruct(bundle) };
+  }
+
+  /** Prepares a bundle, and asks the wallet for one signature. */
+  async sign(wallet: Wallet, calls: readonly WalletCall[], options: { deadline?: bigint } = {}): Promise<SignedWalletBundle> {
+    check(wallet?.account, "wallet", "a viem wallet client with an `account`, as wagmi's getWalletClient returns it");
+    const bundle = await this.prepare(wallet.account.address, calls, options);
+    const signature = await wallet.signTypedData(this.makeTypedData(bundle));
+    return { bundle, signatures: bundle.legs.map(() => signature) };
+  }
+
+  /**
+   * Simulates and sends a bundle, which may come from anybody. Relaying it again is safe, because it runs at most once.
+   *
+   * The local `account` pays for the gas on each chain, and `payer` for the wrapper if the bundle needs one. The result
+   * and the errors are those of `Client.sendBundle`.
+   */
+  async relay(
+    signed: SignedWalletBundle,
+    account: EvmLeg["account"],
+    options: Pick<SendOptions, "payer" | "timeoutMs"> = {},
+  ): Promise<BundleOutcome> {
+    checkFields(signed, "signed", ["bundle", "signatures"]);
+    checkFields(options, "options", ["payer", "timeoutMs"]);
+    const { bundle, signatures } = signed;
+    const rollups = await this.#checkBundle(bundle);
+    check(Array.isArray(signatures) && signatures.length === rollups.length, "signatures", "a list with one for each leg");
+    const transactions = rollups.map(({ name }, index) => {
+      checkBytes(signatures[index], `signatures[${index}]`);
+      const args = [toStruct(bundle), BigInt(index), signatures[index]!] as const;
+      const data = encodeFunctionData({ abi: walletBundlesAbi, functionName: "runLeg", args });
+      return { rollup: name, account, to: this.address, data };
+    });
+    const needsWrapper = rollups.some(({ kind }) => kind !== "embedded");
+    return this.client.sendBundle(transactions, { ...options, payer: needsWrapper ? options.payer : undefined });
+  }
+
+  /** Returns what the chains report about a bundle's nonce. An unused bundle can still run until its deadline. */
+  async getStatus(bundle: WalletBundle): Promise<(typeof STATUSES)[number]> {
+    const rollups = await this.#checkBundle(bundle);
+    const data = encodeFunctionData({ abi: walletBundlesAbi, functionName: "getStatus", args: [bundle.owner, bundle.nonce] });
+    for (const { name } of new Set(rollups)) {
+      const status = STATUSES[Number(await this.#call(name, data))];
+      check(status, "address", "that of a contract whose getStatus returns a known status");
+      if (status !== "unused") return status;
+    }
+    return "unused";
+  }
+
+  #makeLeg(call: WalletCall, path: string): WalletBundle["legs"][number] {
+    checkFields(call, path, ["rollup", "to", "value", "abi", "functionName", "args", "data"]);
+    const { rollup, to, value = 0n, ...input } = call;
+    check(typeof value === "bigint", `${path}.value`, "a bigint");
+    const { evmChainId } = getEvmRollup(this.client.genesis, rollup, `${path}.rollup`, true);
+    const target = { chainId: toHex(evmChainId), to, value: toHex(value) };
+    if (!("abi" in input)) {
+      check(!("functionName" in input || "args" in input), `${path}.abi`, "given together with functionName and args");
+      return { ...target, method: "", data: input.data ?? "0x" };
+    }
+    check(!("data" in input), `${path}.data`, "omitted, because the call has an abi");
+    const { abi, functionName, args = [] } = input;
+    const item = getAbiItem({ abi: abi as Abi, name: functionName, args });
+    check(item?.type === "function", `${path}.functionName`, "the name of a function in the abi");
+    return { ...target, method: toFunctionSignature(item), data: encodeAbiParameters(item.inputs, args) };
+  }
+
+  /** Checks the fields of a bundle and the contract on its chains, and returns the rollup of each leg. */
+  async #checkBundle(bundle: WalletBundle): Promise<Rollup[]> {
+    checkFields(bundle, "bundle", ["owner", "nonce", "deadline", "legs"]);
+    check(isAddress(bundle.owner), "bundle.owner", "an address");
+    check(/^0x[\da-f]{64}$/i.test(bundle.nonce), "bundle.nonce", "32 bytes in hex");
+    checkQuantity(bundle.deadline, "bundle.deadline");
+    checkLength(bundle.legs, "bundle.legs");
+    const rollups = bundle.legs.map((leg, index) => {
+      const path = `bundle.legs[${index}]`;
+      checkFields(leg, path, ["chainId", "to", "value", "method", "data"]);
+      checkQuantity(leg.chainId, `${path}.chainId`);
+      check(isAddress(leg.to), `${path}.to`, "an address");
+      checkQuantity(leg.value, `${path}.value`);
+      check(typeof leg.method === "string", `${path}.method`, "a string");
+      checkBytes(leg.data, `${path}.data`);
+      const rollup = this.client.genesis.rollups.find(({ evmChainId }) => evmChainId === BigInt(leg.chainId));
+      check(rollup?.evmChainId, `${path}.chainId`, "the chain id of an Ethereum rollup of this network");
+      return rollup;
+    });
+    await this.#checkDeployment(rollups);
+    return rollups;
+  }
+
+  /** Refuses an address without code, whose calls would succeed, and the contract of another network. */
+  async #checkDeployment(rollups: Rollup[]): Promise<void> {
+    const data = encodeFunctionData({ abi: walletBundlesAbi, functionName: "networkId" });
+    for (const { name } of new Set(rollups)) {
+      const networkId = await this.#call(name, data).catch((error) => {
+        if (error instanceof RpcError && error.code === EXECUTION_REVERTED) return null;
+        throw error;
+      });
+      const expected = `that of this network's WalletBundles on ${name}; check it, or deploy the contract there`;
+      check(networkId === this.client.genesis.networkId, "address", expected);
+    }
+  }
+
+  #call(rollup: string, data: Hex): Promise<Hex> {
+    return this.client.requestChain(rollup, "eth_call", { to: this.address, data }, "latest");
+  }
+}
+
+/** Converts the quantities of a bundle to bigints, which wallets show as decimal numbers. */
+function toStruct(bundle: WalletBundle) {
+  const legs = bundle.legs.map((leg) => ({ ...leg, chainId: BigInt(leg.chainId), value: BigInt(leg.value) }));
+  return { ...bundle, deadline: BigInt(bundle.deadline), legs };
+}
+
+function checkLength(list: unknown, path: string): void {
+  check(Array.isArray(list) && list.length >= 1 && list.length <= MAX_LEGS, path, `a list of 1..${MAX_LEGS} elements`);
+}
+
+function checkQuantity(value: unknown, path: string): void {
+  check(typeof value === "string" && /^0x[\da-f]{1,64}$/i.test(value), path, 'a hex quantity such as "0x1a"');
+}
+
+function checkBytes(value: unknown, path: string): void {
+  check(typeof value === "string" && /^0x([\da-f]{2})*$/i.test(value), path, "0x followed by pairs of hex digits");
+}
