@@ -71,6 +71,7 @@ nav:
           - guides/cross-chain-calls.md
           - guides/bundles.md
           - guides/evm.md
+          - guides/wallets.md
           - guides/migration.md
           - guides/encrypted-bundles.md
           - examples/README.md

@@ -26,6 +26,20 @@ from sequencer.cli.output import print_diagnostic, print_result
 if TYPE_CHECKING:
     from sequencer.testing.load.tracker import LoadReport
 
+_EXAMPLES_WITH_OWN_DEVNET = (
+    "fork",
+    "wallet",
+    "mixed",
+    "solana",
+    "staking",
+    "bridge",
+    "erc20",
+    "frontrun",
+    "private",
+    "fraud",
+    "validity",
+)
+
 
 def example(
     name: Annotated[
@@ -42,6 +56,7 @@ def example(
             "route",
             "rebalance",
             "fork",
+            "wallet",
             "mixed",
             "solana",
             "staking",
@@ -59,7 +74,7 @@ def example(
         int | None, Option(metavar="N", min=1, max=10_000, help="Encrypted swaps that frontrun sends (default 10).")
     ] = None,
     geth: Annotated[
-        bool, Option("--geth", help="Let geth run the external rollup of mixed, or add it to solana.")
+        bool, Option("--geth", help="Let geth run an external rollup of mixed or wallet, or add it to solana.")
     ] = False,
     wasmd: Annotated[
         Path | None, Option(metavar="PATH", help="Add a Cosmos chain to solana, which this wasmd binary runs.")
@@ -81,6 +96,7 @@ def example(
     route          A trade through the best pools, then one with a solver
     rebalance      An agent restores a portfolio's target shares across a restart
     fork           An arbitrage between the forks of two chains (starts its own devnets)
+    wallet         A web page swaps across two rollups with a browser wallet (starts its own devnet)
     mixed          One bundle on four kinds of rollup, and each way to abort it (starts its own devnet)
     solana         A Solana token is swapped for assets on other chains (starts its own devnet)
     staking        A validator joins, and a double voter is slashed (starts its own devnet)
@@ -98,9 +114,9 @@ def example(
         reject_options("applies only to the example frontrun", swaps=swaps)
     if name != "solana":
         reject_options("applies only to the example solana", wasmd=wasmd)
-    if name not in ("mixed", "solana"):
-        reject_options("applies only to the examples mixed and solana", geth=geth or None)
-    if name in ("fork", "mixed", "solana", "staking", "bridge", "erc20", "frontrun", "private", "fraud", "validity"):
+    if name not in ("mixed", "solana", "wallet"):
+        reject_options("applies only to the examples mixed, solana and wallet", geth=geth or None)
+    if name in _EXAMPLES_WITH_OWN_DEVNET:
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
         given = {"uses_geth": geth, "wasmd": wasmd, "swaps": swaps}
         options = {option: value for option, value in given.items() if value}

@@ -17,6 +17,9 @@ export async function sendBundle(legs, { validSeconds = 120, ...otherOptions } =
   const otherFields = legs.map(({ client, account, to, data, value, gas, ...others }) => others);
   const [unsupported] = [otherOptions, ...otherFields].flatMap(Object.keys);
   if (unsupported) throw new Error(`${unsupported} is not supported; remove it, or use the TypeScript client`);
+  if (!legs.every(({ account }) => account?.signTransaction)) {
+    throw new Error("account must be a local account; for a wallet, use WalletBundles of the TypeScript client");
+  }
   const request = (method, ...params) => legs[0].client.request({ method, params });
   const nextNonces = new Map();
   const txs = [];

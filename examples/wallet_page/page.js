@@ -1,0 +1,157 @@
+// Swaps GOLD on one external rollup for SILVER on another, with one signature from a browser wallet.
+import { Client, WalletBundles } from "sequencer-client";
+import { createPublicClient, createWalletClient, custom, formatEther, maxUint256, parseAbi, parseEther } from "viem";
+
+const abi = parseAbi([
+  "function balanceOf(address owner) view returns (uint256)",
+  "function allowance(address owner, address spender) view returns (uint256)",
+  "function approve(address spender, uint256 value) returns (bool)",
+  "function transferFrom(address from, address to, uint256 value) returns (bool)",
+  "function bridge(uint256 chainId, address to, uint256 value)",
+  "function claim(uint256 chainId, address to) returns (uint256)",
+  "function swap(address tokenIn, uint256 amountIn, uint256 minAmountOut, address to) returns (uint256)",
+]);
+
+const { node, contract, gold, silver, pool } = await askRelayer("describe", {});
+const client = await Client.connect(node);
+const bundles = new WalletBundles(client, contract);
+const east = connectChain("east");
+const west = connectChain("west");
+const shownBalances = new Map();
+let wallet;
+
+async function swap(amount, minimum) {
+  const owner = wallet.account.address;
+  const account = await bundles.getAccount("east", owner);
+  await approve(account, amount);
+
+  show("Sign the swap in your wallet.");
+  const signed = await bundles.sign(wallet, [
+    { rollup: "east", to: gold, abi, functionName: "transferFrom", args: [owner, account, amount] },
+    { rollup: "east", to: gold, abi, functionName: "bridge", args: [west.chain.id, account, amount] },
+    { rollup: "west", to: gold, abi, functionName: "claim", args: [east.chain.id, account] },
+    { rollup: "west", to: gold, abi, functionName: "approve", args: [pool, amount] },
+    { rollup: "west", to: pool, abi, functionName: "swap", args: [gold, amount, minimum, owner] },
+  ]);
+
+  show("The relayer is sending the swap.");
+  const answer = await send("relay", signed).catch((error) => error);
+  try {
+    await showOutcome(signed.bundle, answer);
+  } catch (error) {
+    throw new Error(`The outcome is unknown, so check your balances before you swap again.\n${error.message}`);
+  }
+}
+
+/** Asks the chains for the outcome, because the relayer's answer can be lost or false. */
+async function showOutcome(bundle, answer) {
+  const status = await bundles.getStatus(bundle);
+  await showBalances();
+  if (status === "executed") {
+    show("The swap has committed on both chains.", "success");
+    return;
+  }
+  const deadline = new Date(1000 * Number(bundle.deadline)).toLocaleTimeString();
+  const lines = [
+    "The swap has not run, and nothing has moved.",
+    `Reason: ${answer.message ?? "the relayer gave none"}`,
+    `Until ${deadline}, it can still run on the terms that you signed.`,
+  ];
+  show(lines.join("\n"), "failure");
+}
+
+/** Lets the user's bundle account move her GOLD, unless she has done so before. Only she controls that account. */
+async function approve(account, amount) {
+  const owner = wallet.account.address;
+  const allowance = await east.readContract({ address: gold, abi, functionName: "allowance", args: [owner, account] });
+  if (allowance >= amount) return;
+  show("Before your first swap, add the chain east and approve GOLD in your wallet.");
+  const { chain } = east;
+  await wallet.addChain({ chain });
+  await wallet.switchChain(chain);
+  const hash = await wallet.writeContract({ chain, address: gold, abi, functionName: "approve", args: [account, maxUint256] });
+  await east.waitForTransactionReceipt({ hash });
+}
+
+async function connect() {
+  if (!window.ethereum) throw new Error("This page needs a browser wallet, such as MetaMask.");
+  const [account] = await window.ethereum.request({ method: "eth_requestAccounts" });
+  window.ethereum.on("accountsChanged", () => location.reload());
+  wallet = createWalletClient({ account, transport: custom(window.ethereum) });
+  await showBalances();
+  document.querySelector("#connect").hidden = true;
+  document.querySelector("#connected").hidden = false;
+  show(`You are connected as ${account}.`);
+}
+
+async function fund() {
+  show("The faucet is sending GOLD and a little ether.");
+  await send("fund", { address: wallet.account.address });
+  await showBalances();
+  show("The test tokens have arrived. One GOLD buys about two SILVER.", "success");
+}
+
+/** Returns a viem client of a rollup, whose reads include every outcome that this page knows. */
+function connectChain(name) {
+  const chain = {
+    id: Number(client.genesis.rollups.find((rollup) => rollup.name === name).evmChainId),
+    name,
+    nativeCurrency: { name: "Ether", symbol: "ETH", decimals: 18 },
+    rpcUrls: { default: { http: [`${node}/evm/${name}`] } },
+  };
+  const request = ({ method, params = [] }) => client.requestChain(name, method, ...params);
+  return createPublicClient({ chain, transport: custom({ request }), pollingInterval: 500 });
+}
+
+async function askRelayer(method, params) {
+  const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
+  const response = await fetch("/relayer", { method: "POST", headers: { "content-type": "application/json" }, body });
+  const { result, error } = await response.json();
+  if (error) throw new Error(error.message);
+  return result;
+}
+
+/** Has the relayer send a bundle, and makes later reads include it. */
+async function send(method, params) {
+  const commit = await askRelayer(method, params);
+  client.minHeights.include(BigInt(commit.height));
+  return commit;
+}
+
+async function showBalances() {
+  await Promise.all([showBalance("#gold", east, gold), showBalance("#silver", west, silver)]);
+}
+
+async function showBalance(row, chain, token) {
+  const balance = await chain.readContract({ address: token, abi, functionName: "balanceOf", args: [wallet.account.address] });
+  const change = balance - (shownBalances.get(row) ?? balance);
+  shownBalances.set(row, balance);
+  const [balanceCell, changeCell] = document.querySelectorAll(`${row} td`);
+  balanceCell.textContent = formatAmount(balance, "auto");
+  changeCell.textContent = formatAmount(change, "exceptZero");
+}
+
+function formatAmount(amount, signDisplay) {
+  return Number(formatEther(amount)).toLocaleString("en", { maximumFractionDigits: 4, signDisplay });
+}
+
+function show(text, className = "") {
+  Object.assign(document.querySelector("output"), { textContent: text, className });
+}
+
+/** Runs one action at a time, and shows its error. */
+async function run(action) {
+  const controls = document.querySelector("#controls");
+  controls.disabled = true;
+  await action().catch((error) => show(error.shortMessage ?? error.message, "failure"));
+  controls.disabled = false;
+}
+
+document.querySelector("#connect").addEventListener("click", () => run(connect));
+document.querySelector("#fund").addEventListener("click", () => run(fund));
+document.querySelector("form").addEventListener("submit", (event) => {
+  event.preventDefault();
+  const { amount, minimum } = event.target.elements;
+  run(() => swap(parseEther(amount.value), parseEther(minimum.value)));
+});
+document.querySelector("#controls").disabled = false;
