@@ -345,6 +345,7 @@ class _RecordlessPeerStore(PeerStore):
 def _silence_libp2p() -> None:
     """Suppress libp2p's logging, which prints several errors for each failed stream. Failures are counted instead."""
     logging.getLogger("libp2p").setLevel(logging.CRITICAL)
+    logging.getLogger("libp2p.network.auto_connector").setLevel(logging.NOTSET)  # It sets its own level on import.
     logging.getLogger().addFilter(_is_not_from_libp2p)  # Some of its modules use the root logger.
 
 

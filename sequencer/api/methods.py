@@ -39,6 +39,7 @@ from sequencer.api.results.submissions import (
     SimulationResponse,
     SubmissionsResponse,
     TransactionStatus,
+    YesVerdict,
 )
 from sequencer.api.results.traces import BundleReceiptResponse
 from sequencer.api.results.validators import (
@@ -54,6 +55,7 @@ from sequencer.api.transactions import NonceKey, RawTransaction, TransactionObje
 from sequencer.api.waiting import WaitMs
 from sequencer.protocol.chain.snapshot import MAX_STATE_NODES
 from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.parameters import MAX_LEGS
 
 MAX_ITEMS_PER_CALL = 1_000
 MAX_EVIDENCE_PER_QUERY = 100
@@ -127,6 +129,8 @@ class SimulateParams(StrictStruct, frozen=True):
     """Dry-runs a transaction, which may be unsigned."""
 
     transaction: Transaction
+    yes_verdicts: Annotated[tuple[YesVerdict, ...], Meta(max_length=MAX_LEGS)] = ()
+    """The verdicts of external rollups from an earlier result, which the node assumes without checking them."""
 
 
 class IdParams(StrictStruct, frozen=True):

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from sequencer.api.encoding import Hex32
 from sequencer.protocol.chain.kinds import Security
+from sequencer.protocol.display import readable
 
 MAX_LISTED_WINDOWS = 16
 
@@ -37,6 +38,7 @@ class WindowClockInfo(Struct, frozen=True):
     """The highest price at which it runs."""
 
 
+@readable()
 class SecurityInfo(Struct, frozen=True):
     """A secured rollup after the node's latest executed block."""
 

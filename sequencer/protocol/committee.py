@@ -14,6 +14,7 @@ from msgspec import Meta
 
 from sequencer.protocol.codec import U32_MAX, WireStruct, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 from sequencer.protocol.primitives import Address, Digest, Epoch, PublicKey, ValidatorId, ValidatorIndex, View
@@ -28,6 +29,7 @@ OptionalL1Address: TypeAlias = Annotated[bytes, Meta(max_length=20)]
 EncryptionKey: TypeAlias = Annotated[bytes, Meta(max_length=33)]
 
 
+@readable()
 class Validator(WireStruct, frozen=True):
     """A member of a committee, with everything that other nodes need to reach it and to verify its signatures (K2)."""
 
@@ -54,6 +56,7 @@ class Validator(WireStruct, frozen=True):
 Validators: TypeAlias = Annotated[tuple[Validator, ...], Meta(min_length=1, max_length=MAX_COMMITTEE_SIZE)]
 
 
+@readable()
 @dataclass(frozen=True)
 class Committee:
     """The validators of one epoch, in index order."""

@@ -114,6 +114,7 @@ from sequencer.sdk.faucet import FaucetError, request_funds
 from sequencer.sdk.finality import FinalBlock, FinalTransaction
 from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import Sender, open_sender
+from sequencer.sdk.trace import Trace
 from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
 from sequencer.vm.builtin.conditions import make_account_nonce_key
 from sequencer.vm.discovery import find_standard_operations
@@ -180,6 +181,7 @@ __all__ = [
     "StepStatus",
     "SyncClient",
     "TimeWindow",
+    "Trace",
     "Transfer",
     "TrustExpiredError",
     "TrustedEpoch",

@@ -36,7 +36,6 @@ from sequencer.api.results.submissions import (
     SubmissionResponse,
     TransactionStatus,
 )
-from sequencer.api.results.traces import BundleReceiptResponse
 from sequencer.api.results.validators import SlashingInfo, StakesResponse
 from sequencer.api.security import SecurityInfo
 from sequencer.api.transactions import RawTransaction, make_transaction_object
@@ -79,6 +78,7 @@ from sequencer.protocol.light import (
 from sequencer.protocol.light.client import DEFAULT_MAX_AGE_SECONDS
 from sequencer.protocol.light.committees import VerifiedCommittees
 from sequencer.protocol.light.receipts import get_transaction_hashes
+from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
 from sequencer.protocol.results.claims import ClaimProof
 from sequencer.protocol.security.records import StepStatus
@@ -109,6 +109,7 @@ from sequencer.sdk.proof_requests import check_matches_request
 from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
 from sequencer.sdk.routing import SILENCE_SECONDS, Router
 from sequencer.sdk.submission import Submission, follow_plaintext, make_timeout
+from sequencer.sdk.trace import Trace
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller, use_connections_for
 from sequencer.sdk.upgrades import UpgradeFollower, fetch_starting_genesis
 from sequencer.sdk.waiting import Turns, WaitPacer, wait_for_receipt
@@ -129,6 +130,12 @@ _Result = TypeVar("_Result")
 def _check_signed(transaction: object) -> None:
     if isinstance(transaction, Bundle | BundleBuilder):
         raise LocalError("signed: the bundle has no signatures; use `sign_bundle`, or pass its builder to `transact`")
+
+
+def _check_built(bundle: object) -> None:
+    if not isinstance(bundle, Bundle):
+        expected = "the result of `BundleBuilder.build` or `sign_bundle`"
+        raise LocalError(f"bundle: expected {expected}, got {type(bundle).__name__}")
 
 
 def _make_stale_error(min_height: Height) -> VerificationError:
@@ -398,25 +405,35 @@ class Client(RpcCaller):
         response = await self.call(methods.QUERY_CLIENT.name, request, rollup=rollup)
         return from_json(response, methods.QUERY_CLIENT.result).result
 
-    async def simulate(self, bundle: Bundle) -> SimulationResponse:
-        """Dry-run an unsigned bundle on the latest state without submitting it. See `simulate_transaction`."""
+    async def simulate(self, bundle: Bundle | SignedBundle) -> SimulationResponse:
+        """Predict a bundle's outcome on the latest state without submitting it, unverified.
+
+        The client asks an executor of each external rollup, and passes the outputs of legs from one to the next. Unless
+        another leg fails, the prediction is `unknown` if it reaches no executor of such a rollup, or if a leg is on an
+        Ethereum or client rollup. `unevaluated_rollups` then has their names. Signatures are checked if there are any.
+        """
+        if isinstance(bundle, SignedBundle):
+            return await self.simulate_transaction(to_json(RawTransaction(bundle.item_bytes)))
+        _check_built(bundle)
         return await self.simulate_transaction(to_json(make_transaction_object(bundle, self.genesis)))
 
     async def simulate_transaction(self, transaction: Mapping[str, Any]) -> SimulationResponse:
-        """Dry-run a signed or unsigned transaction in the RPC's JSON format.
-
-        If the outcome depends on an external rollup, the result comes from an executor, if the client has one.
-        """
-        parameters = {"transaction": transaction}
-        simulation = from_json(await self.call(methods.SIMULATE_BUNDLE.name, parameters), SimulationResponse)
-        for rollup in simulation.unevaluated_rollups:
-            if simulation.predicted_status == "abort":
+        """Like `simulate`, for a signed or unsigned transaction in the RPC's JSON format."""
+        simulation = await self.request(methods.SIMULATE_BUNDLE, methods.SimulateParams(transaction))
+        # An executor that is behind must not answer from an older state than the first node.
+        path = add_min_height("", max(simulation.height, self.min_heights.get()))
+        asked: set[str] = set()
+        for _ in range(MAX_LEGS):
+            rollup = next((name for name in simulation.ready_rollups if name not in asked), None)
+            if rollup is None:
                 break
-            simulation = await self._ask_executor(rollup, methods.SIMULATE_BUNDLE, parameters) or simulation
+            asked.add(rollup)
+            parameters = methods.SimulateParams(transaction, simulation.yes_verdicts)
+            simulation = await self._ask_executor(rollup, methods.SIMULATE_BUNDLE, parameters, path) or simulation
         return simulation
 
-    async def get_trace(self, bundle_id: Digest) -> BundleReceiptResponse:
-        """Return how a bundle was ordered and decided, unverified.
+    async def get_trace(self, bundle_id: Digest) -> Trace:
+        """Return how a bundle was ordered and decided, unverified. Print the result to read it.
 
         Only the executors of an external rollup know why a leg has failed there, so the client adds their report.
         """
@@ -432,15 +449,15 @@ class Client(RpcCaller):
                 legs = tuple(reported if leg.rollup == rollup and reported.verdict else leg for leg, reported in pairs)
                 failures = [failure for failure in report.failures if failure.rollup == rollup]
                 trace = structs.replace(trace, legs=legs, failures=(*trace.failures, *failures))
-        return trace
+        return Trace(**structs.asdict(trace))
 
     async def _ask_executor(
-        self, rollup: str, method: methods.Method[Any, _Result], parameters: Params
+        self, rollup: str, method: methods.Method[Any, _Result], parameters: Params, path: str = ""
     ) -> _Result | None:
         """Return an executor's answer to a call that another node has answered in part, or None if there is none."""
         if await self.router.has_executor(rollup):
             with suppress(UnreachableError, ResponseError, DecodeError):
-                return from_json(await self.call(method.name, parameters, rollup=rollup), method.result)
+                return from_json(await self.call(method.name, parameters, path, rollup=rollup), method.result)
         return None
 
     async def send(self, signed: SignedBundle) -> TransactionStatus:
@@ -465,6 +482,8 @@ class Client(RpcCaller):
             ResponseError, UnreachableError: No node has answered, or one has rejected a transaction that an earlier
                 node may have taken. Any of them can still run if `may_have_been_processed` holds for the error.
         """
+        for signed in transactions:
+            _check_signed(signed)
         items = [RawTransaction(signed.item_bytes) for signed in transactions]
         results = (await self.request(methods.SEND_TRANSACTIONS, methods.SendManyParams(items))).results
         if len(results) != len(items):
@@ -832,6 +851,7 @@ class Client(RpcCaller):
 
     async def encrypt(self, signed: SignedBundle, payer: Account) -> EncryptedItem:
         """Encrypt a signed bundle without sending it. Raises like `get_committees` and `encrypt_item`."""
+        _check_signed(signed)
         return encrypt_item(
             item=signed.item_bytes,
             header=signed.bundle,
@@ -884,6 +904,7 @@ class Client(RpcCaller):
         self, item: SignedBundle | EncryptedItem, seconds: float = DEFAULT_WAIT_SECONDS
     ) -> VerifiedReceipt:
         """Wait for a transaction that a node has taken, and resend it if it is lost, as `send_and_wait` does."""
+        _check_signed(item)
         submission = Submission(self, item, seconds)
         submission.is_exposed = True
         return await submission.finish()

@@ -14,6 +14,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Validators
 from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, Bundle, BundleHeader
@@ -33,6 +34,7 @@ MIN_DECLARED_GAS = 1 << 17
 """Transfers of ether and of tokens, and most single swaps, all declare this much."""
 
 
+@readable("fee")
 @dataclass(frozen=True, slots=True)
 class EncryptedItem:
     """An encrypted bundle together with its plaintext. Only `signed` may be sent to a node."""

@@ -17,6 +17,7 @@ from sequencer.api.stream import BlockMessage
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate, describe_foreign_commitment
 from sequencer.protocol.codec import U64, decode, encode
 from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
 from sequencer.protocol.items.attestation import AttestationKind
 from sequencer.protocol.items.item import ItemKind
@@ -37,6 +38,7 @@ _ENVELOPE_DECODER = msgspec.msgpack.Decoder(tuple[int, bytes])
 """The batch root authenticates the envelopes, so they need none of the codec's slower checks."""
 
 
+@readable("status", "reason")
 class FinalTransaction(msgspec.Struct, frozen=True, gc=False):
     """An item that a final block ordered or decided."""
 
@@ -59,6 +61,7 @@ class NamespaceEntry(NamedTuple):
     root: Digest
 
 
+@readable("height", "transactions", "publications")
 @dataclass(frozen=True, slots=True)
 class FinalBlock:
     """A block whose commitment is covered by a verified certificate."""

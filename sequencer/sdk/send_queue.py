@@ -22,6 +22,7 @@ from typing import Any
 from msgspec import Struct
 
 from sequencer.api.stream import MAX_REQUEST_BYTES, MAX_REQUEST_ITEMS, SubmitCode, SubmitRequest, SubmitResponse
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
@@ -66,6 +67,7 @@ class Fate(enum.Enum):
     """Its outcome is unproven. It timed out, or nodes report a `Reason` such as SEQUENCE_USED or EXPIRED for it."""
 
 
+@readable("fate", "status", "reason")
 class Completion(Struct, frozen=True):
     """The end of one transaction. `status` and `height` are set only if it is final."""
 

@@ -7,6 +7,7 @@ from functools import cache
 from importlib.resources import files
 from typing import Any, NamedTuple
 
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 
@@ -32,6 +33,7 @@ SUPERCHAIN_PREDEPLOYS = {
 """The contract that a development genesis has at the address of each of the Superchain's interop predeploys."""
 
 
+@readable(hidden=["abi"])
 class Contract(NamedTuple):
     """A compiled contract."""
 

@@ -8,6 +8,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from sequencer.api.encoding import U64, Amount, Hex, Hex32, ReasonText
 from sequencer.api.results.common import EncodedObject
+from sequencer.protocol.display import readable
 
 MAX_BLOCKS_PER_QUERY = 100
 
@@ -109,6 +110,7 @@ class BlockResponse(Struct, frozen=True):
     """Present only on request. None if the items are pruned."""
 
 
+@readable("next", hidden=["certificate"])
 class BlocksResponse(Struct, frozen=True):
     """Consecutive blocks, the height to request next, and the node's latest certificate."""
 

@@ -7,6 +7,7 @@ from typing import Literal
 from msgspec import Struct
 
 from sequencer.api.encoding import U64, Amount, Hex, Hex32
+from sequencer.protocol.display import readable
 
 
 class L1ReaderStatus(Struct, frozen=True):
@@ -24,6 +25,7 @@ class L1ReaderStatus(Struct, frozen=True):
     """The time until anyone can freeze the contract, as far as finalized blocks show. None if no entry waits (B9)."""
 
 
+@readable("is_frozen", "anchored_height", "height")
 class BridgeStatusResponse(Struct, frozen=True):
     """What the log has learned from the L1 contract's inbox, as of `height`."""
 

@@ -9,6 +9,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from sequencer.api.encoding import U64, Amount, Hex, Hex32, StateValueText
 from sequencer.api.execution import ExecutionHead
 from sequencer.api.results.common import Prices
+from sequencer.protocol.display import readable
 
 
 class StateResponse(Struct, frozen=True):
@@ -66,6 +67,7 @@ class ClientQueryResponse(Struct, frozen=True):
     result: Any
 
 
+@readable("fee_balance")
 class AccountResponse(Struct, frozen=True):
     """A payer's fee balance, and the next sequence number of each of its 16 nonce keys."""
 
@@ -99,6 +101,7 @@ class ProofResponse(Struct, frozen=True):
     value: StateValueText | UnsetType | None = UNSET
 
 
+@readable(hidden=["seed"])
 class DevAccount(Struct, frozen=True):
     """A funded devnet account. Its Ed25519 private key, `seed`, is deliberately public."""
 

@@ -10,6 +10,7 @@ from sequencer.api.encoding import U64, Hex32, documented_as
 from sequencer.api.results.common import Prices
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.chain.kinds import Security
+from sequencer.protocol.display import readable
 
 
 class PinStatus(Struct, frozen=True):
@@ -69,6 +70,7 @@ class UpgradeStatus(Struct, frozen=True):
     """The version that the network has afterwards."""
 
 
+@readable("name", "height", "problems", "warnings", "role")
 class StatusResponse(Struct, frozen=True):
     """The status of a node at one instant."""
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import enum
 from typing import Annotated, Literal, TypeAlias
 
-from msgspec import UNSET, Struct, UnsetType, field
+from msgspec import UNSET, Meta, Struct, UnsetType, field
 
-from sequencer.api.encoding import U64, Amount, Hex, Hex32, documented_as
+from sequencer.api.encoding import U64, Amount, Hex, Hex32, Text, documented_as
 from sequencer.api.results.common import FailureInfo
+from sequencer.protocol.display import readable
+from sequencer.protocol.items.attestation import MAX_OUTPUTS
 from sequencer.protocol.security.records import StepStatus
 
 Finality: TypeAlias = Literal["certified", "anchored"]
@@ -49,6 +51,7 @@ class RejectionInfo(Struct, frozen=True):
     detail: str
 
 
+@readable("status", "reason", "path", "detail")
 class SubmissionResponse(Struct, frozen=True, omit_defaults=True):
     """The result for one transaction of a bulk submission. `reason`, `path` and `detail` describe a rejection."""
 
@@ -70,6 +73,15 @@ class SubmissionsResponse(Struct, frozen=True):
     results: tuple[SubmissionResponse, ...]
 
 
+class YesVerdict(Struct, frozen=True):
+    """An external rollup on which all legs of a simulated transaction succeed."""
+
+    rollup: Text
+    outputs: Annotated[tuple[tuple[U64, Text, Amount], ...], Meta(max_length=MAX_OUTPUTS)]
+    """The leg index, name and value of each output that another rollup or a `send` uses."""
+
+
+@readable("predicted_status", "reason", "unevaluated_rollups", "failures", "rejection")
 class SimulationResponse(Struct, frozen=True):
     """The predicted outcome of a transaction if it were the only item of the block after `height`."""
 
@@ -84,7 +96,11 @@ class SimulationResponse(Struct, frozen=True):
     rejection: RejectionInfo | None
     failures: tuple[FailureInfo, ...]
     unevaluated_rollups: tuple[str, ...]
-    """The external rollups that the transaction touches and this node does not execute."""
+    """The transaction's external and Ethereum rollups whose result is unknown."""
+    ready_rollups: tuple[str, ...] = ()
+    """Those of them that an executor can evaluate next, because their inputs are known. Empty after an abort."""
+    yes_verdicts: tuple[YesVerdict, ...] = ()
+    """The verdicts so far, which the call to the next executor passes on."""
 
 
 class _SubmissionFlags(Struct, frozen=True, kw_only=True):
@@ -92,6 +108,7 @@ class _SubmissionFlags(Struct, frozen=True, kw_only=True):
     """True in the response to a submission if the mempool had the same transaction before."""
 
 
+@readable("status")
 class TransactionStatus(_SubmissionFlags, frozen=True):
     """A transaction's id and status."""
 
@@ -117,6 +134,7 @@ class LegPosition(Struct, frozen=True):
     position: int
 
 
+@readable("status", "reason", "is_final", "failures")
 class ReceiptResponse(TransactionInfo, frozen=True, kw_only=True):
     """A transaction's status and diagnostics and, once it is final, the positions of its legs and the proof file."""
 

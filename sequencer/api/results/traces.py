@@ -9,6 +9,7 @@ from msgspec import Struct, field
 from sequencer.api.encoding import Amount, Hex, Hex32, documented_as
 from sequencer.api.results.common import FailureInfo
 from sequencer.api.results.submissions import BundleStatus, Finality
+from sequencer.protocol.display import readable
 from sequencer.protocol.results.executed import VerdictSource
 from sequencer.protocol.security.records import StepStatus
 
@@ -101,6 +102,7 @@ class VerdictCertificateInfo(Struct, frozen=True):
     item: Hex
 
 
+@readable("status", "reason", "late_rollups", "failures", hidden=["legs", "certificates", "gossip"])
 class BundleReceiptResponse(Struct, frozen=True):
     """The full trace of a bundle. A field is None if it is not determined yet or the node no longer has it."""
 
@@ -138,3 +140,5 @@ class BundleReceiptResponse(Struct, frozen=True):
     """What this node has observed of the bundle's gossip. It is unproven."""
     batched_by: str | None = None
     """The validator in whose batch the bundle was ordered."""
+    late_rollups: tuple[str, ...] | None = None
+    """After a timeout, the rollups whose executors owed a verdict. The reason also lists those that only waited."""

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from sequencer.api.encoding import U64, Amount, Hex, Hex32
 from sequencer.api.results.common import EncodedObject
+from sequencer.protocol.display import readable
 
 
 class HostInfo(Struct, frozen=True):
@@ -75,6 +76,7 @@ class StakeInfo(Struct, frozen=True):
     """The unbonding stake is released no earlier than at the start of this epoch (K4)."""
 
 
+@readable("total_staked", "stakes")
 class StakesResponse(Struct, frozen=True):
     """The stakes after a block."""
 
@@ -88,6 +90,7 @@ class StakesResponse(Struct, frozen=True):
     stakes: tuple[StakeInfo, ...]
 
 
+@readable("name", "rule", "amount")
 class SlashingInfo(Struct, frozen=True):
     """An account that has lost its stake because it equivocated or signed a false result (K3, W5)."""
 

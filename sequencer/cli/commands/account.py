@@ -36,7 +36,7 @@ from sequencer.cli.common import (
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_diagnostic, print_json, print_result
 from sequencer.cli.sending import evm
-from sequencer.cli.tracing.bundle_trace import print_outcome
+from sequencer.cli.tracing.outcomes import print_outcome
 
 if TYPE_CHECKING:
     from sequencer.cli.sending.wallet import Wallet

@@ -31,7 +31,7 @@ from sequencer.cli.light import PinGenesis, Trust, get_payments_directory
 from sequencer.cli.output import print_diagnostic, print_json, print_line
 from sequencer.cli.sending.evm import parse_address, parse_key
 from sequencer.cli.sending.payments import run_payment
-from sequencer.cli.tracing.bundle_trace import print_outcome
+from sequencer.cli.tracing.outcomes import print_outcome
 from sequencer.protocol.errors import LocalError, SequencerError
 
 if TYPE_CHECKING:

@@ -32,15 +32,8 @@ from sequencer.cli.common import (
 from sequencer.cli.light import PinGenesis, Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.sending import evm
-from sequencer.cli.tracing.bundle_trace import (
-    explain,
-    format_failure,
-    format_legs,
-    format_steps,
-    list_ethereum_legs,
-    print_outcome,
-)
 from sequencer.cli.tracing.ids import complete_id, make_account_error
+from sequencer.cli.tracing.outcomes import print_outcome
 from sequencer.protocol.errors import SequencerError
 
 if TYPE_CHECKING:
@@ -222,6 +215,7 @@ def simulate(
     from sequencer.api.encoding import to_json
     from sequencer.api.errors import describe_rejection
     from sequencer.cli.sending.wallet import is_signed, run_with_wallet
+    from sequencer.sdk.trace import format_failure
 
     draft = _read_draft(source)
     if draft is None:
@@ -237,7 +231,7 @@ def simulate(
     response = to_json(simulation)
     if not as_json:
         response["failures"] = list(map(format_failure, simulation.failures))
-        del response["rejection"]
+        del response["rejection"], response["ready_rollups"], response["yes_verdicts"]
         if (rejection := simulation.rejection) is not None:
             text = describe_rejection(rejection.reason, rejection.path, rejection.detail)
             response |= {"reason": "", "rejection": text}
@@ -263,6 +257,7 @@ def trace(
     from sequencer.api.encoding import to_hex, to_json
     from sequencer.cli.tracing import call_tree
     from sequencer.cli.tracing.abi_decoder import AbiDecoder, load_decoder
+    from sequencer.sdk.trace import explain, format_legs, format_steps, list_ethereum_legs
 
     with connect(url) as client:
         bundle_id = complete_id(client, bundle_id)
@@ -346,6 +341,7 @@ def cancel(
     from sequencer.api import methods
     from sequencer.api.encoding import to_hex
     from sequencer.protocol.chain.genesis import RollupKind
+    from sequencer.sdk.trace import list_ethereum_legs
 
     if bundle_id is not None:
         with connect(url) as client:
@@ -425,5 +421,5 @@ def submit_draft(
         return to_json(await wallet.wait(submitted.id, WAIT_SECONDS) if wait else submitted)
 
     response = run_with_wallet(url, keys, passphrase_file, submit, client)
-    shown = ("id", "encrypted_id", "status", "height", "decided_height", "index", "reason", "fee")
+    shown = ("id", "encrypted_id", "status", "height", "decided_height", "index", "reason", "late_rollups", "fee")
     return {name: response[name] for name in shown if name in response}

@@ -21,8 +21,8 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.light import PinGenesis, Trust, TrustedGenesis, follow_node, sync
 from sequencer.cli.output import print_json, print_line, print_result
-from sequencer.cli.tracing.bundle_trace import explain_reason
 from sequencer.cli.tracing.ids import complete_id, find_wrapper_id
+from sequencer.cli.tracing.outcomes import explain_reason
 from sequencer.protocol.errors import DecodeError, VerificationError
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile, RpcUrl, read_file, reject_options
 from sequencer.cli.keyring import resolve_address
 from sequencer.cli.output import print_json, print_line, print_result
-from sequencer.cli.tracing.bundle_trace import print_outcome
+from sequencer.cli.tracing.outcomes import print_outcome
 
 if TYPE_CHECKING:
     from sequencer.api.results.validators import StakesResponse

@@ -21,7 +21,7 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_diagnostic, print_json, print_result
-from sequencer.cli.tracing.bundle_trace import escape
+from sequencer.protocol.display import escape
 from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typer import Exit
 
 from sequencer.cli.common import ExitCode, find_cause, get_reason
 from sequencer.cli.output import print_diagnostic, print_result
-from sequencer.cli.tracing.bundle_trace import print_outcome
+from sequencer.cli.tracing.outcomes import print_outcome
 from sequencer.protocol.errors import SequencerError
 
 if TYPE_CHECKING:

@@ -18,15 +18,17 @@ import fcntl
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
 import trio
+from msgspec import UNSET, UnsetType
 
 from sequencer.api import methods
 from sequencer.api.discovery import get_runtime_directory
-from sequencer.api.encoding import Amount, from_json, to_hex, to_json
-from sequencer.api.errors import ErrorCode
+from sequencer.api.encoding import Amount, to_hex, to_json
+from sequencer.api.errors import ErrorCode, find_preflight_error
 from sequencer.api.keys import read_passphrase
 from sequencer.api.results.state import DevAccount
 from sequencer.api.results.submissions import TransactionInfo, TransactionStatus
@@ -53,7 +55,7 @@ from sequencer.sdk.builder import (
 )
 from sequencer.sdk.client import Client
 from sequencer.sdk.encryption import EncryptedItem
-from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError, UnreachableError
+from sequencer.sdk.errors import ClientError, NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.transport import Backoff
 from sequencer.vm.builtin.transfer import ADDRESS_POSITIONS
 from sequencer.vm.discovery import find_standard_operations
@@ -72,6 +74,8 @@ class DecidedTransaction(TransactionInfo, frozen=True, kw_only=True):
     """A transaction that was ordered at `height`, and whose effects show from `decided_height` on."""
 
     decided_height: Height
+    late_rollups: tuple[str, ...] | UnsetType = UNSET
+    """The rollups that have caused a timeout, according to the node."""
 
 
 @dataclass(slots=True)
@@ -119,13 +123,11 @@ class Wallet:
 
     async def _send(self, item: bytes, preflight: bool) -> TransactionStatus:
         checked = check_item(item, self.client.genesis.item_rules, verify_ed25519)
-        rollup = None
-        if preflight and isinstance(checked, SignedBundle):  # Only an executor can try a leg on an external rollup.
-            touched = map(self.client.genesis.get_rollup, checked.bundle.rollups)
-            rollup = next((rollup.name for rollup in touched if rollup.is_external), None)
+        if preflight:
+            await self._run_preflight(item)
         try:
-            parameters = methods.SendParams(RawTransaction(item), preflight=preflight)
-            submitted = await self._send_with_backoff(parameters, rollup)
+            parameters = methods.SendParams(RawTransaction(item))
+            submitted = await _call_with_backoff(partial(self.client.request, methods.SEND_TRANSACTION, parameters))
         except (UnreachableError, ResponseError) as error:
             if not may_have_been_processed(error):
                 raise
@@ -141,17 +143,11 @@ class Wallet:
             )
         return submitted
 
-    async def _send_with_backoff(self, parameters: methods.SendParams, rollup: str | None) -> TransactionStatus:
-        backoff = Backoff()
-        deadline = trio.current_time() + OVERLOAD_SECONDS
-        while True:
-            try:
-                result = await self.client.call(methods.SEND_TRANSACTION.name, parameters, rollup=rollup)
-                return from_json(result, methods.SEND_TRANSACTION.result)
-            except ResponseError as error:
-                if error.code != ErrorCode.LIMIT_EXCEEDED or trio.current_time() >= deadline:
-                    raise
-                await trio.sleep(backoff.next_delay(error.retry_after_ms))
+    async def _run_preflight(self, item: bytes) -> None:
+        """Raise `RejectedError` if a transaction would abort. A node's own preflight covers only its own rollups."""
+        simulation = await _call_with_backoff(partial(self.client.simulate_transaction, to_json(RawTransaction(item))))
+        if error := find_preflight_error(simulation):
+            raise RejectedError(error.code, str(error), error.data or {})
 
     async def wait(self, sent: Digest | EncryptedItem, seconds: float) -> DecidedTransaction:
         """Return the verified outcome of a submitted transaction, with its total fee if the node reports it.
@@ -190,6 +186,10 @@ class Wallet:
         with suppress(ClientError, DecodeError):
             if None not in (reported := [(await self.client.get_receipt(item_id)).fee for item_id in paying]):
                 fee = Amount(sum(filter(None, reported)))
+        late_rollups = None
+        if receipt.reason.startswith("TIMEOUT:"):
+            with suppress(ClientError, DecodeError):
+                late_rollups = (await self.client.get_trace(bundle_id)).late_rollups
         status = "committed" if receipt.status is Status.COMMIT else "aborted"
         return DecidedTransaction(
             id=bundle_id,
@@ -199,6 +199,7 @@ class Wallet:
             reason=receipt.reason,
             fee=fee,
             decided_height=receipt.decided_height,
+            late_rollups=UNSET if late_rollups is None else late_rollups,
         )
 
     async def complete(self, draft: Mapping[str, Any]) -> dict[str, Any]:
@@ -436,3 +437,15 @@ async def open_wallet(client: Client, keys: Sequence[str], passphrase: bytes | N
             known = ", ".join([*keyring.list_names(), *accounts]) or "none"
             raise CommandError(f"{name!r} is neither a key file nor an account (known: {known})", "unknown_key")
     return Wallet(client, accounts, passphrase)
+
+
+async def _call_with_backoff(call: Callable[[], Awaitable[_T]]) -> _T:
+    backoff = Backoff()
+    deadline = trio.current_time() + OVERLOAD_SECONDS
+    while True:
+        try:
+            return await call()
+        except ResponseError as error:
+            if error.code != ErrorCode.LIMIT_EXCEEDED or trio.current_time() >= deadline:
+                raise
+            await trio.sleep(backoff.next_delay(error.retry_after_ms))

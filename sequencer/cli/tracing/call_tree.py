@@ -14,8 +14,8 @@ from sequencer.api.ethereum_traces import CallFrame, CallLog
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.api.results.traces import BundleReceiptResponse, LegTrace
 from sequencer.cli.tracing.abi_decoder import AbiDecoder, format_bytes
-from sequencer.cli.tracing.bundle_trace import escape
 from sequencer.protocol.chain.genesis import RollupKind
+from sequencer.protocol.display import escape
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
 from sequencer.protocol.parameters import MAX_LEGS

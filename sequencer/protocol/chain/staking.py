@@ -14,6 +14,7 @@ from sequencer.protocol.codec import WireStruct, convert
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.crypto.signatures import Signer, Verifier
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import recover_address, recover_public_key, sign_digest
@@ -36,6 +37,7 @@ class KeyRole(enum.IntEnum):
 HOST_ROLES = (KeyRole.VOTES, KeyRole.DATA, KeyRole.OPEN)
 
 
+@readable()
 class Registration(WireStruct, frozen=True):
     """A validator's name, keys and hosts, as `set_keys` takes them. Build it with `make_registration`.
 

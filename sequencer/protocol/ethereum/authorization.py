@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from sequencer.protocol.display import readable
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import V_OFFSET, recover_address, sign_digest
@@ -13,6 +14,7 @@ DELEGATION_PREFIX = b"\xef\x01\x00"
 DELEGATION_BYTES = 23
 
 
+@readable(hidden=["y_parity", "r", "s"])
 class Authorization(NamedTuple):
     """An account's signed consent to use a contract's code as its own (EIP-7702). `authority` is not encoded."""
 

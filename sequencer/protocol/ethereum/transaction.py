@@ -7,6 +7,7 @@ from typing import TypeAlias
 from coincurve import PrivateKey
 from msgspec import Struct, structs
 
+from sequencer.protocol.display import readable
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.hashing import keccak
@@ -47,6 +48,7 @@ class IntrinsicGasError(InvalidTransactionError):
     code = "INTRINSIC_GAS"
 
 
+@readable("hash", "chain_id", "sender", "to", "value", hidden=["v", "r", "s", "raw"])
 class Transaction(Struct, frozen=True, kw_only=True):
     """A transaction with its sender. One that is only simulated or not yet signed has no `raw` and no `hash`."""
 

@@ -16,6 +16,7 @@ from sequencer.protocol.chain.l1 import L1Address, L1Signature
 from sequencer.protocol.codec import U64, WireStruct, encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import recover_address
@@ -34,6 +35,7 @@ class SignedHash(NamedTuple):
     signature: Signature
 
 
+@readable("kind")
 class ConsensusOffence(WireStruct, frozen=True, tag=1, tag_field="type"):
     """Two conflicting signatures of a consensus key, in the order that `Equivocation` gives them (X1-X6)."""
 
@@ -74,6 +76,7 @@ class SignedCheckpoint(NamedTuple):
     signature: L1Signature
 
 
+@readable()
 class L1Offence(WireStruct, frozen=True, tag=2, tag_field="type"):
     """Two different checkpoints that an L1 key has signed for one epoch, in ascending order (B1)."""
 

@@ -9,6 +9,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta
 
 from sequencer.protocol.codec import MAX_STRING_BYTES, U32, U64, WireStruct, encode
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.primitives import Digest
 
@@ -82,6 +83,7 @@ class Reason(str, enum.Enum):
     """The node has no capacity left, overall or for this nonce key or sequence number. The client should retry (O6)."""
 
 
+@readable()
 @dataclass(frozen=True, slots=True)
 class Rejection:
     """The result for an invalid item. It is returned rather than raised, because invalid client input is routine."""

@@ -15,6 +15,7 @@ from msgspec import Meta
 
 from sequencer.protocol.codec import WireStruct, decode, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import MAX_OPERATIONS_PER_LEG, SEND, Bundle, OutputReference
 from sequencer.protocol.items.leaves import LegIndex
@@ -24,6 +25,7 @@ DELIVER_KIND = 5
 """The item kind of a delivery."""
 
 
+@readable("amount", "asset")
 class Transfer(WireStruct, frozen=True, dict=True):
     """An amount in transit. The last three fields identify the sending operation and make the transfer unique."""
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.attestation import Attestation
 from sequencer.protocol.items.item import check_certificate
@@ -17,6 +18,7 @@ from sequencer.protocol.light.chain import decode_file
 from sequencer.protocol.results.proofs import decode_certificate_file
 
 
+@readable()
 @dataclass(frozen=True, slots=True)
 class VerifiedCertificate:
     """An attestation that at least one honest executor signed, provided that most of the executors are honest."""

@@ -10,11 +10,13 @@ from dataclasses import dataclass
 
 from sequencer.protocol.chain.commitment import CertifiedChain
 from sequencer.protocol.committee import Committee, Validators, make_committee
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.light.chain import VerifiedBlock, describe_block, verify_chain
 from sequencer.protocol.light.client import LightClient
 
 
+@readable("committees", hidden=["certificate"])
 @dataclass(frozen=True, slots=True)
 class VerifiedCommittees(VerifiedBlock):
     """The committees that can order a bundle after a recent block."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.outcome import Status
@@ -19,6 +20,7 @@ from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.data_proof import AbortedBundle, DataProof
 
 
+@readable("entries")
 @dataclass(frozen=True, slots=True)
 class Publication:
     """The entries of one committed data leg."""

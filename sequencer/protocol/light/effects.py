@@ -12,6 +12,7 @@ from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.block import Header, Log
@@ -33,6 +34,7 @@ class Effect(NamedTuple):
     logs: tuple[Log, ...]
 
 
+@readable("effects", hidden=["certificate"])
 @dataclass(frozen=True, slots=True)
 class VerifiedEffects(VerifiedBlock):
     """The receipts of one Ethereum transaction on all chains."""

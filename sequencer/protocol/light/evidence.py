@@ -16,10 +16,12 @@ from sequencer.protocol.chain.evidence import (
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import Committee, CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.display import readable
 from sequencer.protocol.light.chain import decode_file, select_genesis
 from sequencer.protocol.primitives import Digest, Epoch, ValidatorIndex
 
 
+@readable("name", "offence")
 @dataclass(frozen=True, slots=True)
 class EvidenceSummary:
     """The offence that a piece of evidence shows."""

@@ -14,6 +14,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.leaves import decode_envelope_leaf, decode_leg_leaf
 from sequencer.protocol.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
@@ -21,6 +22,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 from sequencer.protocol.results.proofs import AbsenceProof, ListProof
 
 
+@readable("namespace", "height", "item_ids", hidden=["certificate"])
 @dataclass(frozen=True, slots=True)
 class VerifiedList(VerifiedBlock):
     """The complete, ordered contents of one namespace in a block."""
@@ -31,6 +33,7 @@ class VerifiedList(VerifiedBlock):
     leaves: tuple[bytes, ...]
 
 
+@readable("namespaces", hidden=["certificate"])
 @dataclass(frozen=True, slots=True)
 class VerifiedAbsence(VerifiedBlock):
     """Namespaces that have no items in a block."""

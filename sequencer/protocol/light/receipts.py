@@ -17,6 +17,7 @@ from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.item import KINDS_WITH_LEGS
 from sequencer.protocol.items.leaves import encode_envelope_leaf, encode_leg_leaf
@@ -26,6 +27,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, Roll
 from sequencer.protocol.results.proofs import InclusionProof, Receipt
 
 
+@readable("item_id", "height", "index", hidden=["certificate"])
 @dataclass(frozen=True, slots=True)
 class VerifiedInclusion(VerifiedBlock):
     """The position of an item, which may still be undecided or may have had no effect."""
@@ -42,6 +44,7 @@ class VerifiedInclusion(VerifiedBlock):
     """The index of each leg in its rollup's list for this block."""
 
 
+@readable("status", "reason", "bundle_id", hidden=["certificate"])
 @dataclass(frozen=True, slots=True)
 class VerifiedReceipt(VerifiedBlock):
     """The final outcome of a bundle or delivery, and usually its position.

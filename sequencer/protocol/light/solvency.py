@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.inbox import ETHER_DEPOSITED_KEY
 from sequencer.protocol.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
@@ -18,6 +19,7 @@ from sequencer.protocol.results.claims import Claim, ClaimKind, compute_supplies
 from sequencer.protocol.state.solvency_proof import SolvencyProof, compute_balance_id
 
 
+@readable("asset", "total", "balances", hidden=["certificate"])
 @dataclass(frozen=True, slots=True)
 class VerifiedSolvency(VerifiedBlock):
     """An account's balances at the end of an epoch, when the claims on the asset added up to its supply."""

@@ -11,11 +11,13 @@ from dataclasses import dataclass
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.display import readable
 from sequencer.protocol.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
 from sequencer.protocol.primitives import Height, RollupId, StateValue
 from sequencer.protocol.state.state_proof import StateProof
 
 
+@readable("value", "key", "namespace", hidden=["certificate"])
 @dataclass(frozen=True, slots=True)
 class VerifiedState(VerifiedBlock):
     """The value of one state key."""

@@ -14,12 +14,14 @@ from typing import NamedTuple
 
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS, Genesis
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.primitives import Digest, Epoch
 
 _TRUSTED_EPOCH = re.compile(r"(\d{1,19}):(?:0x)?([0-9a-fA-F]{64})", re.ASCII)
 
 
+@readable()
 class TrustedEpoch(NamedTuple):
     """An ended epoch and the digest of its closing commitment, which fixes the time and the next committee (E10)."""
 

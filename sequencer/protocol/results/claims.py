@@ -18,6 +18,7 @@ from sequencer.protocol.chain.l1 import L1Address
 from sequencer.protocol.codec import U32_MAX, U64, U64_MAX, WireStruct
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.display import readable
 from sequencer.protocol.items.assets import sum_genesis_assets
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.primitives import Digest, ReadState, RollupId
@@ -48,6 +49,7 @@ class ClaimKind(enum.IntEnum):
     """The part of a rollup's reserve that no other claim covers."""
 
 
+@readable()
 class SumNode(NamedTuple):
     """A node of a sum tree: its digest, and the total amount of the claims below it."""
 
@@ -55,6 +57,7 @@ class SumNode(NamedTuple):
     total: U64
 
 
+@readable("kind", "amount", "payee")
 class Claim(WireStruct, frozen=True):
     """A leaf of a sum tree."""
 
@@ -88,6 +91,7 @@ class Sibling(NamedTuple):
     is_left: bool
 
 
+@readable(hidden=["path"])
 class ClaimProof(WireStruct, frozen=True):
     """A claim and its path, which are the arguments of the contract's `withdraw` and `exit`."""
 

@@ -16,6 +16,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.handover import verify_approvals
 from sequencer.protocol.chain.l1 import L1Config, compute_l1_committee_hash, encode_l1_committee
 from sequencer.protocol.committee import Committee, Validator
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -51,6 +52,7 @@ _EXPLANATIONS = {
 }
 
 
+@readable("is_frozen", "anchored_height")
 class ContractStatus(NamedTuple):
     """The contract's state in one L1 block. Amounts are in gwei, and times are Unix seconds."""
 
@@ -68,6 +70,7 @@ class ContractStatus(NamedTuple):
     """None while no entry waits, and after the freeze."""
 
 
+@readable()
 class InboxRecord(NamedTuple):
     """An entry of the inbox with its position."""
 

@@ -11,9 +11,11 @@ from typing import NamedTuple, Self
 
 import msgspec
 
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 
 
+@readable()
 class Signed(NamedTuple):
     """A signed transaction of the L1 or of a rollup."""
 

@@ -19,6 +19,7 @@ from msgspec import Struct
 from sequencer.api.encoding import from_json
 from sequencer.api.ethereum import Data, Quantity
 from sequencer.api.l1_urls import redact_urls, remove_secrets, resolve_urls
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError, SequencerError, VerificationError
 from sequencer.sdk.errors import ClientError, ResponseError, UnreachableError
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint, ResponseTimeout
@@ -104,6 +105,7 @@ class Poller:
         await anyio.sleep(min(max(MIN_POLL_SECONDS, self.elapsed / 4), MAX_POLL_SECONDS))
 
 
+@readable()
 class L1Log(Struct, rename="camel"):
     """An event of a contract."""
 
@@ -114,6 +116,7 @@ class L1Log(Struct, rename="camel"):
     removed: bool = False
 
 
+@readable("status")
 class L1Receipt(Struct, rename="camel"):
     """The result of a mined transaction, which a reorganization can still undo."""
 
@@ -125,6 +128,7 @@ class L1Receipt(Struct, rename="camel"):
     contract_address: Data | None = None
 
 
+@readable()
 class L1Block(Struct, rename="camel"):
     """The fields of a block that the bridge uses."""
 

@@ -19,6 +19,7 @@ from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.l1 import compute_l1_committee_hash
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Committee, Validator
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
@@ -82,6 +83,7 @@ class Turns(NamedTuple):
         return (rank + 0.5) * self.seconds
 
 
+@readable()
 class PostedCheckpoint(NamedTuple):
     """A checkpoint that the contract accepted from this relayer."""
 

@@ -11,6 +11,7 @@ from msgspec import Struct
 from sequencer.api.encoding import Hex, to_hex
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.api.ethereum import Data, LogFields, Quantity
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.transaction import (
@@ -33,6 +34,7 @@ Conditions: TypeAlias = Sequence[Mapping[str, Any]]
 """ERC-7796 options as JSON, each with a `chainId`, such as `[{"chainId": 901, "blockNumberMax": 70}]` (A31)."""
 
 
+@readable()
 @dataclass(frozen=True, slots=True)
 class Call:
     """An unsigned transaction, which may be a leg of a bundle. The client fills in the fields that are None."""
@@ -67,6 +69,7 @@ class Call:
         return get_address(self.key)
 
 
+@readable("id", "chain_ids", hidden=["transactions", "wrapper"])
 @dataclass(frozen=True, slots=True)
 class SignedItem:
     """A signed bundle or plain transaction."""
@@ -104,6 +107,7 @@ class SignedItem:
         return encode_evm_item(raws, self.valid_until, expand_evm_conditions(self.conditions))
 
 
+@readable("error")
 @dataclass(frozen=True, slots=True)
 class LegResult:
     """What a node reports about one executed or simulated transaction."""
@@ -118,6 +122,7 @@ class LegResult:
     """In a simulation, a gas limit that suffices for the signed leg."""
 
 
+@readable("is_committed", "error", "reason")
 @dataclass(frozen=True, slots=True)
 class Outcome:
     """The result of a bundle or plain transaction, or of its simulation."""
@@ -181,6 +186,7 @@ class LegReport(Struct, rename="camel"):
         return LegResult(self.chain_id, self.gas_used or 0, self.error, output, self.gas_estimate or 0)
 
 
+@readable("status", "reason")
 class BundleReport(Struct, rename="camel"):
     """The result of `seq_getRawBundle` or `seq_simulateRawBundle`."""
 

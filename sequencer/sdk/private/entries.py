@@ -8,6 +8,7 @@ from hashlib import sha256
 from secrets import token_bytes
 from typing import NamedTuple
 
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.sdk.private.keys import Secret, encrypt
 from sequencer.sdk.private.padding import pad, unpad
@@ -19,6 +20,7 @@ MAX_TRANSACTION_BYTES = 32 * 1_024 - _SALT_BYTES - 1
 """A longer transaction would be padded to the size of a whole bundle."""
 
 
+@readable(hidden=["opening"])
 class SealedTransaction(NamedTuple):
     """A transaction that is encrypted to a private rollup."""
 

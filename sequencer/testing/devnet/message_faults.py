@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal, Protocol, Self, TypeAlias, TypedDict
 
+from sequencer.protocol.display import readable
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import Fault
 from sequencer.testing.interrupts import describe_error
@@ -106,6 +107,7 @@ class Delivery(Protocol):
         """Close the connection that has lost the message, so that both nodes notice the loss. Gossip needs none."""
 
 
+@readable("count", "entry")
 class MessageFault:
     """A fault of `Devnet.hold` or `Devnet.drop`. As a context manager, it lasts until the end of the block."""
 

@@ -36,12 +36,14 @@ def pytest_runtest_makereport(
 def devnet(request: pytest.FixtureRequest) -> Iterator[Devnet]:
     """Run a new `Devnet` for one test, with the arguments of `@pytest.mark.devnet(...)` if it is present.
 
-    The profile is "development" unless the marker names another.
+    The profile is "development" unless the marker names another. A test need not use every rollup, because the tests
+    of a module often share one marker.
     """
     from sequencer.testing.devnet.api import Devnet
 
     marker = request.node.get_closest_marker("devnet")
     arguments, keywords = (marker.args, marker.kwargs) if marker else ((), {})
     with Devnet(*arguments, **{"profile": "development", **keywords}) as network:
+        network.allows_unused_rollups = True
         request.node.stash[_DEVNET] = network
         yield network

@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from sequencer.protocol.display import readable
+
 MAX_FINDINGS_PRINTED = 3
 MAX_VALUES = 20
 MAX_VALUES_PRINTED = 3
@@ -92,6 +94,7 @@ class Diagnosis(NamedTuple):
         return "\n  ".join([self.summary, *self.details])
 
 
+@readable("findings", hidden=["nodes", "messages", "latencies"])
 @dataclass(slots=True)
 class Report:
     """A run, and why it failed if it did. The parts that a tool cannot know stay empty."""

@@ -101,6 +101,11 @@ def test_plugin_that_raises_or_is_never_called_fails_the_run(
         pass
 
 
+@pytest.mark.devnet(1, "mine:raffle,other:raffle", time="virtual", seed=1)
+def test_fixture_accepts_a_test_that_uses_one_of_two_plugins(devnet: Devnet) -> None:
+    call_plugin(devnet, "shuffle")
+
+
 def test_plugin_survives_a_power_cut_in_virtual_time_and_its_determinism_is_not_checked(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -10,9 +10,9 @@ from msgspec import structs
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.api.results.traces import BundleReceiptResponse
-from sequencer.cli.tracing.bundle_trace import format_legs, format_steps
 from sequencer.cli.verification import OfflineVerifier, verify_path, verify_response
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.sdk.trace import format_legs, format_steps
 from tests.integration.eth.conftest import LOGGER, NO_WAY, REVERTER, EthNode
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, FOREVER
 

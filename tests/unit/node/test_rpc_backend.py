@@ -57,7 +57,7 @@ async def test_dry_run_waits_for_the_end_of_the_block(autojump_clock: MockClock)
     heights = []
 
     async def simulate() -> None:
-        heights.append((await node.backend.simulate_bundle(node.item, is_signed=False))[0])
+        heights.append((await node.backend.simulate_bundle(node.item, is_signed=False, yes_verdicts={}))[0])
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(simulate)
@@ -72,7 +72,7 @@ async def test_dry_run_is_unavailable_if_the_block_does_not_end(autojump_clock: 
     node = Node()
     start = trio.current_time()
     with pytest.raises(UnavailableError):
-        await node.backend.simulate_bundle(node.item, is_signed=False)
+        await node.backend.simulate_bundle(node.item, is_signed=False, yes_verdicts={})
     assert trio.current_time() - start == pytest.approx(DRY_RUN_TIMEOUT_SECONDS)
 
 

@@ -8,7 +8,7 @@ from functools import cache
 
 from sequencer.api.contracts.abis import AbiMember
 from sequencer.api.encoding import to_hex
-from sequencer.api.errors import ABORT_SENTENCES, FAILURE_PHRASES
+from sequencer.api.errors import ABORT_SENTENCES, FAILURE_PHRASES, TIMEOUT_SENTENCES
 
 
 @cache
@@ -17,6 +17,7 @@ def make_vocabulary_module() -> bytes:
     tables: dict[str, Mapping[str, object]] = {
         "ABORT_SENTENCES": ABORT_SENTENCES,
         "FAILURE_PHRASES": FAILURE_PHRASES,
+        "TIMEOUT_SENTENCES": TIMEOUT_SENTENCES,
     }
     lines = [f"export const {name} = new Map({json.dumps([*table.items()])});\n" for name, table in tables.items()]
     return "".join(lines).encode()

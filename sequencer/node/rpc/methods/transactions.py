@@ -16,7 +16,7 @@ from msgspec.structs import asdict, replace
 
 from sequencer.api import methods
 from sequencer.api.encoding import Amount
-from sequencer.api.errors import ErrorCode, RpcError, explain_unknown_id
+from sequencer.api.errors import ErrorCode, RpcError, explain_unknown_id, find_preflight_error
 from sequencer.api.methods import ReceiptParams, SendManyParams, SendParams, SimulateParams
 from sequencer.api.results.common import FailureInfo
 from sequencer.api.results.submissions import (
@@ -31,8 +31,10 @@ from sequencer.api.results.submissions import (
     SubmissionsResponse,
     TransactionInfo,
     TransactionStatus,
+    YesVerdict,
 )
-from sequencer.api.transactions import get_rollup_name, read_draft, read_item
+from sequencer.api.transactions import get_rollup_name, read_draft, read_item, read_rollup
+from sequencer.execution.atomicity.dry_run import YesVerdicts
 from sequencer.node.rpc.backend import TransactionRecord, UnavailableError
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.bridge import get_finality
@@ -80,15 +82,9 @@ async def send_transaction(call: CallContext, params: SendParams) -> Transaction
 async def _run_preflight(call: CallContext, item: bytes) -> None:
     """Raise `REJECTED` if a dry run aborts. Inadmissible items are left to the mempool, which may hold them."""
     call.charge(len(item) // SIMULATED_BYTES_PER_UNIT)
-    _, dry_run = await call.backend.simulate_bundle(item, is_signed=True)
-    if dry_run.status is not Status.ABORT:
-        return
-    detail = "the transaction would abort on the current state"
-    data: dict[str, object] = {"reason": dry_run.reason, "path": "$", "detail": detail}
-    if dry_run.failures:
-        first, *others = make_failure_infos(dry_run.failures, call.backend.amended_genesis)
-        data |= {**asdict(first), "other_failures": others}
-    raise RpcError(ErrorCode.REJECTED, f"{detail}: {dry_run.reason}", data)
+    simulation = await _simulate(call, item, is_signed=True, yes_verdicts={})
+    if error := find_preflight_error(simulation):
+        raise error
 
 
 async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejection: Rejection) -> NoReturn:
@@ -178,8 +174,24 @@ async def simulate_bundle(call: CallContext, params: SimulateParams) -> Simulati
     """Dry-run a transaction as the only item of the next block, without submitting it."""
     amended_genesis = call.backend.amended_genesis
     item, is_signed = read_draft(params.transaction, amended_genesis)
-    call.charge(1 + len(item) // SIMULATED_BYTES_PER_UNIT)
-    height, dry_run = await call.backend.simulate_bundle(item, is_signed)
+    output_count = sum(len(verdict.outputs) for verdict in params.yes_verdicts)
+    call.charge(1 + (len(item) + output_count) // SIMULATED_BYTES_PER_UNIT)
+    yes_verdicts = {}
+    for index, verdict in enumerate(params.yes_verdicts):
+        rollup = read_rollup(verdict.rollup, amended_genesis, f"$.yes_verdicts[{index}].rollup")
+        yes_verdicts[rollup] = tuple((leg, name, int(amount)) for leg, name, amount in verdict.outputs)
+    return await _simulate(call, item, is_signed=is_signed, yes_verdicts=yes_verdicts)
+
+
+async def _simulate(
+    call: CallContext, item: bytes, *, is_signed: bool, yes_verdicts: YesVerdicts
+) -> SimulationResponse:
+    height, dry_run = await call.backend.simulate_bundle(item, is_signed, yes_verdicts)
+    amended_genesis = call.backend.amended_genesis
+    verdicts = []
+    for rollup, outputs in dry_run.yes_verdicts.items():
+        amounts = tuple((leg, name, Amount(amount)) for leg, name, amount in outputs)
+        verdicts.append(YesVerdict(get_rollup_name(amended_genesis, rollup), amounts))
     return SimulationResponse(
         predicted_status=_PREDICTIONS[dry_run.status],
         height=height,
@@ -188,6 +200,8 @@ async def simulate_bundle(call: CallContext, params: SimulateParams) -> Simulati
         rejection=_make_rejection_info(dry_run.rejection) if dry_run.rejection else None,
         failures=make_failure_infos(dry_run.failures, amended_genesis),
         unevaluated_rollups=tuple(get_rollup_name(amended_genesis, rollup) for rollup in dry_run.unevaluated_rollups),
+        ready_rollups=tuple(get_rollup_name(amended_genesis, rollup) for rollup in dry_run.ready_rollups),
+        yes_verdicts=tuple(verdicts),
     )
 
 

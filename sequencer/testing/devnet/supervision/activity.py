@@ -104,7 +104,8 @@ class Activity:
     async def serve(self, method: str, params: Params) -> object:
         """Return lists of phrases: what was `exercised` or `unused`, the `crashes` and the `missed_power_cuts`.
 
-        `plugins` has the names of the VM plug-ins in the genesis.
+        `plugins` has the names of the VM plug-ins in the genesis, and `unused_rollups` those of the rollups with a
+        plug-in or a client that got no transaction.
         """
         if self._list_silent_programs():
             await self._read_voters()
@@ -127,6 +128,7 @@ class Activity:
             "missed_power_cuts": [f"a power_cut of {name} whose sync never came" for name in spared],
             "crashes": [*self._crashes.values(), *self._list_vm_errors()[:1]],
             "unused": list(self._list_unused()),
+            "unused_rollups": list(self._list_unused_rollups()),
             "plugins": [rollup.vm for rollup in self.homes[0].genesis.rollups if rollup.plugin is not None],
         }
         return to_json(result)
@@ -152,9 +154,11 @@ class Activity:
                     yield f"the behaviour {behaviour} of {child.name} never acted; run longer, or create its occasion"
         for name in self._list_silent_programs():
             yield f"your program on {name} never sent a vote to {self.children[0].name}"
+
+    def _list_unused_rollups(self) -> Iterator[str]:
         for rollup in self.homes[0].genesis.rollups:
             if (rollup.plugin is not None or rollup.is_client) and not self._legs[rollup.name]:
-                yield f"the rollup {rollup.name} never got a transaction; send one"
+                yield rollup.name
 
 
 def _read_log(path: Path, value: str) -> Iterator[dict[str, Any]]:

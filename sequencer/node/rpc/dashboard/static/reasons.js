@@ -1,7 +1,7 @@
 // Turns the protocol's reason codes into sentences, as sequencer/api/errors.py does.
 
 import { html } from "./dom.js";
-import { ABORT_SENTENCES, FAILURE_PHRASES } from "./vocabulary.js";
+import { ABORT_SENTENCES, FAILURE_PHRASES, TIMEOUT_SENTENCES } from "./vocabulary.js";
 
 /** Splits at the first separator. The second part is empty if there is none. */
 function partition(text, separator) {
@@ -24,8 +24,15 @@ export function describeFailure(failure) {
   return `${describePath(path)}: ${describeCode(code)}`;
 }
 
+/** A timeout's reason also lists the rollups that only waited. Only a trace has the `lateRollups`, which are at fault. */
+function explainTimeout(missing, lateRollups) {
+  const format = (kind, rollups) => TIMEOUT_SENTENCES.get(kind).replace("{}", () => rollups.join(" and "));
+  if (!lateRollups) return format(missing.length === 1 ? "late" : "unknown", missing);
+  return format(lateRollups.length ? "late" : "queued", lateRollups);
+}
+
 /** Returns why a transaction with this status did not commit. `failedChain` is a result of `findFailedChain`. */
-export function explainReason(status, reason, failedChain) {
+export function explainReason(status, reason, failedChain, lateRollups) {
   const [code, detail] = partition(reason, ":");
   if (status !== "aborted") return `The transaction was not admitted: ${describeCode(code)}.`;
   if (code === "NO") {
@@ -33,6 +40,7 @@ export function explainReason(status, reason, failedChain) {
     if (failedChain) return `A call failed on ${failedChain}, so ${describePath(failure)} reverted on ${rollup}.`;
     return `${rollup} refused ${describeFailure(failure)}.`;
   }
+  if (code === "TIMEOUT") return explainTimeout(detail.split(","), lateRollups);
   return ABORT_SENTENCES.get(code)?.replace("{}", () => detail) ?? `The bundle failed: ${describeCode(reason)}.`;
 }
 

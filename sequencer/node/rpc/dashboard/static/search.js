@@ -161,7 +161,7 @@ async function describeTransaction(chains, receipt, report) {
     Wrapper: report?.wrapperId && report.wrapperId !== report.bundleHash && code(report.wrapperId),
     Status: [statusLabel(receipt.status), receipt.is_final && !Object.values(receipt.steps).includes("provisional") && " and final"],
     Steps: Object.entries(receipt.steps).map(([name, status]) => `${status ?? "no longer known"} on ${name}`).join(", "),
-    Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason, failedChain)),
+    Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason, failedChain, receipt.late_rollups)),
     Deadline: receipt.deadline,
     Fee: (!report || report.wrapperId) && receipt.fee, // Ethereum transactions pay for gas instead.
     Plaintext: receipt.plaintext_id && hashLink(receipt.plaintext_id),

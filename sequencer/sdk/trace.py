@@ -1,4 +1,4 @@
-"""Print outcomes in words, and explain a `seq_getBundleReceipt` response for `sequencer bundle trace`.
+"""Explain a `seq_getBundleReceipt` response in words, for `Client.get_trace` and `sequencer bundle trace`.
 
 Each rollup in a bundle gives a yes or no verdict. Validators compute the verdicts of embedded rollups, while those of
 external rollups arrive in certificates signed by their executors. The bundle commits only if every verdict is yes.
@@ -6,19 +6,32 @@ external rollups arrive in certificates signed by their executors. The bundle co
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
-from typer import Exit
-
-from sequencer.cli.common import ExitCode
-from sequencer.cli.output import print_result
-
-if TYPE_CHECKING:
-    from sequencer.api.results.common import FailureInfo
-    from sequencer.api.results.traces import BundleReceiptResponse, GossipObservation, LegTrace, VerdictCertificateInfo
+from sequencer.api.errors import (
+    describe_code,
+    describe_failure,
+    describe_failure_values,
+    describe_path,
+    explain_abort,
+    explain_decryption_abort,
+)
+from sequencer.api.results.common import FailureInfo
+from sequencer.api.results.traces import BundleReceiptResponse, GossipObservation, LegTrace, VerdictCertificateInfo
+from sequencer.protocol.display import escape
 
 _ETHEREUM_ADDRESS_BYTES = 20
+
+
+class Trace(BundleReceiptResponse, frozen=True):
+    """A node's unverified report on how a bundle was ordered and decided.
+
+    `print(trace)` shows the legs and the steps as `sequencer bundle trace` does.
+    """
+
+    def __str__(self) -> str:
+        heading = f"bundle 0x{self.id.hex()}: {self.status.value}"
+        return "\n  ".join([heading, *format_legs(self), *format_steps(self)])
 
 
 def list_ethereum_legs(receipt: BundleReceiptResponse) -> list[LegTrace]:
@@ -45,8 +58,6 @@ def format_legs(receipt: BundleReceiptResponse) -> list[str]:
 
 def format_steps(receipt: BundleReceiptResponse) -> list[str]:
     """Return one line for each step: gossip, ordering, dependencies, verdicts and the decision."""
-    from sequencer.api.errors import describe_code
-
     steps = _format_gossip(receipt.gossip)
     if (position := receipt.ordered_at) is not None:
         batch = f", in a batch of {receipt.batched_by}" if receipt.batched_by else ""
@@ -76,7 +87,7 @@ def format_steps(receipt: BundleReceiptResponse) -> list[str]:
         steps.append(f"its step on {rollup} is {status.value if status else 'no longer known'}")
     if receipt.is_final:
         steps.append(f"Save the proof with `sequencer proof receipt 0x{receipt.id.hex()} --out FILE`.")
-    return steps
+    return [escape(step) for step in steps]
 
 
 def _format_gossip(observations: Sequence[GossipObservation]) -> list[str]:
@@ -84,27 +95,18 @@ def _format_gossip(observations: Sequence[GossipObservation]) -> list[str]:
     lines: list[str] = []
     for observation in observations:
         delay = f" after {observation.time_ms - observations[0].time_ms} ms" if lines else ""
-        lines.append(f"gossip: {observation.action} by {escape(observation.node)}{delay}")
+        lines.append(f"gossip: {observation.action} by {observation.node}{delay}")
     return lines
 
 
 def format_failure(failure: FailureInfo) -> str:
     """Describe a failed condition or operation with its expected and actual values."""
-    from sequencer.api.errors import describe_failure_values, describe_path
-
     text = describe_failure_values(failure.code, failure.expected, failure.actual)
     return escape(f"{describe_path(failure.path)} on {failure.rollup}: {text}")
 
 
-def escape(text: str) -> str:
-    """Make text safe to print. A contract chooses its strings, which could contain terminal escape sequences."""
-    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
-
-
 def explain(receipt: BundleReceiptResponse) -> str:
     """Explain the bundle's current status in a sentence or two."""
-    from sequencer.api.errors import describe_code, explain_abort, explain_decryption_abort
-
     reason = receipt.reason or ""
     code = reason.partition(":")[0]
     match receipt.status.value:
@@ -117,6 +119,8 @@ def explain(receipt: BundleReceiptResponse) -> str:
             return explain_decryption_abort(f"BAD_PLAINTEXT:{code}")
         case "committed":
             return "All legs took effect."
+        case "unknown":
+            return "The node has never seen the bundle, or has pruned it."
         case "expired":
             return "The validity window ended before the bundle was admitted, so it had no effect."
         case "replaced":
@@ -137,29 +141,7 @@ def explain(receipt: BundleReceiptResponse) -> str:
         cost = "each used its nonce and paid for gas"
     else:
         cost = "the fee was charged"
-    return f"{explain_abort(reason)} No leg took effect, but {cost}."
-
-
-def explain_reason(result: Mapping[str, object]) -> dict[str, object]:
-    """Replace the wire code in a result's `reason` with a sentence, and omit an empty one."""
-    from sequencer.api.errors import describe_failure, explain_abort
-
-    describe = describe_failure if "verdict" in result else explain_abort
-    return {
-        name: describe(str(value)) if name == "reason" else value
-        for name, value in result.items()
-        if value or name != "reason"
-    }
-
-
-def print_outcome(result: Mapping[str, object], as_json: bool) -> None:
-    """Print the result of a transaction, and exit with 1 if it aborted, would abort or would not be admitted."""
-    fields = explain_reason(result)
-    if fields.pop("decided_height", None) not in (None, result.get("height")):
-        fields["height"] = f"{result['height']} (decided at {result['decided_height']})"
-    print_result(result if as_json else fields, as_json)
-    if result.get("status") == "aborted" or result.get("predicted_status") in ("abort", "inadmissible"):
-        raise Exit(ExitCode.CHECK_FAILED)
+    return f"{explain_abort(reason, receipt.late_rollups)} No leg took effect, but {cost}."
 
 
 def _is_abort_reason(receipt: BundleReceiptResponse, rollup: str, reason: str) -> bool:
@@ -168,8 +150,6 @@ def _is_abort_reason(receipt: BundleReceiptResponse, rollup: str, reason: str) -
 
 
 def _format_verdict(entry: LegTrace | VerdictCertificateInfo, receipt: BundleReceiptResponse) -> str:
-    from sequencer.api.errors import describe_failure
-
     text = f"{entry.rollup} verdict {entry.verdict}"
     if entry.reason and not _is_abort_reason(receipt, entry.rollup, entry.reason):
         text += f" ({describe_failure(entry.reason)})"
@@ -178,8 +158,6 @@ def _format_verdict(entry: LegTrace | VerdictCertificateInfo, receipt: BundleRec
 
 def _format_failures(receipt: BundleReceiptResponse) -> list[str]:
     """Return a line for each failure, unless the legs show them. The one that aborted the bundle has only values."""
-    from sequencer.api.errors import describe_path
-
     if any(line.is_failure for leg in receipt.legs or () for line in leg.lines):
         return []
     lines = []
@@ -189,7 +167,7 @@ def _format_failures(receipt: BundleReceiptResponse) -> list[str]:
             lines.append(format_failure(failure))
         elif failure.code != "UNTAKEN_MESSAGE":
             place = f"{describe_path(failure.path)} on {failure.rollup}"
-            lines.append(escape(f"{place}: expected {failure.expected}, got {failure.actual}"))
+            lines.append(f"{place}: expected {failure.expected}, got {failure.actual}")
     return lines
 
 
@@ -202,6 +180,12 @@ def _format_missing_verdicts(receipt: BundleReceiptResponse) -> list[str]:
         return []
     certified = {certificate.rollup for certificate in receipt.certificates if certificate.accepted}
     missing = [leg.rollup for leg in receipt.legs or () if not leg.verdict and leg.rollup not in certified]
-    is_timeout = (receipt.reason or "").startswith("TIMEOUT")
-    ending = "arrived in time" if is_timeout else "was needed, because the bundle aborts anyway"
-    return [f"no verdict from {rollup} {ending}" for rollup in dict.fromkeys(missing)]
+    lines = []
+    for rollup in dict.fromkeys(missing):
+        if receipt.late_rollups is None:
+            lines.append(f"no verdict from {rollup} was needed, because the bundle aborts anyway")
+        elif rollup in receipt.late_rollups:
+            lines.append(f"no verdict from {rollup} arrived in time")
+        else:
+            lines.append(f"{rollup} was still waiting for another rollup or an earlier bundle")
+    return lines

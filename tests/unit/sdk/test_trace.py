@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from sequencer.api.results.common import FailureInfo
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.api.results.traces import BundleReceiptResponse, LogPosition, WaitInfo
-from sequencer.cli.tracing.bundle_trace import explain, format_steps
 from sequencer.node.rpc.methods.bundles import make_bundle_receipt
+from sequencer.sdk.trace import explain, format_steps
 from tests.integration.rpc.test_bundle_receipt import make_external_trace
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
 
@@ -56,7 +56,7 @@ def test_refusal_is_explained_once_and_needs_no_other_verdict() -> None:
 
 
 def test_timeout_names_only_the_rollup_whose_verdict_is_missing() -> None:
-    steps = format_steps(make_receipt_without_certificates("TIMEOUT:delta"))
+    steps = format_steps(replace(make_receipt_without_certificates("TIMEOUT:delta"), late_rollups=("delta",)))
     assert [step for step in steps if step.startswith("no verdict")] == ["no verdict from delta arrived in time"]
 
 
@@ -67,6 +67,8 @@ def test_timeout_names_only_the_rollup_whose_verdict_is_missing() -> None:
         ({"status": "committed", "is_encrypted": True, "plaintext_id": b"\x55"}, ["admitted", "trace 0x55"]),
         ({"status": "aborted", "is_encrypted": True, "reason": "WRONG_RECIPIENTS"}, ["committee", "again"]),
         ({"status": "inadmissible", "is_decrypted": True, "reason": "UNFUNDED"}, ["public", "both fees"]),
+        ({"status": "unknown"}, ["never seen"]),
+        ({"status": "aborted", "reason": "TIMEOUT:alpha", "late_rollups": ()}, ["earlier"]),
         ({"status": "expired"}, ["window"]),
         ({"status": "replaced", "replaced_by": b"\x77"}, ["0x77", "sequence"]),
         ({"status": "replaced", "replaced_by": None}, ["Another", "sequence"]),

@@ -1,0 +1,37 @@
+"""Print the outcome of a transaction, with its reason in words."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from typer import Exit
+
+from sequencer.cli.common import ExitCode
+from sequencer.cli.output import print_result
+
+
+def explain_reason(result: Mapping[str, Any]) -> dict[str, object]:
+    """Replace the wire code in a result's `reason` with a sentence, and omit an empty one."""
+    from sequencer.api.errors import describe_failure, explain_abort
+
+    fields = dict(result)
+    late_rollups = fields.pop("late_rollups", None)
+    if not fields.get("reason"):
+        fields.pop("reason", None)
+    elif "verdict" in fields:
+        fields["reason"] = describe_failure(fields["reason"])
+    else:
+        fields["reason"] = explain_abort(fields["reason"], late_rollups)
+    return fields
+
+
+def print_outcome(result: Mapping[str, object], as_json: bool) -> None:
+    """Print the result of a transaction, and exit with 1 if it aborted, would fail or would not be admitted."""
+    fields = explain_reason(result)
+    if fields.pop("decided_height", None) not in (None, result.get("height")):
+        fields["height"] = f"{result['height']} (decided at {result['decided_height']})"
+    print_result(result if as_json else fields, as_json)
+    would_fail = result.get("predicted_status") in ("abort", "inadmissible") or result.get("failures")
+    if result.get("status") == "aborted" or would_fail:
+        raise Exit(ExitCode.CHECK_FAILED)

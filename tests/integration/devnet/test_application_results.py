@@ -1,0 +1,148 @@
+"""What an application on several external rollups learns from simulations, receipts and traces."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from sequencer import sdk
+from sequencer.api.encoding import to_hex
+from sequencer.testing import Devnet
+from tests.support.devnet import run_cli
+
+ROLLUPS = "alpha,bank:transfer:executors=1,hotel:transfer:executors=1,taxi:transfer:executors=1"
+pytestmark = pytest.mark.devnet(1, ROLLUPS, time="virtual", seed=1)
+
+TOO_MUCH = 10**9
+PREVIOUS = None
+"""Stands for the amount that the previous leg has paid."""
+
+
+@pytest.fixture
+def client(devnet: Devnet) -> Iterator[sdk.SyncClient]:
+    with devnet.client() as client:
+        yield client
+
+
+def sign_payments(
+    client: sdk.SyncClient, *payments: tuple[str, int | None], decide_within: int = 8
+) -> sdk.SignedBundle:
+    """Return a bundle with a leg for each rollup and amount. Each leg checks the amount that it receives."""
+    alice = sdk.Account(client.get_dev_accounts()[0].seed)
+    builder = sdk.BundleBuilder(client.genesis)
+    expected = 0
+    for rollup, amount in payments:
+        expected = amount or expected
+        argument = amount or builder.get_output("amount")
+        check = sdk.operation("require_equal", argument, expected)
+        builder.add_leg(rollup, alice, [check, sdk.operation("transfer", "gold", bytes(32), argument)])
+    account = client.get_account(alice)
+    bundle = builder.build(alice, account.sequences[0], account.height, decide_within=decide_within)
+    return sdk.sign_bundle(bundle, [alice])
+
+
+def write_bundle(directory: Path, signed: sdk.SignedBundle) -> str:
+    path = directory / "bundle.json"
+    path.write_text(json.dumps({"item": to_hex(signed.item_bytes)}))
+    return str(path)
+
+
+def test_simulation_on_several_external_rollups_equals_execution(client: sdk.SyncClient) -> None:
+    cases: list[tuple[str, list[tuple[str, int | None]]]] = [
+        ("commit", [("bank", 1), ("hotel", 1)]),
+        ("commit", [("bank", 2), ("hotel", PREVIOUS), ("taxi", PREVIOUS)]),
+        ("commit", [("alpha", 3), ("taxi", PREVIOUS), ("hotel", PREVIOUS), ("bank", PREVIOUS)]),
+        ("commit", [("taxi", 4), ("alpha", PREVIOUS), ("bank", PREVIOUS)]),
+        ("abort", [("bank", 1), ("hotel", 1), ("taxi", TOO_MUCH)]),
+        ("abort", [("hotel", 1), ("bank", PREVIOUS), ("alpha", PREVIOUS), ("alpha", TOO_MUCH)]),
+        # A rollup gives no verdict before it has its inputs, even if an earlier leg of its own fails.
+        ("abort", [("bank", TOO_MUCH), ("hotel", TOO_MUCH), ("bank", PREVIOUS)]),
+        # A rollup that refuses passes on no output, so the failure on alpha never happens.
+        ("abort", [("bank", 1), ("alpha", PREVIOUS), ("alpha", TOO_MUCH), ("bank", TOO_MUCH)]),
+    ]
+    for status, payments in cases:
+        signed = sign_payments(client, *payments)
+        simulation = client.simulate(signed.bundle)
+        receipt = client.send_and_wait(signed)
+        assert simulation.predicted_status == receipt.status.name.lower() == status, payments
+        assert (simulation.reason, simulation.fee) == (receipt.reason, receipt.fee), payments
+        assert simulation.failures == client.get_trace(signed.id).failures, payments
+
+
+def test_refusal_of_the_second_rollup_is_shown_by_commands_receipt_and_trace(
+    devnet: Devnet, client: sdk.SyncClient, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    signed = sign_payments(client, ("bank", 1), ("hotel", PREVIOUS), ("hotel", TOO_MUCH))
+    path = write_bundle(tmp_path, signed)
+    assert "hotel refused" in run_cli(devnet, "bundle", "simulate", path).stdout
+    assert "hotel refused" in run_cli(devnet, "bundle", "send", path, "--preflight").stderr
+    assert client.simulate(sdk.SignedBundle(signed.bundle, (bytes(64),))).reason == "BAD_SIGNATURE"
+    with pytest.raises(sdk.LocalError, match=r"^bundle:"):
+        client.simulate(sdk.BundleBuilder(client.genesis))  # type: ignore[arg-type]
+
+    receipt = client.send_and_wait(signed)
+    with pytest.raises(AssertionError, match="NO:hotel:INSUFFICIENT"):
+        assert receipt.status is sdk.Status.COMMIT
+    printed = run_cli(devnet, "bundle", "trace", to_hex(signed.id)).stdout
+    _, *lines = str(client.get_trace(signed.id)).splitlines()
+    assert lines == [line for line in printed.splitlines() if line.startswith(" ")]
+    assert caplog.get_records("setup") + caplog.records == []
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("fault", ["kill", "pause", "partition"])
+def test_simulation_without_one_executor_is_unknown_unless_another_rollup_refuses(
+    devnet: Devnet, client: sdk.SyncClient, fault: str
+) -> None:
+    valid = sign_payments(client, ("bank", 1), ("hotel", PREVIOUS), ("taxi", 1))
+    refused = sign_payments(client, ("bank", 1), ("taxi", TOO_MUCH))
+    devnet.delay("bank-0", 300)
+    assert client.simulate(valid).predicted_status == "commit"
+    if fault == "partition":
+        devnet.partition("bank-0", ["val0", "hotel-0", "taxi-0"])
+    else:
+        getattr(devnet, fault)("bank-0")
+    devnet.wait_for_height(["val0"], devnet.get_height("val0") + 2)
+    simulation = client.simulate(valid)
+    assert (simulation.predicted_status, simulation.unevaluated_rollups) == ("unknown", ("bank", "hotel"))
+    assert client.simulate(refused).reason.startswith("NO:taxi:")
+
+
+def test_timeout_does_not_blame_the_rollups_that_waited_for_an_output(
+    devnet: Devnet, client: sdk.SyncClient, tmp_path: Path
+) -> None:
+    signed = sign_payments(client, ("hotel", 1), ("bank", PREVIOUS), ("alpha", PREVIOUS))
+    devnet.kill("hotel-0")
+    printed = run_cli(devnet, "bundle", "send", write_bundle(tmp_path, signed)).stdout
+    trace = client.get_trace(signed.id)
+    assert (trace.reason, trace.late_rollups) == ("TIMEOUT:alpha,bank,hotel", ("hotel",))
+    for text in (printed, str(trace)):
+        assert "  hotel gave no valid verdict" in text
+        assert "no verdict from bank" not in text
+    assert "gave no" not in sdk.explain_abort("TIMEOUT:alpha,bank,hotel")
+
+
+@pytest.mark.release
+def test_timeout_blames_a_rollup_that_had_its_input_from_a_waiting_one(devnet: Devnet, client: sdk.SyncClient) -> None:
+    signed = sign_payments(client, ("alpha", 1), ("taxi", PREVIOUS), ("hotel", 1), ("alpha", PREVIOUS))
+    devnet.kill("hotel-0")
+    devnet.kill("taxi-0")
+    assert client.send_and_wait(signed).reason == "TIMEOUT:alpha,hotel,taxi"
+    assert client.get_trace(signed.id).late_rollups == ("hotel", "taxi")
+
+
+@pytest.mark.release
+@pytest.mark.devnet(1, "bank:transfer:executors=1:security=optimistic", time="virtual", seed=1)
+def test_W3_void_escape_is_predicted_to_commit_but_fails_the_preflight(
+    devnet: Devnet, client: sdk.SyncClient, tmp_path: Path
+) -> None:
+    signed = sign_payments(client, ("bank", TOO_MUCH), decide_within=0)
+    simulation = client.simulate(signed)
+    assert (simulation.predicted_status, simulation.failures[0].code) == ("commit", "INSUFFICIENT")
+    path = write_bundle(tmp_path, signed)
+    assert run_cli(devnet, "bundle", "simulate", path).returncode == 1
+    assert "void" in run_cli(devnet, "bundle", "send", path, "--preflight").stderr
+    assert client.send_and_wait(signed).status is sdk.Status.COMMIT
