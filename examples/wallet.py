@@ -21,7 +21,7 @@ from starlette.responses import HTMLResponse, Response
 from starlette.routing import Route
 
 from sequencer.node.toolkit import JsonRpcServer, Params, RpcConfig, RpcLimits
-from sequencer.sdk import Account, DecodeError, LocalError, SequencerError
+from sequencer.sdk import Account, DecodeError, LocalError, SequencerError, explain_abort
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import (
     Call,
@@ -128,7 +128,7 @@ class Relayer:
             if method == RELAY.name:
                 return await self._relay(RELAY.read_params(parameters))
         except RevertedError as error:
-            raise RpcError(ErrorCode.REJECTED, str(error), {"reason": "aborted"}) from None
+            raise RpcError(ErrorCode.REJECTED, self._explain(error), {"reason": "aborted"}) from None
         except (DecodeError, LocalError) as error:
             raise RpcError(ErrorCode.INVALID_PARAMS, str(error)) from None
         except SequencerError as error:
@@ -144,6 +144,15 @@ class Relayer:
             "silver": to_hex(self.market.silver),
             "pool": to_hex(self.market.pool),
         }
+
+    def _explain(self, error: RevertedError) -> str:
+        """Return why a bundle has aborted, with the rollup's name, because the user does not know its chain id."""
+        if error.outcome is None:
+            return str(error)
+        for leg in error.outcome.legs:
+            if leg.error:
+                return f"on {self.bundles.evm.get_rollup(leg.chain_id).name}, {leg.error}"
+        return explain_abort(error.outcome.reason)
 
     async def _relay(self, signed: SignedWalletBundle) -> Commit:
         outcome = await self.bundles.relay(signed, key=KEY, payer=self.payer)

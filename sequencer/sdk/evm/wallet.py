@@ -14,6 +14,7 @@ from msgspec import Meta, structs
 from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import StrictStruct, from_json, to_hex
 from sequencer.api.ethereum import Address, Data, Hash, Quantity
+from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import sign_digest
@@ -40,6 +41,7 @@ _TYPES = {
 }
 
 
+@readable()
 @dataclass(frozen=True, slots=True)
 class WalletCall:
     """A call that the owner's bundle account is to make."""
@@ -55,6 +57,7 @@ class WalletCall:
     """The wei to send, which the bundle account must hold."""
 
 
+@readable("chain_id", "method")
 class WalletLeg(StrictStruct, frozen=True, rename="camel"):
     """A call as the owner signs it. The calldata is the selector of `method`, unless that is empty, and `data`."""
 
@@ -74,6 +77,7 @@ class WalletLeg(StrictStruct, frozen=True, rename="camel"):
         }
 
 
+@readable("legs")
 class WalletBundle(StrictStruct, frozen=True):
     """What the owner signs."""
 
@@ -92,6 +96,7 @@ class WalletBundle(StrictStruct, frozen=True):
         }
 
 
+@readable(hidden=["signatures"])
 class SignedWalletBundle(StrictStruct, frozen=True):
     """What the owner gives to a relayer. Its JSON is the same as in the TypeScript client."""
 
@@ -112,6 +117,7 @@ class SignedWalletBundle(StrictStruct, frozen=True):
         return {"bundle": self.bundle.to_json(), "signatures": list(map(to_hex, self.signatures))}
 
 
+@readable(hidden=["evm"])
 @dataclass(frozen=True, slots=True)
 class WalletBundles:
     """A client of the contract that runs wallet bundles, which has the same address on each of its rollups.
