@@ -4,7 +4,7 @@
 bundles that compete for the same keys, which `contests` draws. `replay` runs all bundles in log order against `model`.
 A leg is *opaque* if it holds transactions that the model cannot read, so that the workload must say what they do.
 
-While faults last, `progress` requires the service that `assumptions` derives from them. `vote_audit` searches for
+While faults last, `progress` requires the service that `devnet.assumptions` derives. `vote_audit` searches for
 equivocation, and `committees` follows the validator set. `summary` describes a passing run, and `explanation` a failed
 one. For `sequencer chaos`, `runner` injects the faults of `schedule`.
 With an L1, `bridge_workload` uses the bridge, and `settlement` compares the contract with the network.

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -357,16 +358,38 @@ def test_project_compiled_later_is_decoded_and_its_discarded_transactions_disapp
 
 
 @pytest.mark.release
-def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, page: Page) -> None:
+def test_partition_is_named_once_and_stalls_the_chain_until_it_is_healed(network: DevnetProcess, page: Page) -> None:
     page.goto(network.ready["dashboard"])
     page.get_by_role("button", name="Partition").click()
-    expect(page.locator("#nodes")).to_contain_text("partition val0 | val1")
+    expect(page.locator("#health")).to_contain_text("partition separates val0 from val1")
     expect(page.locator("#health")).to_contain_text("Stalled")
-    expect(page.locator("#problems")).to_contain_text("only 1 of 2 validators are reachable")
-    expect(page.locator("#problems")).to_contain_text("awaits nullify votes from val")
+    expect(page.locator("#symptoms")).to_contain_text("only 1 of 2 validators are reachable")
+    expect(page.locator("#symptoms")).to_contain_text("awaits nullify votes from val")
     expect(page.locator("#nodes .vote.nullify").first).to_be_visible()  # No certificate contains this vote.
+    for width in (1280, 390):
+        page.set_viewport_size({"width": width, "height": 800})
+        expect(page.locator("#problems li")).to_have_count(0)
+        expect(page.locator("#symptoms")).to_be_hidden()
+        assert page.locator("main").inner_text().count("partition") == 1
+        assert page.locator(".banner").evaluate("banner => banner.scrollHeight <= banner.clientHeight")
+        assert page.evaluate("document.documentElement.scrollWidth") == width
+    page.get_by_text("What the nodes report").click()
+    expect(page.locator("#symptoms")).to_be_visible()
     page.get_by_role("button", name="Heal").click()
     expect(page.locator("#health")).to_contain_text("Live")
+
+
+@pytest.mark.release
+def test_crash_and_stall_that_the_active_fault_does_not_explain_are_shown(page: Page) -> None:
+    with Devnet(2, "alpha") as devnet:
+        devnet.delay("val0", 10)
+        page.goto(devnet.ready["dashboard"])
+        expect(page.locator("#health")).to_contain_text("delayed by 10 ms")
+        os.kill(devnet.get_node("val1")["pid"], signal.SIGKILL)
+        expect(page.locator("#health")).to_contain_text("val1 is dead")
+        expect(page.locator("#problems")).to_contain_text("val0: stalled")
+        expect(page.locator("#symptoms li")).to_have_count(0)
+        page.goto("about:blank")
 
 
 @pytest.mark.release
@@ -389,8 +412,8 @@ def test_network_stays_live_and_no_button_moves_when_the_first_validator_is_cut_
         expect(page.locator("#blocks .bundle.pending, #transactions .pending")).to_have_count(0)
         places = [button.bounding_box() for button in page.get_by_role("button").all()]
         page.get_by_role("button", name="Isolate val0").click()
-        expect(page.locator("#health")).to_contain_text(re.compile(r"Liveval0 is \d+ blocks behind"))
-        expect(page.locator("#nodes tbody tr").first).to_contain_text("partition val0 | val1,val2,val3")
+        expect(page.locator("#nodes tbody tr").first).to_contain_text(re.compile(r"\d+ blocks behind"))
+        expect(page.locator("#health")).to_have_text("LiveA partition separates val0 from the other nodes.")
         assert [button.bounding_box() for button in page.get_by_role("button").all()] == places
         page.goto("about:blank")
 

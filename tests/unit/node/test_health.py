@@ -154,8 +154,9 @@ async def test_validator_without_mesh_connections_lacks_a_quorum_and_says_why() 
         observe=lambda: (state, 0),
         log=Mock(),
         is_in_mesh=lambda peer: peer == 1,
-        get_dial_errors=lambda: {"val2": "timed out"},
+        get_dial_errors=lambda: {"val2": "timed out", "val3": "timed out"},
     )
     assert (
-        monitor.get_problems()["no_quorum"] == "only 2 of 4 validators are reachable; cannot connect to val2: timed out"
+        monitor.get_problems()["no_quorum"]
+        == "only 2 of 4 validators are reachable; cannot connect to val2, val3: timed out"
     )

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any, Literal
 
 import httpx
+import msgspec
 import trio
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
@@ -18,6 +19,7 @@ from sequencer.api.contracts.abis import list_project_signatures
 from sequencer.api.encoding import StrictStruct, from_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.results.traces import GossipObservation
+from sequencer.api.results.validators import ValidatorsResponse
 from sequencer.node.home.home import Home
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.jsonrpc import Invoke, Params
@@ -32,8 +34,9 @@ from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
-from sequencer.testing.devnet.fault_types import describe_fault
+from sequencer.testing.devnet.fault_types import Fault
 from sequencer.testing.devnet.process import NodeHandle
+from sequencer.testing.devnet.supervision.explanations import find_explained_symptoms, summarize_faults
 from sequencer.testing.devnet.supervision.samples import SampleSender
 
 NODE_TIMEOUT_SECONDS = 5.0
@@ -98,6 +101,8 @@ class Dashboard:
         """The index of the node that serves the page's reads. It changes only if that node fails or falls behind."""
         self._previous_height = 0
         """The greatest height in the previous `cluster_status`."""
+        self._committee: ValidatorsResponse | None = None
+        """The latest committee that a node has reported."""
 
     def make_routes(self) -> list[BaseRoute]:
         """Return the GET routes."""
@@ -148,7 +153,10 @@ class Dashboard:
         raise RpcError(ErrorCode.METHOD_NOT_FOUND, "method: the control server lacks it; call a node instead")
 
     async def _describe_cluster(self) -> dict[str, Any]:
-        """Extend the result of `fault_list` by a `text` for each fault and the `status` of each node that answers."""
+        """Extend the result of `fault_list` by a `summary` of the faults.
+
+        Each node gets the symptoms that are `explained` by them, and its `status` if it answers.
+        """
         cluster = self._list_faults()
         heights = dict[int, int]()
 
@@ -156,8 +164,9 @@ class Dashboard:
             with suppress(SequencerError), trio.move_on_after(STATUS_SECONDS):
                 async with Endpoint(node["rpc"]) as endpoint:
                     node["status"] = await endpoint.request(methods.STATUS, methods.NoParams())
-                if not node["is_user_node"]:
-                    heights[index] = node["status"].height
+                    if not node["is_user_node"]:
+                        heights[index] = node["status"].height
+                        await self._update_committee(endpoint, node["status"].epoch)
 
         async with trio.open_nursery() as nursery:
             for index, node in enumerate(cluster["nodes"]):
@@ -168,7 +177,22 @@ class Dashboard:
         if heights and heights.get(self._preferred, -1) < max(self._previous_height, highest - MAX_LAG_BLOCKS):
             self._preferred = min(index for index, height in heights.items() if height == highest)
         self._previous_height = highest
-        return cluster | {"faults": [fault | {"text": describe_fault(fault)} for fault in cluster["faults"]]}
+        self._explain_faults(cluster)
+        return cluster
+
+    async def _update_committee(self, endpoint: Endpoint, epoch: int) -> None:
+        if self._committee is None or self._committee.epoch < epoch:
+            self._committee = await endpoint.request(methods.VALIDATORS, methods.EpochParams(epoch))
+
+    def _explain_faults(self, cluster: dict[str, Any]) -> None:
+        names = [node["name"] for node in cluster["nodes"]]
+        cluster["summary"] = summarize_faults(msgspec.convert(cluster["faults"], list[Fault]), names)
+        validators = () if self._committee is None else self._committee.validators
+        powers = {validator.name: validator.power for validator in validators}
+        effective = [fault for fault in cluster["faults"] if fault.get("has_matched", True)]
+        symptoms = find_explained_symptoms(msgspec.convert(effective, list[Fault]), names, powers)
+        for node in cluster["nodes"]:
+            node["explained"] = sorted(symptoms[node["name"]])
 
     async def _collect_gossip(self, params: methods.IdParams) -> list[GossipObservation]:
         """Return what the nodes that answer have observed of a bundle's gossip, starting with its publication."""

@@ -28,7 +28,7 @@ async function refresh() {
 }
 
 async function refreshCluster() {
-  chain.cluster = await call("cluster_status").catch(() => ({ faults: [], nodes: [] }));
+  chain.cluster = await call("cluster_status").catch(() => ({ summary: [], nodes: [] }));
   chain.nodeUrl = chain.cluster.nodes.find(({ status }) => status)?.rpc;
   renderControls(chain.cluster);
   renderOverview(chain, failure);

@@ -1,5 +1,6 @@
 // Shows a row for each node, and the banner that sums them up. A devnet knows the status of all its nodes, whereas a
-// node's own dashboard knows only which of the others it is connected to.
+// node's own dashboard knows only which of the others it is connected to. The banner names each injected fault, and
+// the symptoms that the devnet attributes to those faults are collapsed.
 
 import { hasControls, makeNodeButtons } from "./controls.js";
 import { drawVotes, SHOWN_VIEWS } from "./diagrams.js";
@@ -12,6 +13,7 @@ const MAX_LAG_BLOCKS = 5;
 /** An executor whose rollup is idle receives its blocks in groups. */
 const MAX_EXECUTOR_LAG_BLOCKS = 32;
 const MAX_CANDIDATES = 16;
+const MAX_NAMES_IN_BANNER = 5;
 
 /** The peer name of a validator that joined after the genesis ends in #ID. */
 export const isAmong = (connected, name) => connected.some((peer) => peer.split("#")[0] === name);
@@ -26,24 +28,26 @@ function listNodes({ status, committee, stakes, cluster }) {
   const highest = Math.max(...known.map((node) => node.status?.height ?? 0));
   return [...nodes.values()].map((node) => {
     const member = committee.validators.find(({ name }) => name === node.name);
-    const [tone, condition] = assess(node, member, status, highest);
-    return { ...node, member, tone, condition };
+    const [tone, condition, symptoms] = assess(node, member, status, highest);
+    const isExplained = symptoms?.every((symptom) => node.explained?.includes(symptom));
+    return { ...node, member, tone, condition, isExplained };
   });
 }
 
-/** Returns a tone, and a phrase that can follow "val0 is". */
+/** Returns a tone, a phrase that can follow "val0 is", and its symptoms if a fault can cause them. */
 function assess({ name, state, status, is_user_node: isUserNode }, member, observer, highest) {
-  if (state && state !== "running") return [state, state];
+  if (state && state !== "running") return [state, state, [state]];
   if (status) {
+    const problems = Object.keys(status.problems);
     const maxLag = status.executes ? MAX_EXECUTOR_LAG_BLOCKS : MAX_LAG_BLOCKS;
-    if (highest - status.height > maxLag) return ["slow", `${formatNumber(highest - status.height)} blocks behind`];
-    if ("stalled" in status.problems) return ["unhealthy", "stalled"];
-    return Object.keys(status.problems).length ? ["unhealthy", "unhealthy"] : ["healthy", "running"];
+    if (highest - status.height > maxLag) return ["slow", `${formatNumber(highest - status.height)} blocks behind`, ["catching_up", ...problems]];
+    if ("stalled" in status.problems) return ["unhealthy", "stalled", problems];
+    return problems.length ? ["unhealthy", "unhealthy", problems] : ["healthy", "running"];
   }
-  if (state && !isUserNode) return ["slow", "not responding"];
+  if (state && !isUserNode) return ["slow", "not responding", ["unresponsive"]];
   if (isAmong(observer.connected, name)) return ["healthy", "connected"];
   // Only a validator connects to all other validators.
-  return member && observer.role === "validator" ? ["slow", "not connected"] : ["unknown", "unknown"];
+  return member && observer.role === "validator" ? ["slow", "not connected", ["no_peers"]] : ["unknown", "unknown"];
 }
 
 /** `error` is the reason why the last update failed, if it did. */
@@ -51,12 +55,47 @@ export function renderNodes(chain, error) {
   // The buttons must also appear if the page opens while every node is down.
   const known = { ...chain, status: chain.status ?? { connected: [], rollups: [] }, committee: chain.committee ?? { validators: [] } };
   const nodes = chain.status || chain.cluster ? listNodes(known) : [];
-  const [tone, title, summary] = error ? ["unhealthy", "Disconnected", `The last request failed: ${error.message}`] : summarize(known, nodes);
-  render("health", html("div", { class: `banner ${tone}`, title: summary }, statusLabel(tone, title), summary));
-  const headings = ["Node", "State", "Height", "Votes by view", "Gossip in / out", ...(hasControls ? ["Faults", "Actions"] : [])];
+  const failure = error && [...(chain.cluster?.summary ?? []), `The last request failed: ${error.message}`].join(" ");
+  const [tone, title, summary] = failure ? ["unhealthy", "Disconnected", failure] : summarize(known, nodes);
+  render("health", html("div", { class: `banner ${tone}` }, statusLabel(tone, title), summary));
+  const headings = ["Node", "State", "Height", "Votes by view", "Gossip in / out", ...(hasControls ? ["Actions"] : [])];
   render("nodes", table(headings, nodes.map((node) => makeRow(chain, node))));
-  const problems = nodes.flatMap(({ name, status }) => Object.entries(status?.problems ?? {}).map(([kind, text]) => [`${name}: `, code(kind), ` ${text}`]));
-  render("problems", [...listNetworkProblems(known), ...listObjections(known), ...problems].map((problem) => html("li", {}, problem)));
+  const reports = listReports(nodes);
+  const problems = mergeReports(reports.filter(({ isExplained }) => !isExplained));
+  const symptoms = mergeReports(reports.filter(({ isExplained }) => isExplained));
+  render("problems", [...problems, ...listObjections(known)].map((problem) => html("li", {}, problem)));
+  render("symptoms", symptoms.map((symptom) => html("li", {}, symptom)));
+  document.getElementById("symptoms").closest("details").hidden = !symptoms.length;
+}
+
+/** Returns the problems and warnings of all nodes. */
+function listReports(nodes) {
+  return nodes.flatMap(({ name, status, explained = [] }) => {
+    const texts = Object.entries({ ...status?.problems, ...status?.warnings });
+    return texts.map(([kind, text]) => ({ name, kind, text, isExplained: explained.includes(kind) }));
+  });
+}
+
+/** Returns one line for each report, with all nodes that make it. */
+function mergeReports(reports) {
+  return groupNames(reports, ({ kind, text }) => `${kind} ${text}`).map(({ names, kind, text }) => [`${names.join(", ")}: `, code(kind), ` ${text}`]);
+}
+
+/** Returns the first item with each key, extended by the `names` of all items with that key. */
+function groupNames(items, getKey) {
+  const groups = new Map();
+  for (const item of items) {
+    const key = getKey(item);
+    if (!groups.has(key)) groups.set(key, { ...item, names: [] });
+    groups.get(key).names.push(item.name);
+  }
+  return [...groups.values()];
+}
+
+function joinNames(names) {
+  const shown = names.slice(0, MAX_NAMES_IN_BANNER);
+  if (names.length > shown.length) shown.push(`${names.length - shown.length} more`);
+  return new Intl.ListFormat("en-GB").format(shown);
 }
 
 /** Only a node that answers can say whether it has a seat. */
@@ -68,7 +107,6 @@ export function describeRole({ role, rollup, status }) {
 function makeRow(chain, node) {
   const { name, state, status, member, tone, condition } = node;
   const stake = chain.stakes.find((each) => each.name === name);
-  const faults = chain.cluster?.faults.filter(({ nodes }) => nodes.includes(name)).map(({ text }) => text).join("; ");
   const cells = [
     [html("b", {}, name), " ", stake ? describeStake(stake) : html("span", { class: "muted role" }, describeRole(node))],
     statusLabel(tone, condition),
@@ -77,7 +115,7 @@ function makeRow(chain, node) {
     status ? `${formatNumber(status.gossip.received)} / ${formatNumber(status.gossip.published)}` : "–",
   ];
   if (!hasControls) return cells;
-  return [...cells, faults && html("span", { class: "fault", title: faults }, faults), state && makeNodeButtons(node, chain.cluster.nodes.length > 1)];
+  return [...cells, state && makeNodeButtons(node, chain.cluster.nodes.length > 1)];
 }
 
 /** Lists the latest objection of the page's node to each leader, among the shown views that were nullified. */
@@ -91,13 +129,17 @@ function listObjections({ status, views, committee }) {
   return [...byLeader.values()];
 }
 
-function listNetworkProblems({ status, cluster }) {
+/** Names the faults, and then what they do not explain. The list below the nodes has the whole reports. */
+function describeTrouble({ status, cluster }, nodes, troubled) {
+  const conditions = groupNames(troubled.filter(({ isExplained }) => !isExplained), ({ condition }) => condition);
+  const suspended = status.rollups.filter((rollup) => rollup.is_suspended).map(({ name }) => name);
   return [
-    ...Object.values(status.warnings ?? {}).map((text) => `${text}.`),
+    ...(cluster?.summary ?? []),
+    ...conditions.map(({ names, condition }) => `${joinNames(names)} ${names.length > 1 ? "are" : "is"} ${condition}.`),
     status.halt_reason && `Leaders propose only empty blocks: ${status.halt_reason}.`,
-    ...status.rollups.map(({ name, is_suspended: isSuspended }) => isSuspended && `Bundles on ${name} abort because its executors missed a deadline.`),
-    ...(cluster?.faults ?? []).map(({ nodes, text }) => !nodes.length && `The L1 provider has the fault ${text}.`),
-  ].filter(Boolean);
+    suspended.length && `Bundles on ${joinNames(suspended)} abort because the executors missed a deadline.`,
+    listReports(nodes).some(({ isExplained }) => !isExplained) && "See the reports under Nodes.",
+  ].filter(Boolean).join(" ");
 }
 
 /** The page follows the most advanced node, so the network is live as long as that node advances. */
@@ -105,18 +147,16 @@ function summarize(chain, nodes) {
   const { status, committee, advancedAt } = chain;
   if (!status.problems) return ["slow", "Connecting", ""];
   const troubled = nodes.filter(({ tone }) => !["healthy", "unknown"].includes(tone));
-  const details = [...troubled.map(({ name, condition }) => `${name} is ${condition}.`), ...listNetworkProblems(chain)].join(" ");
+  const details = describeTrouble(chain, nodes, troubled);
   const isWaiting = performance.now() - advancedAt > 1000 * SLOW_SECONDS;
   const alarmed = nodes.find((node) => node.status?.alarm);
   if (alarmed) return ["unhealthy", "Alarm", `${alarmed.name} has detected a safety violation: ${alarmed.status.alarm}`];
-  if ("stalled" in status.problems || (isWaiting && troubled.length)) {
-    const quorum = `A block needs ${committee.quorum_power} of ${committee.total_power} units of voting power.`;
-    return ["unhealthy", "Stalled", `${hasControls ? "No node is beyond" : `${status.name} is at`} height ${status.height}. ${quorum} ${details}`];
-  }
+  const quorum = `A block needs ${committee.quorum_power} of ${committee.total_power} units of voting power.`;
+  if ("stalled" in status.problems || (isWaiting && troubled.length)) return ["unhealthy", "Stalled", `${details} ${quorum}`];
   const voters = nodes.filter((node) => node.member && node.state === "running" && node.status);
   if (voters.length && voters.every((node) => "no_quorum" in node.status.problems)) {
-    return ["unhealthy", "No quorum", `${voters[0].name} reports that ${voters[0].status.problems.no_quorum}. ${details}`];
+    return ["unhealthy", "No quorum", `${details} ${quorum}`];
   }
-  if (isWaiting) return ["slow", "Waiting", `No block has been certified for more than ${SLOW_SECONDS} s. ${details}`];
+  if (isWaiting) return ["slow", "Waiting", `${details} No block has been certified for ${SLOW_SECONDS} s.`];
   return [details ? "slow" : "healthy", "Live", details || "Blocks are being finalized and certified."];
 }

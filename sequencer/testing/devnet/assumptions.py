@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.devnet.fault_types import Fault
@@ -49,6 +49,8 @@ class Promises:
     """The external rollups that lack a majority of executors, although there is a quorum."""
     slow_link_ms: float = 0
     """The delay of the slowest link for which a connected validator waits, or 0 if none waits for a slow link."""
+    indirect: frozenset[str] = field(default=frozenset(), compare=False)
+    """The connected validators that lack timely links to a quorum. They owe the same service as the others."""
 
     @property
     def has_quorum(self) -> bool:
@@ -106,7 +108,13 @@ def find_promises(
     stopped = {rollup for rollup, names in executors.items() if 2 * len(connected.intersection(names)) <= len(names)}
     delays_ms = [_compute_link_delay(validator, other, faults) for validator in reached - hubs for other in reached]
     slow_link_ms = max((delay_ms for delay_ms in delays_ms if MAX_TIMELY_DELAY_MS < delay_ms < math.inf), default=0)
-    return Promises(frozenset(correct), frozenset(connected), frozenset(stopped), slow_link_ms)
+    return Promises(
+        correct=frozenset(correct),
+        connected=frozenset(connected),
+        stopped_rollups=frozenset(stopped),
+        slow_link_ms=slow_link_ms,
+        indirect=frozenset(reached - hubs),
+    )
 
 
 def _makes_faulty(fault: Fault, *, committee_size: int) -> bool:

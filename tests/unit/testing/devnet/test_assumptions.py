@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 
 import pytest
 
-from sequencer.testing.chaos.assumptions import Promises, find_promises
+from sequencer.testing.devnet.assumptions import Promises, find_promises
 from sequencer.testing.devnet.fault_types import Fault
 
 EQUAL_POWERS = {"val0": 1, "val1": 1, "val2": 1, "val3": 1}
