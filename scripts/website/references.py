@@ -7,10 +7,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-import typer
-
 from scripts.website.python_api import render_python_api
-from sequencer.cli.main import app
+from sequencer.cli.main import build_command
 from sequencer.node.home.config import NodeConfig
 from sequencer.node.home.config_file import render_config
 
@@ -28,7 +26,7 @@ CONSTRAINTS = {
 def render_references(root: Path) -> dict[str, str]:
     """Return the text of each page by its path in the site."""
     pages = {
-        "cli": render_command(typer.main.get_command(app), "sequencer"),
+        "cli": render_command(build_command(), "sequencer"),
         "config": render_settings(),
         "rpc": render_rpc(json.loads((root / "specs/openrpc.json").read_text())),
         **render_python_api(root),

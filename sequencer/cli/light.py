@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Option
 
 from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, connect, list_urls
+from sequencer.cli.help import TRUST_SECTION
 from sequencer.cli.output import print_diagnostic, print_result
 
 if TYPE_CHECKING:
@@ -31,13 +32,25 @@ if TYPE_CHECKING:
 DIRECTORY_FILE = "rollups"
 
 TrustedGenesis = Annotated[
-    Path | None, Option("--genesis", metavar="FILE", help="Verify against this genesis instead of the node's.")
+    Path | None,
+    Option(
+        "--genesis",
+        metavar="FILE",
+        help="Verify against this genesis instead of the node's.",
+        rich_help_panel=TRUST_SECTION,
+    ),
 ]
 Trust = Annotated[
     str | None,
-    Option(metavar="EPOCH:DIGEST", help="A recent starting point, needed once the last one is older than 14 days."),
+    Option(
+        metavar="EPOCH:DIGEST",
+        help="A recent starting point, needed once the last one is older than 14 days.",
+        rich_help_panel=TRUST_SECTION,
+    ),
 ]
-PinGenesis = Annotated[bool, Option("--pin-genesis", help="Fail instead of following a planned upgrade.")]
+PinGenesis = Annotated[
+    bool, Option("--pin-genesis", help="Fail instead of following a planned upgrade.", rich_help_panel=TRUST_SECTION)
+]
 
 
 def sync(

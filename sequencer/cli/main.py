@@ -8,7 +8,7 @@ import os
 import sys
 from collections.abc import Sequence
 from functools import cache
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from typer.core import TyperGroup
@@ -20,13 +20,9 @@ from sequencer.cli.common import ExitCode, find_cause, run_guarded
 from sequencer.cli.help import use_sections
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 from sequencer.cli.testing import chaos, conformance, devnet, fault, simulate, workloads
+from sequencer.cli.wording import reword_error
 from sequencer.protocol.errors import MissingEngineError
 
-SECTIONS = {
-    "Run": ("devnet", "new", "init", "node", "prove", "build"),
-    "Use": ("account", "bundle", "proof", "status", "query", "bridge", "stake", "rollup", "example"),
-    "Test": ("simulate", "conformance", "fault", "chaos", "load", "bench"),
-}
 GC_THRESHOLDS = (100_000, 1, 1)
 """The garbage collector's thresholds.
 
@@ -34,17 +30,7 @@ A short command mostly imports modules, which creates many objects and little ga
 """
 
 
-# typer shows sections only in its boxed layout, which truncates long option values. This class adds them to the
-# plain layout.
-class _RootGroup(TyperGroup):
-    def format_commands(self, ctx: Any, formatter: Any) -> None:
-        for title, names in SECTIONS.items():
-            with formatter.section(title):
-                formatter.write_dl([(f"{name:11}", self.commands[name].get_short_help_str(80)) for name in names])
-
-
 app = typer.Typer(
-    cls=_RootGroup,
     add_completion=False,
     rich_markup_mode=None,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120},
@@ -125,8 +111,11 @@ def main(argv: Sequence[str] | None = None) -> int:
                 os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
             invoke()
 
+    def reword(message: str) -> str:
+        return reword_error(build_command(), arguments, message)
+
     with defer_imports("httpx._main"):  # httpx imports its own command line, and with it rich and pygments.
-        return run_guarded(invoke_with_engine, as_json="--json" in arguments)
+        return run_guarded(invoke_with_engine, as_json="--json" in arguments, reword=reword)
 
 
 def _build_missing_engine(error: MissingEngineError) -> bool:

@@ -200,7 +200,7 @@ def new(name: KeyName, passphrase_file: PassphraseFile = None, as_json: JsonFlag
 @app.command("import")
 def import_key(
     name: KeyName,
-    file: Annotated[Path | None, Argument(metavar="[FILE]", help="A PKCS#8 PEM file.")] = None,
+    file: Annotated[Path | None, Argument(metavar="FILE", help="A PKCS#8 PEM file.")] = None,
     passphrase_file: PassphraseFile = None,
     as_json: JsonFlag = False,
 ) -> None:

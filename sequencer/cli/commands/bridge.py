@@ -26,6 +26,7 @@ from sequencer.cli.common import (
     list_urls,
     read_file,
 )
+from sequencer.cli.help import TRUST_SECTION
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.light import PinGenesis, Trust, get_payments_directory
 from sequencer.cli.output import print_diagnostic, print_json, print_line
@@ -65,7 +66,10 @@ PrivateKey = Annotated[
 DIRECTORY_SECONDS = 5
 """How long a command with a genesis file waits to learn the rollups that have registered since."""
 
-GenesisFile = Annotated[Path | None, Option("--genesis", metavar="FILE", help="Use this genesis, not a node's.")]
+GenesisFile = Annotated[
+    Path | None,
+    Option("--genesis", metavar="FILE", help="Use this genesis, not a node's.", rich_help_panel=TRUST_SECTION),
+]
 Payee = Annotated[str | None, Option("--to", metavar="ADDRESS", help="L1 address to pay. Defaults to the key's.")]
 Payer = Annotated[
     str | None,
@@ -136,8 +140,8 @@ def deposit(
 
 @app.command()
 def withdraw(
-    rollup: Annotated[str | None, Argument(metavar="[ROLLUP]", help="The rollup that holds the ether.")] = None,
-    amount: Annotated[str | None, Argument(metavar="[AMOUNT]", help=_AMOUNT_HELP)] = None,
+    rollup: Annotated[str | None, Argument(metavar="ROLLUP", help="The rollup that holds the ether.")] = None,
+    amount: Annotated[str | None, Argument(metavar="AMOUNT", help=_AMOUNT_HELP)] = None,
     owner: Annotated[
         str | None, Option("--from", metavar="ACCOUNT", help="Key or devnet account. An EVM rollup uses --private-key.")
     ] = None,

@@ -34,6 +34,7 @@ from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.sending import evm
 from sequencer.cli.tracing.ids import complete_id, make_account_error
 from sequencer.cli.tracing.outcomes import print_outcome
+from sequencer.protocol.display import escape
 from sequencer.protocol.errors import SequencerError
 
 if TYPE_CHECKING:
@@ -41,9 +42,12 @@ if TYPE_CHECKING:
     from sequencer.cli.sending.wallet import Wallet
     from sequencer.sdk.blocking import SyncClient
     from sequencer.sdk.client import Client
+    from sequencer.sdk.encryption import EncryptedItem
 
 MAX_DRAFT_BYTES = 1 << 20
 WAIT_SECONDS = 60
+DETAIL_SECONDS = 5
+"""How long a verified abort waits for its details, because the executor that has them may not answer."""
 FILE_OPTIONS = "Options for other rollups"
 EXAMPLE_DRAFT = """\
 {"payer": "alice", "legs": [
@@ -54,7 +58,7 @@ EXAMPLE_DRAFT = """\
    "operations": [{"name": "transfer", "arguments": ["silver", "alice", 9]}]}]}
 """
 
-Source = Annotated[list[str], Argument(metavar="FILE|LEGS...", help="A JSON file, or one --leg for each transaction.")]
+Source = Annotated[list[str], Argument(metavar="FILE|LEGS", help="A JSON file, or one --leg for each transaction.")]
 GasLimit = Annotated[
     int | None,
     Option(metavar="N", min=0, max=2**64 - 1, help="Gas limit of each leg.", rich_help_panel=evm.EVM_OPTIONS),
@@ -415,11 +419,47 @@ def submit_draft(
         if encrypt:
             # Until the order is final, the user gets only the id that is safe to send to a node.
             submitted, item = await wallet.submit_encrypted(draft)
-            result = to_json(await wallet.wait(item, WAIT_SECONDS) if wait else submitted)
+            result = await _describe_outcome(wallet, item) if wait else to_json(submitted)
             return {**result, "encrypted_id": to_hex(submitted.id)}
         submitted = await wallet.submit(draft, preflight)
-        return to_json(await wallet.wait(submitted.id, WAIT_SECONDS) if wait else submitted)
+        return await _describe_outcome(wallet, submitted.id) if wait else to_json(submitted)
 
     response = run_with_wallet(url, keys, passphrase_file, submit, client)
-    shown = ("id", "encrypted_id", "status", "height", "decided_height", "index", "reason", "late_rollups", "fee")
+    shown = (
+        "id",
+        "encrypted_id",
+        "status",
+        "height",
+        "decided_height",
+        "index",
+        "reason",
+        "detail",
+        "late_rollups",
+        "fee",
+    )
     return {name: response[name] for name in shown if name in response}
+
+
+async def _describe_outcome(wallet: Wallet, sent: bytes | EncryptedItem) -> dict[str, Any]:
+    """Wait for an outcome and return its JSON.
+
+    A node's unverified trace adds the `detail` of a refusal, or the `late_rollups` of a timeout.
+    """
+    import trio
+
+    from sequencer.api.encoding import to_json
+    from sequencer.api.errors import describe_failure_values
+
+    outcome = await wallet.wait(sent, WAIT_SECONDS)
+    result: dict[str, Any] = to_json(outcome)
+    reason = outcome.reason or ""
+    if not reason.startswith(("NO:", "TIMEOUT:")):
+        return result
+    with suppress(SequencerError), trio.move_on_after(DETAIL_SECONDS):
+        receipt = await wallet.client.get_trace(outcome.id)
+        if receipt.late_rollups is not None:
+            result["late_rollups"] = receipt.late_rollups
+        for failure in receipt.failures:
+            if reason.startswith(f"NO:{failure.rollup}:{failure.code}") and failure.actual:
+                result["detail"] = escape(describe_failure_values(failure.code, failure.expected, failure.actual))
+    return result

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Argument, Option
 
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, list_urls, read_file
+from sequencer.cli.help import TRUST_SECTION
 from sequencer.cli.light import PinGenesis, Trust
 from sequencer.cli.output import print_diagnostic, print_result
 
@@ -27,7 +28,7 @@ RollupName = Annotated[str, Argument(metavar="ROLLUP", help="Name of a data roll
 
 def publish(
     rollup: RollupName,
-    texts: Annotated[list[str] | None, Argument(metavar="[TEXT]...", help="Entries as text.")] = None,
+    texts: Annotated[list[str] | None, Argument(metavar="TEXT", help="Entries as text.")] = None,
     files: Annotated[list[Path] | None, Option("--file", metavar="FILE", help="A binary entry. Repeatable.")] = None,
     lines: Annotated[Path | None, Option(metavar="FILE", help="One entry per non-empty line.")] = None,
     sender: Annotated[str, Option("--from", metavar="ACCOUNT", help="Devnet account or key file that pays.")] = "alice",
@@ -64,7 +65,10 @@ def follow(
         Option("--from", metavar="HEIGHT", min=1, help="First height to read. Defaults to the node's oldest."),
     ] = None,
     until: Annotated[int | None, Option(metavar="HEIGHT", help="Stop after this height.")] = None,
-    genesis: Annotated[Path | None, Option(metavar="FILE", help="Genesis to trust. Defaults to the node's.")] = None,
+    genesis: Annotated[
+        Path | None,
+        Option(metavar="FILE", help="Genesis to trust. Defaults to the node's.", rich_help_panel=TRUST_SECTION),
+    ] = None,
     trust: Trust = None,
     pin_genesis: PinGenesis = False,
     url: RpcUrl = None,

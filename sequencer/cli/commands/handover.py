@@ -58,7 +58,7 @@ def approve(
 
 
 def hand_over(
-    approvals: Annotated[list[str], Argument(metavar="APPROVAL...", help="From `sequencer bridge approve`.")],
+    approvals: Annotated[list[str], Argument(metavar="APPROVAL", help="From `sequencer bridge approve`.")],
     genesis_file: ContinuationFile,
     l1: Annotated[str, Option("--l1", metavar="URLS", envvar="SEQUENCER_L1_URL", help="Endpoints of the L1.")],
     l1_key: Annotated[

@@ -154,7 +154,7 @@ def set_values(
     pairs: Annotated[
         list[str],
         Argument(
-            metavar="SETTING VALUE...",
+            metavar="SETTING VALUE",
             help="Pairs of a dotted path, such as p2p.listen, and a TOML value. A string needs no quotes.",
         ),
     ],

@@ -19,6 +19,7 @@ from sequencer.cli.common import (
     include_earlier_commands,
     require_known,
 )
+from sequencer.cli.help import TRUST_SECTION
 from sequencer.cli.light import PinGenesis, Trust, TrustedGenesis, follow_node, sync
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.tracing.ids import complete_id, find_wrapper_id
@@ -251,7 +252,7 @@ def _require_item_id(url: str | None, digest: object) -> None:
 
 @app.command()
 def verify(
-    files: Annotated[list[Path], Argument(metavar="FILE...", help="Receipts, proofs or evidence of misbehaviour.")],
+    files: Annotated[list[Path], Argument(metavar="FILE", help="Receipts, proofs or evidence of misbehaviour.")],
     genesis_file: Annotated[Path, Option("--genesis", metavar="FILE", help="The trusted genesis.")],
     absent: Annotated[str | None, Option(metavar="ID", help="Require list proofs that exclude this id.")] = None,
     max_age: Annotated[
@@ -264,7 +265,12 @@ def verify(
     trust: Trust = None,
     pin_genesis: PinGenesis = False,
     allow_unbonded: Annotated[
-        bool, Option("--allow-unbonded", help="Accept signers that may have withdrawn their stake, and so could lie.")
+        bool,
+        Option(
+            "--allow-unbonded",
+            help="Accept signers that may have withdrawn their stake, and so could lie.",
+            rich_help_panel=TRUST_SECTION,
+        ),
     ] = False,
     as_json: JsonFlag = False,
 ) -> None:

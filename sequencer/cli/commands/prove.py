@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 def prove(
     key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that pays for uploading the proofs.")],
     names: Annotated[
-        list[str] | None, Argument(metavar="[ROLLUP]...", help="The validity rollups to prove (default all).")
+        list[str] | None, Argument(metavar="ROLLUP", help="The validity rollups to prove (default all).")
     ] = None,
     executors: Annotated[
         list[str] | None,

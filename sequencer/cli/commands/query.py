@@ -13,8 +13,10 @@ from sequencer.protocol.chain.kinds import Security
 from sequencer.protocol.primitives import SYSTEM_NAME
 
 if TYPE_CHECKING:
-    from sequencer.api.results.status import RollupStatus, StatusResponse
+    from sequencer.api.results.status import RollupStatus, StateUsage, StatusResponse
     from sequencer.api.security import WindowClockInfo
+
+MAX_ROLLUPS_SHOWN = 8
 
 app = Typer(help="List validators and reserves, or call any RPC method.")
 
@@ -24,7 +26,10 @@ def status(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Show a node's health, height, peers and rollups."""
+    """Show a node's health, height, peers and rollups.
+
+    Fields that do not apply are omitted. With --json, the result has all fields and all rollups.
+    """
     from sequencer.api import methods
     from sequencer.api.encoding import to_hex, to_json
 
@@ -43,23 +48,80 @@ def status(
             return
         fields = describe_status(response, clock)
         # The client prefers a healthy node, which may be the last one to notice that the network has stopped.
-        if not response.problems and (problems := client.describe_problems()):
-            fields["health"] = f"ok on this node, but {'; '.join(problems)}"
+        others = [phrase for phrase in client.describe_problems() if phrase.split()[0] not in response.problems]
+    if others:
+        own = "unhealthy on this node, and" if response.problems else "ok on this node, but"
+        fields["health"] = f"{own} {'; '.join(others)}"
     print_result(fields)
 
 
 def describe_status(response: StatusResponse, clock: WindowClockInfo | None) -> dict[str, object]:
-    """Return the fields of a status, with its problems, warnings, rollups and any window clock in words."""
-    from sequencer.api.encoding import to_json
+    """Return the lines of a status by their labels, starting with its health. Empty fields are omitted."""
+    from sequencer.api.encoding import to_hex
 
-    fields: dict[str, object] = to_json(response)
-    del fields["rollups"], fields["problems"], fields["warnings"]
+    fields: dict[str, object] = {"health": "unhealthy" if response.problems else "ok"}
+    fields |= {f"problem {code}": text for code, text in response.problems.items()}
+    fields |= {f"warning {code}": text for code, text in response.warnings.items()}
+    fields |= {
+        "alarm": response.alarm,
+        "observer_reason": response.observer_reason,
+        "halt_reason": response.halt_reason,
+        "sync_state": response.sync_state,
+        "faulty_snapshot_peers": [f"{peer} ({reason})" for peer, reason in response.faulty_snapshot_peers.items()],
+        "name": response.name,
+        "role": _describe_role(response),
+        "network": response.network,
+        "network_id": to_hex(response.network_id),
+        "genesis_hash": to_hex(response.genesis_hash),
+        "epoch": f"{response.epoch} (view {response.view})",
+        "height": f"{response.height} (certified {response.certified_height})",
+        "oldest_height": response.oldest_height,
+        "archive_first_height": response.archive_first_height,
+        "connected": list(response.connected) or "none",
+        "following": response.following,
+        "clock_skew_ms": response.clock_skew_ms,
+    }
+    if (upgrade := response.upgrade) is not None:
+        change = f"protocol version {upgrade.protocol_version} after epoch {upgrade.last_epoch}"
+        fields["upgrade"] = f"{change}, plan_id {upgrade.plan_id}"
     if clock is not None:
         fields["window_clock"] = describe_window_clock(clock)
-    fields["health"] = "; ".join(f"{code}: {text}" for code, text in response.problems.items()) or "ok"
-    fields |= {f"warning {code}": text for code, text in response.warnings.items()}
-    fields |= {f"rollup {rollup.name}": describe_rollup(rollup) for rollup in response.rollups}
-    return fields
+    if SYSTEM_NAME in response.state:
+        fields[SYSTEM_NAME] = _describe_usage(response.state[SYSTEM_NAME])
+    fields |= _describe_rollups(response)
+    return {label: value for label, value in fields.items() if value not in (None, "", [])}
+
+
+def _describe_role(response: StatusResponse) -> str:
+    if response.executes is None:
+        return response.role
+    seat = "no seat" if response.seat is None else f"seat {response.seat}"
+    return f"{response.role} (executes {response.executes}, {seat})"
+
+
+def _describe_rollups(response: StatusResponse) -> dict[str, str]:
+    """Return a line for as many rollups as fit on a screen, starting with the node's own and the suspended ones."""
+    rollups = sorted(response.rollups, key=lambda rollup: (rollup.name != response.executes, not rollup.is_suspended))
+    lines = {}
+    for rollup in rollups[:MAX_ROLLUPS_SHOWN]:
+        summary = describe_rollup(rollup)
+        if rollup.name in response.state:
+            summary += f", {_describe_usage(response.state[rollup.name])}"
+        lines[f"rollup {rollup.name}"] = summary
+    if len(rollups) > MAX_ROLLUPS_SHOWN:
+        lines["more rollups"] = f"{len(rollups) - MAX_ROLLUPS_SHOWN} (see --json)"
+    return lines
+
+
+def _describe_usage(usage: StateUsage) -> str:
+    return f"state {_format_size(usage.size)} of {_format_size(usage.quota)}"
+
+
+def _format_size(size: int) -> str:
+    for unit, unit_bytes in (("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)):
+        if size >= unit_bytes:
+            return f"{round(size / unit_bytes, 1):g} {unit}"
+    return f"{size} bytes"
 
 
 def describe_window_clock(clock: WindowClockInfo) -> str:
@@ -78,7 +140,7 @@ def describe_rollup(rollup: RollupStatus) -> str:
     elif rollup.is_executed:
         progress = f"resolved height {rollup.resolved_height}"
     else:
-        progress = f"not executed by this node, certified resolved height {rollup.certified_resolved_height}"
+        progress = f"not executed here, certified resolved height {rollup.certified_resolved_height}"
     if rollup.final_height is not None:
         progress = f"{rollup.security.value}, final height {rollup.final_height}, {progress}"
     if rollup.evm_chain_id:

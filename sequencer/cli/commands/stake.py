@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from sequencer.sdk.builder import Account, BundleBuilder
     from sequencer.sdk.client import Client
 
-app = Typer(help="Bond stake and register validators.", no_args_is_help=True, rich_markup_mode=None)
+app = Typer(help="Bond stake and register validators.")
 
 Amount = Annotated[int, Argument(metavar="AMOUNT", min=1, max=2**64 - 1, help="Amount in fee units.")]
 StakeKey = Annotated[
@@ -185,7 +185,7 @@ def _submit_registration(path: Path, key: str, passphrase_file: Path | None, url
 @app.command("list")
 def list_stakes(
     account: Annotated[
-        str | None, Argument(metavar="[ACCOUNT]", help="Show only this address, key or devnet account.")
+        str | None, Argument(metavar="ACCOUNT", help="Show only this address, key or devnet account.")
     ] = None,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,

@@ -23,7 +23,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import trio
-from msgspec import UNSET, UnsetType
 
 from sequencer.api import methods
 from sequencer.api.discovery import get_runtime_directory
@@ -74,8 +73,6 @@ class DecidedTransaction(TransactionInfo, frozen=True, kw_only=True):
     """A transaction that was ordered at `height`, and whose effects show from `decided_height` on."""
 
     decided_height: Height
-    late_rollups: tuple[str, ...] | UnsetType = UNSET
-    """The rollups that have caused a timeout, according to the node."""
 
 
 @dataclass(slots=True)
@@ -186,10 +183,6 @@ class Wallet:
         with suppress(ClientError, DecodeError):
             if None not in (reported := [(await self.client.get_receipt(item_id)).fee for item_id in paying]):
                 fee = Amount(sum(filter(None, reported)))
-        late_rollups = None
-        if receipt.reason.startswith("TIMEOUT:"):
-            with suppress(ClientError, DecodeError):
-                late_rollups = (await self.client.get_trace(bundle_id)).late_rollups
         status = "committed" if receipt.status is Status.COMMIT else "aborted"
         return DecidedTransaction(
             id=bundle_id,
@@ -199,7 +192,6 @@ class Wallet:
             reason=receipt.reason,
             fee=fee,
             decided_height=receipt.decided_height,
-            late_rollups=UNSET if late_rollups is None else late_rollups,
         )
 
     async def complete(self, draft: Mapping[str, Any]) -> dict[str, Any]:

@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
 DEFAULT_TIMEOUT_SECONDS = 20
 DEFAULT_SAVE_DIRECTORY = Path("conformance-failures")
+_SELECTION_SECTION = "Selecting cases"
+_RANDOM_SECTION = "Random cases"
+_RUN_SECTION = "Running and reporting"
 
 
 @contextmanager
@@ -101,30 +104,77 @@ def conformance(
         Path | None, Option(metavar="FILE", help="JSON file with the transactions that --client is tested with.")
     ] = None,
     random: Annotated[
-        int | None, Option(metavar="N", min=1, help="Run N random cases instead of the vectors, and shrink a failure.")
+        int | None,
+        Option(
+            metavar="N",
+            min=1,
+            help="Run N random cases instead of the vectors, and shrink a failure.",
+            rich_help_panel=_RANDOM_SECTION,
+        ),
     ] = None,
-    seed: Annotated[int | None, Option(metavar="N", min=0, help="Seed of --random (default: a new one).")] = None,
+    seed: Annotated[
+        int | None,
+        Option(metavar="N", min=0, help="Seed of --random (default: a new one).", rich_help_panel=_RANDOM_SECTION),
+    ] = None,
     save: Annotated[
-        Path | None, Option(metavar="DIR", help=f"Where --random saves a failure (default {DEFAULT_SAVE_DIRECTORY}).")
+        Path | None,
+        Option(
+            metavar="DIR",
+            help=f"Where --random saves a failure (default {DEFAULT_SAVE_DIRECTORY}).",
+            rich_help_panel=_RANDOM_SECTION,
+        ),
     ] = None,
-    handler: Annotated[list[str] | None, Option(metavar="NAME", help="Run only this handler. Repeatable.")] = None,
+    handler: Annotated[
+        list[str] | None,
+        Option(metavar="NAME", help="Run only this handler. Repeatable.", rich_help_panel=_SELECTION_SECTION),
+    ] = None,
     rule: Annotated[
-        list[str] | None, Option(metavar="ID", help="Run only the cases of a rule, such as A8 or A8.2. Repeatable.")
+        list[str] | None,
+        Option(
+            metavar="ID",
+            help="Run only the cases of a rule, such as A8 or A8.2. Repeatable.",
+            rich_help_panel=_SELECTION_SECTION,
+        ),
     ] = None,
-    case: Annotated[str | None, Option(metavar="TEXT", help="Run only the cases whose name contains TEXT.")] = None,
+    case: Annotated[
+        str | None,
+        Option(metavar="TEXT", help="Run only the cases whose name contains TEXT.", rich_help_panel=_SELECTION_SECTION),
+    ] = None,
     vectors: Annotated[
-        Path | None, Option(metavar="DIR", help="Read the vectors from DIR instead of using the installed ones.")
+        Path | None,
+        Option(
+            metavar="DIR",
+            help="Read the vectors from DIR instead of using the installed ones.",
+            rich_help_panel=_SELECTION_SECTION,
+        ),
     ] = None,
     regression: Annotated[
-        bool, Option("--regression", help="Also require this node's free choices, which a conforming node can fail.")
+        bool,
+        Option(
+            "--regression",
+            help="Also require this node's free choices, which a conforming node can fail.",
+            rich_help_panel=_SELECTION_SECTION,
+        ),
     ] = False,
-    fail_fast: Annotated[bool, Option("--fail-fast", help="Stop at the first failure.")] = False,
+    fail_fast: Annotated[
+        bool, Option("--fail-fast", help="Stop at the first failure.", rich_help_panel=_RUN_SECTION)
+    ] = False,
     timeout: Annotated[
         int | None,
-        Option(metavar="SECONDS", min=1, max=86_400, help="Time limit for each answer or outcome (default 20)."),
+        Option(
+            metavar="SECONDS",
+            min=1,
+            max=86_400,
+            help="Time limit for each answer or outcome (default 20).",
+            rich_help_panel=_RUN_SECTION,
+        ),
     ] = None,
-    junit: Annotated[Path | None, Option(metavar="FILE", help="Also write the results as JUnit XML.")] = None,
-    serve: Annotated[bool, Option("--serve", help="Act as this node's adapter on stdin and stdout.")] = False,
+    junit: Annotated[
+        Path | None, Option(metavar="FILE", help="Also write the results as JUnit XML.", rich_help_panel=_RUN_SECTION)
+    ] = None,
+    serve: Annotated[
+        bool, Option("--serve", help="Act as this node's adapter on stdin and stdout.", rich_help_panel=_RUN_SECTION)
+    ] = False,
     as_json: JsonFlag = False,
 ) -> None:
     """Check an implementation against the specification.

@@ -14,6 +14,8 @@ from sequencer.cli.output import print_json, print_line, print_result
 app = typer.Typer(help="Inject faults into a running devnet. They last until `fault heal`.", rich_markup_mode=None)
 
 Node = Annotated[str, Argument(metavar="NODE", help="A node's name, such as val0.")]
+Fraction = Annotated[float, Argument(metavar="FRACTION", help="A number from 0 to 1, such as 0.1 for 10%.")]
+Blocks = Annotated[int, Argument(metavar="BLOCKS", help="A number of L1 blocks.")]
 ReadyFile = Annotated[
     Path | None, Option(metavar="FILE", help="The ready file of the devnet to use. Defaults to the latest devnet.")
 ]
@@ -53,7 +55,7 @@ def resume(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) 
 
 @app.command()
 def partition(
-    groups: Annotated[list[str], Argument(metavar="GROUP...", help="Comma-separated names, such as val0,val1.")],
+    groups: Annotated[list[str], Argument(metavar="GROUP", help="Comma-separated names, such as val0,val1.")],
     one_way: Annotated[bool, Option("--one-way", help="Block only traffic from earlier to later groups.")] = False,
     ready_file: ReadyFile = None,
     as_json: JsonFlag = False,
@@ -65,7 +67,7 @@ def partition(
 @app.command(context_settings=_NUMERIC)
 def delay(
     node: Node,
-    milliseconds: float,
+    milliseconds: Annotated[float, Argument(metavar="MILLISECONDS", help="The delay. 0 removes it.")],
     to: Annotated[str | None, Option(metavar="NODE", help="Delay only what it sends to this node.")] = None,
     ready_file: ReadyFile = None,
     as_json: JsonFlag = False,
@@ -75,19 +77,29 @@ def delay(
 
 
 @app.command(context_settings=_NUMERIC)
-def loss(node: Node, fraction: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+def loss(node: Node, fraction: Fraction, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Lose a fraction (0 to 1) of a node's outgoing TCP segments."""
     _run("loss", ready_file, as_json, node=node, fraction=fraction)
 
 
 @app.command(context_settings=_NUMERIC)
-def bandwidth(node: Node, bytes_per_second: int, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+def bandwidth(
+    node: Node,
+    bytes_per_second: Annotated[int, Argument(metavar="BYTES_PER_SECOND", help="The limit in each direction.")],
+    ready_file: ReadyFile = None,
+    as_json: JsonFlag = False,
+) -> None:
     """Limit the rate at which a node sends and receives. 0 removes the limit."""
     _run("bandwidth", ready_file, as_json, node=node, bytes_per_second=bytes_per_second)
 
 
 @app.command(context_settings=_NUMERIC)
-def clock_skew(node: Node, seconds: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+def clock_skew(
+    node: Node,
+    seconds: Annotated[float, Argument(metavar="SECONDS", help="The error of the clock. 0 removes it.")],
+    ready_file: ReadyFile = None,
+    as_json: JsonFlag = False,
+) -> None:
     """Set a node's wall clock ahead, or behind if SECONDS is negative."""
     _run("clock_skew", ready_file, as_json, node=node, seconds=seconds)
 
@@ -105,20 +117,20 @@ def stall_writes(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = F
 
 
 @app.command(context_settings=_NUMERIC)
-def l1_errors(fraction: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+def l1_errors(fraction: Fraction, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Make the L1 provider throttle a fraction (0 to 1) of all calls."""
     _run("l1_errors", ready_file, as_json, fraction=fraction)
 
 
 @app.command(context_settings=_NUMERIC)
-def l1_log_limit(blocks: int, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+def l1_log_limit(blocks: Blocks, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Limit the blocks in one log query of the L1 provider. 0 removes the limit."""
     _run("l1_log_limit", ready_file, as_json, blocks=blocks)
 
 
 @app.command(context_settings=_NUMERIC)
 def l1_loss(
-    fraction: float,
+    fraction: Fraction,
     only: Annotated[str | None, Option(metavar="METHOD", help="Affect only this JSON-RPC method.")] = None,
     ready_file: ReadyFile = None,
     as_json: JsonFlag = False,
@@ -128,7 +140,7 @@ def l1_loss(
 
 
 @app.command(context_settings=_NUMERIC)
-def l1_lag(blocks: int, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+def l1_lag(blocks: Blocks, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Make half of the L1 provider's answers this many blocks old."""
     _run("l1_lag", ready_file, as_json, blocks=blocks)
 

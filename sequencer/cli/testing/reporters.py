@@ -114,7 +114,7 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     directory = Path(ready["genesis"]).parent
     l1 = ready.get("l1")
     chains = {rollup["name"]: _describe_chain(rollup) for rollup in ready["rollups"] if "eth_rpc" in rollup}
-    yield "EVM chains", chains or {"none": "start the devnet with --evm to add evm-a and evm-b"}
+    yield "EVM chains", chains
     if chains:
         ethereum = ready["ethereum"]
         first = ethereum["accounts"][0]
@@ -139,7 +139,7 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
         for rollup in ready["rollups"]
         if "eth_rpc" not in rollup
     }
-    yield "Other rollups" if chains else "Rollups", others
+    yield "Other rollups" if chains else "Rollups (--evm adds two EVM chains)", others
     count = len(ready["validators"])
     validators = _describe_nodes(ready["validators"][:MAX_VALIDATORS_SHOWN])
     if count > MAX_VALIDATORS_SHOWN:
@@ -192,10 +192,9 @@ def suggest_commands(ready: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         yield f"{program} bundle trace ID", "Show a bundle's gossip, order, verdicts and decision"
     if "l1" in ready:
         yield f"{program} bridge status", "Show the settlement contract; `bridge --help` lists more"
-    yield f"{program} status", "Show the height, peers and rollups"
+    yield f"{program} status", "Show the health, height and rollups"
     yield f"{program} load --rate 50", "Send traffic and check every outcome"
-    yield f"kill -9 {ready['validators'][-1]['pid']}", "Crash a validator"
-    if ready["executors"]:
-        rollup = ready["executors"][0]["rollup"]
-        pids = " ".join(str(node["pid"]) for node in ready["executors"] if node["rollup"] == rollup)
-        yield f"kill -STOP {pids}", f"Pause {rollup}'s executors so that its bundles time out"
+    yield f"{program} fault kill {ready['validators'][-1]['name']}", "Crash a validator; `fault --help` lists more"
+    for executor in ready["executors"][:1]:
+        yield f"{program} fault pause {executor['name']}", f"Pause an executor of {executor['rollup']}"
+    yield f"{program} fault heal", "End all faults"

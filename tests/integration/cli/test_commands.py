@@ -188,6 +188,30 @@ async def test_invalid_input_exits_2_with_its_error_code_or_field(
     assert "Traceback" not in command.err
 
 
+@pytest.mark.parametrize(
+    ("line", "subject"),
+    [
+        ("status --height 0", "--height 0"),
+        ("query reserves g%d", "ASSET g%d"),
+        ("account balance alice --rollup omega", "--rollup omega"),
+        ("account send --from 0x12 --to bob --amount 1", "--from"),
+        ("account send --from alice --to zoe --amount 1", "--to"),
+        ("account send --from alice --to bob --amount 1 --asset 0xz", "--asset 0xz"),
+        ("account send --from alice --to bob --amount 1 --rollup omega", "--rollup omega"),
+        (f"account send --from alice --to bob --amount {2**64}", f"--amount {2**64}"),
+        ("account pay --from alice --to zoe --amount 1", "--to"),
+        (f"account pay --from alice --to bob --amount {2**64}", f"--amount {2**64}"),
+        ("bundle cancel zz", "ID zz"),
+        ("bundle cancel --payer alice --sequence 1 --nonce-key 99", "--nonce-key 99"),
+        ("rollup register Shop --key alice --vm transfer", "NAME Shop"),
+    ],
+)
+async def test_error_about_a_field_names_what_the_user_typed(shell: Shell, line: str, subject: str) -> None:
+    command = await shell.run_json(*line.split())
+    assert command.err.startswith(f"error: {subject}: ")
+    assert not any(word in command.err for word in ("`int`", "regex"))
+
+
 async def test_unreachable_node_exits_2(shell: Shell) -> None:
     command = await shell.run("status", "--rpc", "http://127.0.0.1:1", "--json")
     assert command.status == 2
@@ -232,7 +256,8 @@ async def test_rejections_are_printed_in_words(shell: Shell) -> None:
     draft["legs"][1]["conditions"][0]["low"] = str(2**63)
     path.write_text(json.dumps(draft))
     preflight = await shell.run("bundle", "send", str(path), "--preflight", "--rpc", shell.url)
-    assert preflight.err.endswith("beta refused condition 0 of leg 1: the amount is too low.\n")
+    assert "beta refused condition 0 of leg 1: the amount is too low." in preflight.err
+    assert f"at least {2**63}" in preflight.err
 
     await shell.run("bundle", "send", str(path), "--rpc", shell.url)
     path.write_text(json.dumps(json.loads(EXAMPLE_DRAFT) | {"sequence": 0}))

@@ -116,6 +116,8 @@ def test_command_injects_a_fault_and_the_devnet_prints_it(pair: Devnet, capsys: 
     assert json.loads(capsys.readouterr().out)["faults"] == []
     assert main(["fault", "kill", "val9", *options]) == 2
     assert "'val9' is unknown; choose from val0, full0" in capsys.readouterr().err
+    assert main(["fault", "loss", "val0", "10", *options]) == 2
+    assert capsys.readouterr().err == "error: FRACTION 10: must be at most 1\n"
 
 
 @pytest.mark.parametrize(

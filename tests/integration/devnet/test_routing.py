@@ -48,6 +48,23 @@ def test_executor_answers_questions_about_its_rollup(devnet: Devnet, tmp_path: P
     assert (failure["rollup"], failure["expected"]) == ("gamma", "5")
 
 
+def test_misspelt_operation_is_named_together_with_the_valid_ones(devnet: Devnet, tmp_path: Path) -> None:
+    draft = tmp_path / "draft.json"
+    for rollup in ("alpha", "gamma"):
+        leg = {"rollup": rollup, "signer": "bob", "operations": [{"name": "tranfer", "arguments": []}]}
+        draft.write_text(json.dumps({"payer": "bob", "legs": [leg]}))
+        for command in (["simulate"], ["send"], ["send", "--preflight"], ["send", "--encrypt"]):
+            result = run_cli(devnet, "bundle", *command, str(draft))
+            assert all(name in result.stdout + result.stderr for name in ("tranfer", "transfer")), result
+
+
+def test_status_of_a_stalled_follower_begins_with_the_missing_quorum_of_the_validators(devnet: Devnet) -> None:
+    devnet.kill("val0")
+    devnet.kill("val1")
+    wait_until(lambda: "stalled" in run_json(devnet, "status")["problems"], WAIT_SECONDS, "the stall")
+    assert "no_quorum on val2, val3" in run_cli(devnet, "status").stdout.splitlines()[0]
+
+
 @pytest.mark.parametrize("fault", ["kill", "pause", "partition"])
 def test_commands_work_without_the_first_validator(devnet: Devnet, fault: str) -> None:
     getattr(devnet, fault)("val0")

@@ -37,17 +37,39 @@ def test_slow_import_by_a_real_command_is_detected() -> None:
 
 
 @pytest.mark.parametrize("path", list(list_commands()), ids=" ".join)
-def test_every_command_has_help(path: tuple[str, ...], capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_command_has_whole_and_plain_help(path: tuple[str, ...], capsys: pytest.CaptureFixture[str]) -> None:
     assert main([*path, "--help"]) == 0
-    assert capsys.readouterr().out.startswith(" ".join(["Usage: sequencer", *path]))
+    text = capsys.readouterr().out
+    assert text.startswith(" ".join(["Usage: sequencer", *path]))
+    assert not re.search(r"(?m)[a-z]\.\.\.$", text), "a description is cut off"
+    assert not re.search(r"<(str|int|float|path|list)\b", text), "a Python type is shown"
+    assert not re.search(r"[{}a-z]|\[\[", text.splitlines()[0].partition("[OPTIONS]")[2].replace("0x", ""))
 
 
-def test_help_lists_each_of_at_most_21_commands_in_one_section(capsys: pytest.CaptureFixture[str]) -> None:
-    main(["--help"])
-    sections = re.split(r"\n(?:Run|Use|Test):\n", capsys.readouterr().out)[1:]
-    listed = re.findall(r"(?m)^  (\w+)", "".join(sections))
-    assert sorted(listed) == sorted(path[0] for path in list_commands() if len(path) == 1)
+@pytest.mark.parametrize("group", sorted({path[:-1] for path in list_commands()}), ids=" ".join)
+def test_help_lists_each_of_at_most_21_commands_in_one_section(
+    group: tuple[str, ...], capsys: pytest.CaptureFixture[str]
+) -> None:
+    main([*group, "--help"])
+    listed = re.findall(r"(?m)^  (\w\S*)", capsys.readouterr().out.partition("Options:")[2])
+    assert sorted(listed) == sorted(path[-1] for path in list_commands() if path and path[:-1] == group)
     assert len(listed) <= 21
+
+
+@pytest.mark.parametrize(
+    ("path", "entries"),
+    [
+        ([], ["devnet", "conformance", "fault", "new", "init"]),
+        (["devnet"], ["--validators", "--misbehave", "--node", "--evm", "--l1"]),
+        (["conformance"], ["--command", "--peer", "-h,", "--handler"]),
+    ],
+)
+def test_help_begins_with_local_networks_conformance_and_faults(
+    path: list[str], entries: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
+    main([*path, "--help"])
+    listed = re.findall(r"(?m)^  (\S+)", capsys.readouterr().out.partition("Options:")[2])
+    assert [entry for entry in listed if entry in entries] == entries
 
 
 def test_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,4 +1,4 @@
-"""The rollup summaries that `sequencer status` prints."""
+"""The lines that `sequencer status` prints."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from sequencer.api.encoding import from_json, to_json
-from sequencer.api.results.status import RollupStatus
+from sequencer.api.encoding import from_json
+from sequencer.api.results.status import RollupStatus, StateUsage, UpgradeStatus
 from sequencer.api.security import WindowClockInfo
 from sequencer.cli.commands.query import describe_rollup, describe_status, describe_window_clock
 from tests.support.rpc_backend import InMemoryBackend
@@ -44,23 +44,42 @@ def test_summary_shows_only_the_facts_that_apply(changes: dict[str, Any], expect
     assert {fact for fact in facts if fact in summary} == expected
 
 
-async def test_each_rollup_becomes_a_field_and_other_fields_are_unchanged() -> None:
+async def test_status_of_many_rollups_begins_with_health_fits_a_screen_and_shows_the_suspended_one() -> None:
     gamma = from_json(ROLLUP, RollupStatus)
+    rollups = [structs.replace(gamma, name=f"r{index}", is_suspended=index == 99) for index in range(100)]
+    status = structs.replace(await InMemoryBackend().get_status(), problems={}, warnings={}, rollups=tuple(rollups))
+    fields = describe_status(status, clock=None)
+    assert next(iter(fields.items())) == ("health", "ok")
+    assert len(fields) < 24
+    assert {"rollup r99", "more rollups"} <= fields.keys()
+    assert not any(value is None or isinstance(value, dict) for value in fields.values())
+
+
+async def test_problems_follow_the_health_and_the_fields_in_the_guides_appear_once_they_apply() -> None:
+    named: dict[str, Any] = {
+        "alarm": "a fork",
+        "observer_reason": "a lost vote log",
+        "halt_reason": "no certificates",
+        "sync_state": "downloading",
+        "faulty_snapshot_peers": {"val1": "wrong root"},
+        "clock_skew_ms": "0",
+        "oldest_height": 7,
+        "archive_first_height": 0,
+        "upgrade": UpgradeStatus("0xabcd", last_epoch=5, protocol_version=21),
+    }
     status = structs.replace(
         await InMemoryBackend().get_status(),
-        problems={},
+        problems={"stalled": "no new block"},
         warnings={"state_full:gamma": "no room"},
-        rollups=(gamma, structs.replace(gamma, name="delta")),
+        rollups=(from_json(ROLLUP, RollupStatus),),
+        state={"gamma": StateUsage(size=1536, quota=1 << 30)},
+        **named,
     )
-    unchanged = to_json(status)
-    del unchanged["problems"], unchanged["warnings"], unchanged["rollups"]
-    assert describe_status(status, clock=None) == {
-        **unchanged,
-        "health": "ok",
-        "warning state_full:gamma": "no room",
-        "rollup gamma": describe_rollup(gamma),
-        "rollup delta": describe_rollup(gamma),
-    }
+    fields = describe_status(status, clock=None)
+    assert list(fields)[:3] == ["health", "problem stalled", "warning state_full:gamma"]
+    assert {*named, "epoch", "genesis_hash"} <= fields.keys()
+    assert "plan_id 0xabcd" in str(fields["upgrade"])
+    assert "1.5 KiB of 1 GiB" in str(fields["rollup gamma"])
 
 
 @pytest.mark.parametrize(("state", "word"), [("running", "running"), ("expensive", "650"), ("cooldown", "stopped")])

@@ -10,6 +10,7 @@ from p2p.addresses import compute_peer_id, encode_base58, is_peer_id
 from sequencer.cli.commands.init import parse_validators
 from sequencer.cli.common import CommandError
 from sequencer.cli.main import main
+from sequencer.cli.wording import reword_error
 from sequencer.node.genesis.files import write_homes
 from sequencer.node.home.home import read_home
 from sequencer.protocol.errors import LocalError
@@ -18,6 +19,7 @@ from sequencer.testing.devnet.directory import RunOptions, choose_rpc_ports, cre
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.load.generator import Phase
+from tests.support.cli import ROOT_COMMAND
 
 
 @pytest.mark.parametrize(
@@ -80,7 +82,10 @@ def test_load_duration_must_be_positive_and_finite(seconds: float) -> None:
         (["bench", "--chart", "out.svg"], "--sweep"),
         (["bench", "--sweep", "--chart", "."], "--chart"),
         (["simulate", "--workers", "0"], "--workers"),
-        (["simulate", "--powers", "1,1", "--validators", "4"], "powers:"),
+        (["simulate", "--powers", "1,1", "--validators", "4"], "--powers 1,1:"),
+        (["simulate", "--latency", "--delay-ms", "-1"], "--delay-ms:"),
+        (["chaos", "--minutes", "nan"], "--minutes:"),
+        (["fault", "loss", "val0", "10%"], "FRACTION 10%:"),
         (["simulate", "--powers", "1,1,1,0"], "4294967295"),
         (["simulate", "--powers", "1,1,1,4294967296"], "4294967295"),
         (["node", "--home", "no-such-home"], "no-such-home"),
@@ -94,3 +99,31 @@ def test_invalid_option_prints_one_line_and_exits_2(
     status = main(arguments)
     text = capsys.readouterr().err
     assert (status, text.count("\n"), detail in text) == (2, 1, True)
+
+
+@pytest.mark.parametrize(
+    ("line", "message", "expected"),
+    [
+        ("status --height=0", "$.height: wrong", "--height 0: wrong"),
+        ("fault delay val0 -1", "params.milliseconds: wrong", "MILLISECONDS -1: wrong"),
+        ("fault kill val9", "node: 'val9' is unknown", "NODE: 'val9' is unknown"),
+        ("stake bond 1 --key poor", "unfunded at $.payer: wrong", "unfunded at --key poor: wrong"),
+        (f"devnet --l1-key 0x{'5e' * 32}", "l1_key: wrong", "--l1-key: wrong"),
+        ("devnet --l1 http://a:secret@b", "l1: wrong", "--l1: wrong"),
+    ],
+)
+def test_error_names_the_typed_parameter_and_repeats_no_secret(line: str, message: str, expected: str) -> None:
+    assert reword_error(ROOT_COMMAND, line.split(), message) == expected
+
+
+@pytest.mark.parametrize(
+    ("line", "path"),
+    [
+        ("status", "$.height"),
+        ("bundle send swap.json --key alice", "$.legs[0].conditions[0].key"),
+        ("bundle send swap.json --key alice", "$.payer"),
+        ("query rpc seq_getBlock {}", "$.height"),
+    ],
+)
+def test_field_that_no_typed_parameter_fills_keeps_its_path(line: str, path: str) -> None:
+    assert reword_error(ROOT_COMMAND, line.split(), f"{path}: wrong") == f"{path}: wrong"

@@ -154,6 +154,8 @@ def test_banner_describes_the_network_and_abridges_the_validator_list(capsys: py
     ):
         assert text in banner
     assert "pid 108" not in banner
+    assert banner.splitlines()[2] == "Sequencer"
+    assert "sequencer fault kill val9" in banner
 
 
 def list_suggestions(*rollups: tuple[str, str, str]) -> str:
@@ -173,7 +175,7 @@ def test_banner_suggests_only_commands_that_the_rollups_support() -> None:
     evm = [(name, "evm", "embedded") for name in ("evm-a", "evm-b")]
     assert ["example arbitrage" in list_suggestions(*evm[:count]) for count in (1, 2)] == [False, True]
     assert ["bundle trace" in text for text in (embedded, external, neither)] == [False, True, True]
-    assert ["kill -STOP 300" in text for text in (embedded, external, neither)] == [False, True, True]
+    assert ["fault pause gamma-0" in text for text in (embedded, external, neither)] == [False, True, True]
 
 
 def test_banner_shows_the_endpoint_and_first_key_of_an_evm_rollup(capsys: pytest.CaptureFixture[str]) -> None:

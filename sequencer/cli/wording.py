@@ -1,0 +1,117 @@
+"""Reword an error so that it names the option or argument that the user typed.
+
+Nodes, the SDK and the test tools start an error with the name of a field, such as `$.nonce_key` or `params.fraction`.
+A field belongs to the command's parameter of the same name, unless `RENAMED_FIELDS` lists it. Any other path stays as
+it is, because it points into the user's own JSON.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from typer.core import TyperGroup
+
+from sequencer.protocol.primitives import NAME_PATTERN
+
+_ARGUMENTS = "legs[0].operations[0].arguments"
+RENAMED_FIELDS: Mapping[str, Mapping[str, str]] = {
+    "account send": {
+        "payer": "--from",
+        "legs[0].rollup": "--rollup",
+        f"{_ARGUMENTS}[0]": "--asset",
+        f"{_ARGUMENTS}[1]": "--to",
+        f"{_ARGUMENTS}[2]": "--amount",
+    },
+    "account pay": {"payer": "--from", f"{_ARGUMENTS}[0]": "--to", f"{_ARGUMENTS}[1]": "--amount"},
+    "bridge": {"payer": "--from"},
+    "bundle publish": {"payer": "--from"},
+    "query reserves": {"key": "ASSET"},
+    "rollup": {"payer": "--key"},
+    "stake": {"payer": "--key"},
+}
+"""For each command or group, the fields that it fills from a parameter with another name."""
+
+_FIELD_PATTERNS = (
+    re.compile(r"(?P<subject>Invalid value for '(?P<field>[^']+)'(?: / '[^']+')*): "),
+    re.compile(r"(?P<subject>(?:\$\.|params\.|rollup\.)?(?P<field>[-\w.\[\]]+)): "),
+    re.compile(r".*? at (?P<subject>\$\.(?P<field>[\w.\[\]]+))"),
+)
+"""The ways in which typer, a decoder and a node that rejects a transaction name a field."""
+_REPEATABLE_VALUE = re.compile(r"[-+\w.,%]{1,24}")
+"""Matches the values that an error may repeat. Keys, mnemonics and URLs can be secret, and never match."""
+_LIBRARY_PHRASES = {
+    r"[Ee]xpected `?(?:int|float)`? <= (\S+?)(?:\.0)?(?!\S)": r"must be at most \1",
+    r"[Ee]xpected `?(?:int|float)`? >= (\S+?)(?:\.0)?(?!\S)": r"must be at least \1",
+    r"[Ee]xpected `?str`? of length <= (\d+)": r"must have at most \1 characters",
+    rf"[Ee]xpected `?str`? matching regex {re.escape(repr(NAME_PATTERN.pattern))}": (
+        "must start with a letter and have 1..32 characters from [a-z0-9-]"
+    ),
+    r"Input should be a valid \w+, unable to parse string as": "must be",
+    r"Input should be less than or equal to": "must be at most",
+    r"Input should be greater than or equal to": "must be at least",
+    r"Input should be": "must be",
+    r"Value error, ": "",
+}
+"""Plain words for the messages of msgspec and typer."""
+
+
+class _TypedParameter(NamedTuple):
+    label: str
+    """The option as the user spelt it, or the argument's name in the usage line."""
+    value: object
+
+
+def reword_error(root: TyperGroup, arguments: Sequence[str], message: str) -> str:
+    """Return an error's message in the words of the command line that caused it."""
+    for phrase, replacement in _LIBRARY_PHRASES.items():
+        message = re.sub(phrase, replacement, message)
+    parameters = _find_typed_parameters(root, arguments)
+    for pattern in _FIELD_PATTERNS:
+        match = pattern.match(message)
+        if match is None or match["field"] not in parameters:
+            continue
+        label, value = parameters[match["field"]]
+        if match["subject"] == label:  # The command has worded this error itself.
+            break
+        before = message[: match.start("subject")]
+        after = message[match.end("subject") :]
+        is_value_shown = f"'{value}'" in after or after.endswith(f"got {value}") or after.startswith(f": {value} ")
+        if isinstance(value, str) and _REPEATABLE_VALUE.fullmatch(value) and not is_value_shown:
+            label += f" {value}"
+        return before + label + after
+    return message
+
+
+def _find_typed_parameters(root: TyperGroup, arguments: Sequence[str]) -> dict[str, _TypedParameter]:
+    """Return the parameters on a command line, which may be invalid, under every name that an error can give them."""
+    command: Any = root
+    words = list(arguments)
+    path = []
+    while isinstance(command, TyperGroup) and words and words[0] in command.commands:
+        path.append(words.pop(0))
+        command = command.commands[path[-1]]
+    spellings = {word.partition("=")[0] for word in words}
+    context = command.context_class(command, resilient_parsing=True, **command.context_settings)
+    values, _, _ = command.make_parser(context).parse_args(words)
+
+    typed = {}
+    for parameter in command.params:
+        value = values.get(parameter.name)
+        if value in (None, ()):
+            continue
+        if parameter.param_type_name == "argument":
+            labels = [parameter.metavar]
+        else:
+            labels = [*parameter.opts, *parameter.secondary_opts]
+        label = next((candidate for candidate in labels if candidate in spellings), labels[0])
+        field = label.lstrip("-").replace("-", "_").lower()
+        for name in (parameter.name, field, *labels):
+            typed[name] = _TypedParameter(label, value)
+    for depth in range(len(path)):
+        renamed = RENAMED_FIELDS.get(" ".join(path[: depth + 1]), {})
+        for field, label in renamed.items():
+            if label in typed:
+                typed.setdefault(field, typed[label])
+    return typed
