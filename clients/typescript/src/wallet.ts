@@ -1,6 +1,6 @@
 /** Signs and relays wallet bundles, which need only one EIP-712 signature (docs/guides/wallets.md). */
 import { decodeFunctionResult, encodeAbiParameters, encodeFunctionData, getAbiItem, isAddress, parseAbi } from "viem";
-import { toFunctionSignature, toHex, type Abi, type Address, type Hex } from "viem";
+import { keccak256, size, stringToBytes, toFunctionSignature, toHex, type Abi, type Address, type Hex } from "viem";
 import type { Client } from "./client.js";
 import { check, checkFields } from "./codec.js";
 import { RpcError } from "./errors.js";
@@ -17,12 +17,12 @@ const STATUSES = ["unused", "executed", "cancelled"] as const;
 
 /** The contract's ABI. The owner calls `cancel` and `execute` with ordinary transactions. */
 export const walletBundlesAbi = parseAbi([
-  "struct Leg { uint256 chainId; address to; uint256 value; string method; bytes data; }",
+  "struct Leg { uint256 chainId; address to; uint256 value; bytes32 methodHash; bytes32 dataHash; }",
   "struct Bundle { address owner; bytes32 nonce; uint256 deadline; Leg[] legs; }",
   "function networkId() view returns (bytes32)",
   "function getAccount(address owner) view returns (address)",
   "function getStatus(address owner, bytes32 nonce) view returns (uint8)",
-  "function runLeg(Bundle bundle, uint256 index, bytes signature)",
+  "function runLeg(Bundle bundle, uint256 index, string method, bytes data, bytes signature)",
   "function cancel(bytes32 nonce)",
   "function execute(address to, uint256 value, bytes data)",
   "event Executed(address indexed owner, bytes32 indexed nonce)",
@@ -83,7 +83,7 @@ export class WalletBundles {
     readonly client: Client,
     readonly address: Address,
   ) {
-    check(isAddress(address), "address", "the address of the contract WalletBundles");
+    checkAddress(address, "address");
   }
 
   /** Returns the address of the owner's bundle account, which she can fund or approve before its first use. */
@@ -138,9 +138,14 @@ export class WalletBundles {
     const { bundle, signatures } = signed;
     const rollups = await this.#checkBundle(bundle);
     check(Array.isArray(signatures) && signatures.length === rollups.length, "signatures", "a list with one for each leg");
+    const struct = toStruct(bundle);
+    const legs = struct.legs.map((leg) => {
+      return { ...leg, methodHash: keccak256(stringToBytes(leg.method)), dataHash: keccak256(leg.data) };
+    });
     const transactions = rollups.map(({ name }, index) => {
       checkBytes(signatures[index], `signatures[${index}]`);
-      const args = [toStruct(bundle), BigInt(index), signatures[index]!] as const;
+      const leg = legs[index]!;
+      const args = [{ ...struct, legs }, BigInt(index), leg.method, leg.data, signatures[index]!] as const;
       const data = encodeFunctionData({ abi: walletBundlesAbi, functionName: "runLeg", args });
       return { rollup: name, account, to: this.address, data };
     });
@@ -180,15 +185,16 @@ export class WalletBundles {
   /** Checks the fields of a bundle and the contract on its chains, and returns the rollup of each leg. */
   async #checkBundle(bundle: WalletBundle): Promise<Rollup[]> {
     checkFields(bundle, "bundle", ["owner", "nonce", "deadline", "legs"]);
-    check(isAddress(bundle.owner), "bundle.owner", "an address");
-    check(/^0x[\da-f]{64}$/i.test(bundle.nonce), "bundle.nonce", "32 bytes in hex");
+    checkAddress(bundle.owner, "bundle.owner");
+    checkBytes(bundle.nonce, "bundle.nonce");
+    check(size(bundle.nonce) === 32, "bundle.nonce", "32 bytes long");
     checkQuantity(bundle.deadline, "bundle.deadline");
     checkLength(bundle.legs, "bundle.legs");
     const rollups = bundle.legs.map((leg, index) => {
       const path = `bundle.legs[${index}]`;
       checkFields(leg, path, ["chainId", "to", "value", "method", "data"]);
       checkQuantity(leg.chainId, `${path}.chainId`);
-      check(isAddress(leg.to), `${path}.to`, "an address");
+      checkAddress(leg.to, `${path}.to`);
       checkQuantity(leg.value, `${path}.value`);
       check(typeof leg.method === "string", `${path}.method`, "a string");
       checkBytes(leg.data, `${path}.data`);
@@ -228,10 +234,14 @@ function checkLength(list: unknown, path: string): void {
   check(Array.isArray(list) && list.length >= 1 && list.length <= MAX_LEGS, path, `a list of 1..${MAX_LEGS} elements`);
 }
 
+function checkAddress(value: unknown, path: string): void {
+  check(typeof value === "string" && isAddress(value), path, "an address in lower case or with a valid checksum");
+}
+
 function checkQuantity(value: unknown, path: string): void {
-  check(typeof value === "string" && /^0x[\da-f]{1,64}$/i.test(value), path, 'a hex quantity such as "0x1a"');
+  check(typeof value === "string" && /^0x[\da-fA-F]{1,64}$/.test(value), path, 'a hex quantity such as "0x1a"');
 }
 
 function checkBytes(value: unknown, path: string): void {
-  check(typeof value === "string" && /^0x([\da-f]{2})*$/i.test(value), path, "0x followed by pairs of hex digits");
+  check(typeof value === "string" && /^0x([\da-fA-F]{2})*$/.test(value), path, "0x followed by pairs of hex digits");
 }

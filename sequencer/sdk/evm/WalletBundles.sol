@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
 import {ERC1155Holder} from "@openzeppelin/contracts/token/ERC1155/utils/ERC1155Holder.sol";
 import {ERC721Holder} from "@openzeppelin/contracts/token/ERC721/utils/ERC721Holder.sol";
+import {Create2} from "@openzeppelin/contracts/utils/Create2.sol";
 import {LowLevelCall} from "@openzeppelin/contracts/utils/LowLevelCall.sol";
 import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
 import {ECDSA} from "@openzeppelin/contracts/utils/cryptography/ECDSA.sol";
@@ -11,15 +11,14 @@ import {MessageHashUtils} from "@openzeppelin/contracts/utils/cryptography/Messa
 import {SignatureChecker} from "@openzeppelin/contracts/utils/cryptography/SignatureChecker.sol";
 import {MAILBOX} from "sequencer/IMailbox.sol";
 
-/// @notice One call on one chain.
+/// @notice One call on one chain, as EIP-712 encodes it.
+/// @dev Every transaction carries all legs, so the hashes keep the size of a bundle within the sequencer's limit.
 struct Leg {
     uint256 chainId;
     address to;
     uint256 value;
-    /// @dev A signature such as "transfer(address,uint256)". The selector is derived from it, so that the name which
-    /// the wallet shows is true. If it is empty, `data` is the whole calldata.
-    string method;
-    bytes data;
+    bytes32 methodHash;
+    bytes32 dataHash;
 }
 
 /// @notice What the owner signs (EIP-712).
@@ -33,6 +32,7 @@ struct Bundle {
 }
 
 /// @notice Makes the calls of one owner. It can hold assets, or move those for which the owner has approved it.
+/// @dev It is no proxy, because a proxy cannot receive ether with the 2,300 gas of Solidity's `transfer`.
 contract BundleAccount is ERC721Holder, ERC1155Holder {
     address private immutable WALLET_BUNDLES = msg.sender;
 
@@ -66,7 +66,7 @@ contract WalletBundles is ReentrancyGuardTransient {
 
     /// @notice The id of the sequencer's network, which is the salt of the EIP-712 domain.
     bytes32 public immutable networkId;
-    address private immutable ACCOUNT_CODE = address(new BundleAccount());
+    bytes32 private immutable ACCOUNT_CODE_HASH = keccak256(type(BundleAccount).creationCode);
 
     mapping(address owner => mapping(bytes32 nonce => Status)) public getStatus;
 
@@ -81,20 +81,30 @@ contract WalletBundles is ReentrancyGuardTransient {
 
     /// @notice Returns the address from which the owner's legs come. It is the same on every chain.
     function getAccount(address owner) public view returns (address) {
-        return Clones.predictDeterministicAddress(ACCOUNT_CODE, bytes20(owner));
+        return Create2.computeAddress(bytes20(owner), ACCOUNT_CODE_HASH);
     }
 
-    /// @notice Runs the leg with this index. Anybody may call it.
-    function runLeg(Bundle calldata bundle, uint256 index, bytes calldata signature) external nonReentrant {
+    /// @notice Runs the leg with this index. Any account without code may call it.
+    /// @param method A signature such as "transfer(address,uint256)". The selector is derived from it, so that the name
+    /// which the wallet shows is true. If it is empty, `data` is the whole calldata.
+    function runLeg(Bundle calldata bundle, uint256 index, string memory method, bytes memory data, bytes memory signature)
+        external
+        nonReentrant
+    {
+        // A contract could run the leg while it holds a lock of the target, and so make an inner call fail.
+        require(msg.sender == tx.origin && msg.sender.code.length == 0, "WalletBundles: relay from an account without code");
         Leg calldata leg = bundle.legs[index];
         bytes32 digest = _hash(bundle);
+        require(keccak256(bytes(method)) == leg.methodHash, "WalletBundles: the leg has another method");
+        require(keccak256(data) == leg.dataHash, "WalletBundles: the leg has other data");
         require(leg.chainId == block.chainid, "WalletBundles: the leg is for another chain");
         require(block.timestamp <= bundle.deadline, "WalletBundles: the deadline has passed");
         require(_isSignedBy(bundle.owner, digest, signature), "WalletBundles: the owner has not signed this bundle");
         // Any further leg on this chain needs a message from the first, so it cannot be repeated either.
-        if (!_hasChain(bundle.legs, 0, index, block.chainid)) _useNonce(bundle.owner, bundle.nonce);
+        if (!_hasChain(bundle.legs[:index], block.chainid)) _useNonce(bundle.owner, bundle.nonce);
         _takeMessages(bundle.legs, index, digest);
-        _call(_openAccount(bundle.owner), leg);
+        if (bytes(method).length != 0) data = bytes.concat(bytes4(leg.methodHash), data);
+        _call(_openAccount(bundle.owner), leg, data);
         _sendMessages(bundle.legs, index, digest);
     }
 
@@ -120,16 +130,14 @@ contract WalletBundles is ReentrancyGuardTransient {
 
     function _openAccount(address owner) private returns (BundleAccount) {
         address account = getAccount(owner);
-        if (account.code.length == 0) Clones.cloneDeterministic(ACCOUNT_CODE, bytes20(owner));
+        if (account.code.length == 0) new BundleAccount{salt: bytes20(owner)}();
         return BundleAccount(payable(account));
     }
 
     /// @dev The relayer chooses the gas, and could give so little that an inner call fails which the target catches.
     /// Each caller of that inner call keeps only 1/64 of its gas (EIP-150), which adds up to less than half within 44
     /// levels. If half is left, no call within that depth has therefore failed because of the relayer's limit.
-    function _call(BundleAccount account, Leg calldata leg) private {
-        bytes memory data = leg.data;
-        if (bytes(leg.method).length != 0) data = bytes.concat(bytes4(keccak256(bytes(leg.method))), data);
+    function _call(BundleAccount account, Leg calldata leg, bytes memory data) private {
         uint256 gasBefore = gasleft();
         account.forward(leg.to, leg.value, data);
         require(gasleft() >= gasBefore / 2, "WalletBundles: a call needs twice the gas that it uses");
@@ -152,29 +160,28 @@ contract WalletBundles is ReentrancyGuardTransient {
     /// @dev Two legs need a message unless a leg between them is on one of their own chains. If only neighbours
     /// exchanged one, the executors of a third chain could forge theirs, and so separate the legs of honest chains.
     function _needsMessage(Leg[] calldata legs, uint256 earlier, uint256 later) private pure returns (bool) {
-        return !_hasChain(legs, earlier + 1, later, legs[earlier].chainId)
-            && !_hasChain(legs, earlier + 1, later, legs[later].chainId);
+        Leg[] calldata between = legs[earlier + 1:later];
+        return !_hasChain(between, legs[earlier].chainId) && !_hasChain(between, legs[later].chainId);
     }
 
-    /// @dev Returns whether a leg from `start` up to, but excluding, `end` is on this chain.
-    function _hasChain(Leg[] calldata legs, uint256 start, uint256 end, uint256 chainId) private pure returns (bool) {
-        for (uint256 index = start; index < end; index++) {
+    function _hasChain(Leg[] calldata legs, uint256 chainId) private pure returns (bool) {
+        for (uint256 index = 0; index < legs.length; index++) {
             if (legs[index].chainId == chainId) return true;
         }
         return false;
     }
 
     /// @dev The key comes first, because an account with a delegation (EIP-7702) has code but may lack ERC-1271.
-    function _isSignedBy(address owner, bytes32 digest, bytes calldata signature) private view returns (bool) {
-        (address signer, ECDSA.RecoverError problem,) = ECDSA.tryRecoverCalldata(digest, signature);
+    function _isSignedBy(address owner, bytes32 digest, bytes memory signature) private view returns (bool) {
+        (address signer, ECDSA.RecoverError problem,) = ECDSA.tryRecover(digest, signature);
         if (problem == ECDSA.RecoverError.NoError && signer == owner) return true;
-        return SignatureChecker.isValidSignatureNowCalldata(owner, digest, signature);
+        return SignatureChecker.isValidSignatureNow(owner, digest, signature);
     }
 
     function _hash(Bundle calldata bundle) private view returns (bytes32) {
         bytes32[] memory legHashes = new bytes32[](bundle.legs.length);
         for (uint256 index = 0; index < legHashes.length; index++) {
-            legHashes[index] = _hashLeg(bundle.legs[index]);
+            legHashes[index] = keccak256(abi.encode(keccak256(bytes(LEG_TYPE)), bundle.legs[index]));
         }
         bytes32 typeHash = keccak256(abi.encodePacked(BUNDLE_TYPE, LEG_TYPE));
         bytes32 legsHash = keccak256(abi.encodePacked(legHashes));
@@ -188,11 +195,5 @@ contract WalletBundles is ReentrancyGuardTransient {
             salt: networkId
         });
         return MessageHashUtils.toTypedDataHash(domain, bundleHash);
-    }
-
-    function _hashLeg(Leg calldata leg) private pure returns (bytes32) {
-        bytes32 typeHash = keccak256(bytes(LEG_TYPE));
-        bytes32 methodHash = keccak256(bytes(leg.method));
-        return keccak256(abi.encode(typeHash, leg.chainId, leg.to, leg.value, methodHash, keccak256(leg.data)));
     }
 }

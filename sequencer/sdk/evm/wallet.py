@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal, Self, TypeAlias, get_args
 
 import anyio.to_thread
-from msgspec import Meta, structs
+from msgspec import Meta
 
 from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import StrictStruct, from_json, to_hex
@@ -33,7 +33,7 @@ WalletBundleStatus: TypeAlias = Literal["unused", "executed", "cancelled"]
 
 _SOURCE = Path(__file__).with_name("WalletBundles.sol")
 _SALT = bytes(32)
-_RUN_LEG = "runLeg((address,bytes32,uint256,(uint256,address,uint256,string,bytes)[]),uint256,bytes)"
+_RUN_LEG = "runLeg((address,bytes32,uint256,(uint256,address,uint256,bytes32,bytes32)[]),uint256,string,bytes,bytes)"
 _TYPES = {
     "EIP712Domain": {"name": "string", "version": "string", "verifyingContract": "address", "salt": "bytes32"},
     "Bundle": {"owner": "address", "nonce": "bytes32", "deadline": "uint256", "legs": "Leg[]"},
@@ -191,10 +191,11 @@ class WalletBundles:
     def make_calls(self, signed: SignedWalletBundle, *, key: bytes) -> list[Call]:
         """Return the transactions in which the relayer with this key sends the legs, for example to simulate them."""
         bundle = signed.bundle
-        fields = (bundle.owner, bundle.nonce, bundle.deadline, list(map(structs.astuple, bundle.legs)))
+        legs = [(leg.chain_id, leg.to, leg.value, keccak(leg.method.encode()), keccak(leg.data)) for leg in bundle.legs]
+        fields = (bundle.owner, bundle.nonce, bundle.deadline, legs)
         calls = []
         for index, leg in enumerate(bundle.legs):
-            data = encode_call(_RUN_LEG, fields, index, signed.signatures[index])
+            data = encode_call(_RUN_LEG, fields, index, leg.method, leg.data, signed.signatures[index])
             calls.append(Call(leg.chain_id, self.address, data, key=key))
         return calls
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
+import {Address} from "@openzeppelin/contracts/utils/Address.sol";
 import {ECDSA} from "@openzeppelin/contracts/utils/cryptography/ECDSA.sol";
 
 /// @notice Serves the tests of wallet bundles both as the target of their calls and as a contract wallet.
@@ -27,6 +28,14 @@ contract WalletTargets {
         uint256 gasBefore = gasleft();
         while (gasBefore - gasleft() < 600_000) {}
         totals[caller] += amount;
+    }
+
+    function callBack(address target, bytes calldata data) external {
+        Address.functionCall(target, data);
+    }
+
+    function refund(address payable payee) external payable {
+        payee.transfer(msg.value);
     }
 
     /// @notice Accepts the signer's signature of the digest, or of the digest together with this chain's id.

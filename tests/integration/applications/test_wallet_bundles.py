@@ -50,7 +50,7 @@ RELAYER_KEY = derive_key(1)
 SIGNER_KEY = derive_key(2)
 """The key that controls the contract wallet."""
 ADD = "add(uint256)"
-GAS = 500_000
+GAS = 900_000
 compile_once = cache(compile_contracts)
 on_each_pair = pytest.mark.parametrize(
     "rollups",
@@ -91,8 +91,8 @@ class Scenario:
     async def relay(self, signed: SignedWalletBundle) -> None:
         await self.bundles.relay(signed, key=RELAYER_KEY, payer=self.payer)
 
-    async def fund(self, rollup: str, address: bytes, wei: int = 10**17) -> None:
-        await self.evm.transact(Call(rollup, address, value=wei, key=RELAYER_KEY))
+    async def fund(self, rollup: str, address: bytes) -> None:
+        await self.evm.transact(Call(rollup, address, value=10**17, key=RELAYER_KEY))
 
     async def read_totals(self, rollups: Sequence[str], owner: bytes | None = None) -> list[int]:
         account = await self.bundles.get_account(rollups[0], owner or get_address(self.key))
@@ -192,7 +192,13 @@ async def test_relayer_that_omits_swaps_changes_mixes_or_repeats_legs_has_no_eff
     changed_leg = structs.replace(signed.bundle.legs[1], data=(100).to_bytes(32))
     changed = structs.replace(signed.bundle, legs=(signed.bundle.legs[0], changed_leg))
     _, changed_call = scenario.bundles.make_calls(SignedWalletBundle(changed, signed.signatures), key=RELAYER_KEY)
+    nested = encode_call("callBack(address,bytes)", deployment.contract, second.call.data)
+    other_data = second.call.data.replace(encode_call("(uint,uint)", 32, 1), encode_call("(uint,uint)", 32, 100))
+    other_method = second.call.data.replace(ADD.encode(), b"sub(uint256)")
     attacks = {
+        "a leg within the relayer's own call": [first, change_call(second, to=scenario.target, data=nested)],
+        "other data under the signed hash": [first, change_call(second, data=other_data)],
+        "another method under the signed hash": [first, change_call(second, data=other_method)],
         "only the first leg": [first],
         "only the first leg, with its message undeclared": [first._replace(messages=[])],
         "only the second leg": [second],
@@ -228,10 +234,25 @@ async def test_relayer_cannot_starve_an_inner_call_whose_failure_the_target_igno
 ) -> None:
     signed = await scenario.sign(rollups, method="addIfGasSuffices(uint256)")
     first, second = await scenario.list_legs(signed)
-    reason = await scenario.force(change_call(first, gas=1_600_000), change_call(second, gas=700_000))
-    assert "REVERT@legs[1]" in reason
+    starved = [change_call(first, gas=2_100_000), change_call(second, gas=1_000_000)]
+    simulation = await scenario.evm.simulate([leg.call for leg in starved])
+    assert "needs twice the gas" in str(simulation.error)
+    assert "REVERT@legs[1]" in await scenario.force(*starved)
     await scenario.relay(signed)
     assert await scenario.read_totals(rollups) == [1, 1]
+
+
+@pytest.mark.parametrize(("count", "total_bytes"), [(16, 8_000), (2, 50_000)])
+async def test_largest_bundles_of_the_guide_commit(scenario: Scenario, count: int, total_bytes: int) -> None:
+    rollups = ["attested", "geth"]
+    data = encode_call(ADD, 1).ljust(total_bytes // count - 96, b"\x01")
+    calls = [
+        WalletCall(rollup, scenario.target, "callBack(address,bytes)", [scenario.target, data])
+        for rollup in sorted(rollups * (count // 2))
+    ]
+    signed = await scenario.bundles.sign(calls, key=scenario.key)
+    await scenario.relay(signed)
+    assert await scenario.bundles.get_status(signed.bundle) == "executed"
 
 
 async def test_legs_around_a_third_chain_exchange_a_message_that_it_cannot_forge(scenario: Scenario) -> None:
@@ -288,7 +309,8 @@ async def test_only_the_owner_takes_ether_out_of_her_account_without_a_relayer(s
     payee = secrets.token_bytes(20)
     await scenario.fund(rollup, get_address(scenario.key))
     for total in (5, 10):
-        await scenario.fund(rollup, account, wei=6)
+        refund = encode_call("refund(address)", account)
+        await scenario.evm.transact(Call(rollup, scenario.target, refund, value=6, key=RELAYER_KEY))
         await scenario.bundles.execute(WalletCall(rollup, payee, value=5), key=scenario.key)
         assert await scenario.evm.get_balance(rollup, payee) == total
     theft = encode_call("forward(address,uint256,bytes)", payee, 1, b"")

@@ -81,7 +81,8 @@ class BrowserWallet:
                 return {"result": self._sign(json.loads(text))}
             case "eth_sendTransaction", [transaction]:
                 return {"result": self._send(transaction)}
-        return {"error": {"code": 4200, "message": f"The wallet does not support {request['method']}."}}
+            case _:
+                return {"error": {"code": 4200, "message": f"The wallet does not support {request['method']}."}}
 
     def _sign(self, typed_data: Any) -> str:
         self.signed_messages.append(typed_data["message"])

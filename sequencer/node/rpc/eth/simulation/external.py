@@ -124,7 +124,7 @@ async def _estimate_gas(
         while gas < leg.gas:
             if result.code or not (await source.simulate_legs([*earlier, _limit_gas(trial, gas)])).code:
                 return gas
-            gas = gas * 3 // 2
+            gas = gas * 5 // 4
         return leg.gas
 
     estimate = await search(leg_call, first)
