@@ -6,6 +6,7 @@ import fnmatch
 import os
 import re
 import time
+from dataclasses import replace
 
 import pytest
 
@@ -18,7 +19,7 @@ from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.evm import Call
 from sequencer.testing import rpc
 from sequencer.testing.bench.hostile_programs import op
-from tests.integration.kinds.chains import KEY, RECIPIENT, SENDER, Chain, make_reader, poll, run_on_each
+from tests.integration.kinds.chains import KEY, RECIPIENT, SENDER, Chain, Json, make_reader, poll, run_on_each
 from tests.integration.kinds.differences import AUTHORIZATIONS, DIFFERENCES, Difference, lacks_method, list_differences
 from tests.integration.kinds.mismatches import find_mismatches
 from tests.integration.kinds.random_requests import RandomUser
@@ -197,3 +198,16 @@ def test_random_requests_show_no_difference_outside_the_list(chains: list[Chain]
     for method in ("eth_call", "eth_estimateGas", "eth_sendRawTransaction", "debug_traceCall"):
         assert any("error" in exchange.response for exchange in records[0] if exchange.method == method)
     assert sum("result" in exchange.response for exchange in records[0]) > len(records[0]) / 2
+
+
+def test_simulated_leg_runs_although_the_base_fee_has_risen_since_its_admission(
+    chains: list[Chain], ready: Json
+) -> None:
+    for relayed, executor in zip(chains[1:], ready["executors"], strict=True):
+        chain = replace(relayed, node_url=executor["rpc"])
+        call = {"from": SENDER, "to": RECIPIENT, "gas": hex(100_000), "maxFeePerGas": "0x1"}
+        call["nonce"] = hex(chain.read_nonce())
+        bundles = [[{"call": call, "is_admitted": is_admitted}] for is_admitted in (True, False)]
+        admitted, unchecked = chain.call("executor_simulateLegs", bundles)
+        assert (admitted["code"], admitted["gasUsed"]) == ("", 21_000)
+        assert "less than block base fee" in unchecked["error"]

@@ -95,6 +95,13 @@ class NextBlock:
         """Return the block of the following second. It keeps the base fee, against which calls have been checked."""
         return replace(self, timestamp=self.timestamp + 1, fixed_base_fee=await self.get_base_fee())
 
+    async def limit_base_fee(self, max_fee: int) -> NextBlock:
+        """Return a block whose base fee is at most `max_fee` wei. It may be that of the following second."""
+        if await self.get_base_fee() <= max_fee:
+            return self
+        block = await self.delay() if self.has_started else self  # A started block's header cannot change.
+        return replace(block, fixed_base_fee=max_fee)
+
     async def run(self, calls: Sequence[Json], overrides: Json | None = None) -> list[CallResult]:
         """Simulate calls one after another. Overrides need a block that has not started."""
         has_fees = any(int(call.get("maxFeePerGas", "0x0"), 16) for call in calls)

@@ -310,6 +310,8 @@ class GethSource(ForwardedSource):
             block = await block.delay()
         if overrides:
             block = await self._next_blocks.wait_for_start(block)
+        # The base fee can have risen since the caller checked it, because a bundle's simulation takes many runs.
+        block = await block.limit_base_fee(min(leg.call.max_fee_per_gas or 0 for leg in legs))
         results = await block.run(calls, overrides)
         return _describe(next((result for result in results if result.error), results[-1]))
 
