@@ -27,11 +27,12 @@ RENAMED_FIELDS: Mapping[str, Mapping[str, str]] = {
     "account pay": {"payer": "--from", f"{_ARGUMENTS}[0]": "--to", f"{_ARGUMENTS}[1]": "--amount"},
     "bridge": {"payer": "--from"},
     "bundle publish": {"payer": "--from"},
-    "query reserves": {"key": "ASSET"},
     "rollup": {"payer": "--key"},
     "stake": {"payer": "--key"},
 }
 """For each command or group, the fields that it fills from a parameter with another name."""
+_COMMANDS_WITH_JSON = (("bundle", "send"), ("bundle", "simulate"), ("bridge", "force"), ("query", "rpc"))
+"""The commands that take JSON from the user, whose fields can have the names of unrelated options."""
 
 _FIELD_PATTERNS = (
     re.compile(r"(?P<subject>Invalid value for '(?P<field>[^']+)'(?: / '[^']+')*): "),
@@ -67,6 +68,8 @@ def reword_error(root: TyperGroup, arguments: Sequence[str], message: str) -> st
     """Return an error's message in the words of the command line that caused it."""
     for phrase, replacement in _LIBRARY_PHRASES.items():
         message = re.sub(phrase, replacement, message)
+    if tuple(arguments[:2]) in _COMMANDS_WITH_JSON and "$." in message:
+        return message
     parameters = _find_typed_parameters(root, arguments)
     for pattern in _FIELD_PATTERNS:
         match = pattern.match(message)

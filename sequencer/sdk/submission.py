@@ -211,7 +211,8 @@ class Submission:
         if len(rejections) < REJECTIONS_TO_BELIEVE:
             other = await self._router.find_second_opinion({*rejections, *failed})
         if other is None:
-            raise [*rejections.values()][-1]
+            # The first node is the most suitable one. Another may be behind, and reject for that reason.
+            raise next(iter(rejections.values()))
         self._endpoint = other
 
     async def _send(self) -> None:

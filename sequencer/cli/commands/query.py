@@ -185,7 +185,13 @@ def reserves(
     """
     from sequencer.api import methods
     from sequencer.execution.transfers.reserves import make_in_transit_key, make_reserve_key
+    from sequencer.vm.builtin.context import parse_asset
+    from sequencer.vm.interface import Revert
 
+    try:
+        parse_asset((asset,), 0)
+    except Revert as error:
+        raise CommandError(f"asset: must be {error.expected}", "usage") from None
     held = {}
     with connect(url) as client:
         in_transit = client.request(methods.GET_STATE, methods.StateParams(SYSTEM_NAME, make_in_transit_key(asset)))

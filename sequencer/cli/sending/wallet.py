@@ -145,6 +145,10 @@ class Wallet:
         simulation = await _call_with_backoff(partial(self.client.simulate_transaction, to_json(RawTransaction(item))))
         if error := find_preflight_error(simulation):
             raise RejectedError(error.code, str(error), error.data or {})
+        if simulation.unevaluated_rollups:
+            print_diagnostic(
+                f"warning: --preflight could not check the legs on {', '.join(simulation.unevaluated_rollups)}"
+            )
 
     async def wait(self, sent: Digest | EncryptedItem, seconds: float) -> DecidedTransaction:
         """Return the verified outcome of a submitted transaction, with its total fee if the node reports it.

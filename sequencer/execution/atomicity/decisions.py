@@ -51,6 +51,8 @@ class DecidedItem(Struct, frozen=True, gc=False):
     """The locally observed failures, sorted by rollup."""
     waits: tuple[tuple[RollupId, Digest], ...]
     """The (rollup, item id) of the first conflicting items that this one waited for."""
+    late_rollups: tuple[RollupId, ...]
+    """The rollups that this item's timeout has suspended (A13)."""
 
     def get_outputs(self, leg: int) -> Outputs:
         """Return a leg's outputs, which are empty unless the bundle committed."""
@@ -79,15 +81,30 @@ class BlockDecisions:
         bundle: Bundle | None = None,
         outputs: Sequence[Outputs | None] = (),
         waits: tuple[tuple[RollupId, Digest], ...] = (),
+        late_rollups: tuple[RollupId, ...] = (),
     ) -> ItemResult:
         """Record a decision with the fields of `DecidedItem`, and return it as the item's result."""
         status, reason = outcome
         self._statuses[item_id] = status
         decision = Decision(item_id, *position, status, reason, fee, verdicts)
-        self.decided.append(DecidedItem(bundle, decision, outputs if status is Status.COMMIT else (), failures, waits))
+        decided = DecidedItem(
+            bundle=bundle,
+            decision=decision,
+            outputs=outputs if status is Status.COMMIT else (),
+            failures=failures,
+            waits=waits,
+            late_rollups=late_rollups,
+        )
+        self.decided.append(decided)
         return ItemResult(position[1], item_id, status, reason, fee)
 
-    def add_item(self, item: PendingItem, outcome: BundleOutcome, outputs: Sequence[Outputs | None]) -> ItemResult:
+    def add_item(
+        self,
+        item: PendingItem,
+        outcome: BundleOutcome,
+        outputs: Sequence[Outputs | None],
+        late_rollups: tuple[RollupId, ...],
+    ) -> ItemResult:
         """Record a bundle or delivery. Deliveries have no verdicts."""
         verdicts = () if item.bundle is None else make_verdicts(item)
         failures = item.get_failures()
@@ -107,6 +124,7 @@ class BlockDecisions:
             bundle=item.bundle,
             outputs=outputs,
             waits=waits,
+            late_rollups=late_rollups,
         )
 
     def add_independent(

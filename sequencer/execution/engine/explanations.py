@@ -13,7 +13,7 @@ from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.vm.interface import LegFailure
 
 MAX_EXPLANATIONS = 4_096
-"""The number of failures, and of waits, that are stored. Each has at most about 1 KB."""
+"""The number of failures, of waits and of late rollups that are stored. Each has at most about 1 KB."""
 
 _T = TypeVar("_T")
 
@@ -26,11 +26,12 @@ class AncestorWait(NamedTuple):
 
 
 class ExplanationTable:
-    """The failures and waits of recently decided bundles, by bundle id."""
+    """The failures, waits and late rollups of recently decided bundles, by bundle id."""
 
     def __init__(self) -> None:
         self._failures = _RecentRecords[LegFailure]()
         self._waits = _RecentRecords[AncestorWait]()
+        self._late_rollups = _RecentRecords[RollupId]()
 
     def add(self, decided: DecidedItem) -> None:
         """Store an item's failures and waits. After `evm_revert`, they replace those of its earlier decision."""
@@ -38,6 +39,12 @@ class ExplanationTable:
         if decided.failures or decided.waits or item_id in self._failures.by_id:
             self._failures.add(item_id, decided.failures)
             self._waits.add(item_id, tuple([AncestorWait(*wait) for wait in decided.waits]))
+        if decided.late_rollups:
+            self._late_rollups.add(item_id, decided.late_rollups)
+
+    def get_late_rollups(self, bundle_id: Digest) -> tuple[RollupId, ...]:
+        """Return the rollups that the bundle's timeout has suspended, or an empty tuple if none are stored."""
+        return self._late_rollups.by_id.get(bundle_id, ())
 
     def get_waits(self, bundle_id: Digest) -> tuple[AncestorWait, ...]:
         """Return the items that the bundle waited for, or an empty tuple if none are stored."""

@@ -1,8 +1,8 @@
 """The lifecycle of one bundle, as collected by a node for `seq_getBundleReceipt`.
 
 A bundle is first ordered in a block. It is decided (committed or aborted) in that block or, if it has to wait for the
-verdicts of external rollups, in a later one. The fields `gossip`, `dropped`, `waits` and `failures` come from bounded
-in-memory tables and may be missing. The other fields of an ordered bundle survive a restart.
+verdicts of external rollups, in a later one. The fields `gossip`, `dropped`, `waits`, `late_rollups` and `failures`
+come from bounded in-memory tables and may be missing. The other fields of an ordered bundle survive a restart.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Reason, Status
-from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import Decision
 from sequencer.vm.interface import LegFailure
 
@@ -61,6 +61,8 @@ class BundleTrace:
     """The verdict certificates for the bundle, in log order."""
     waits: tuple[AncestorWait, ...] = ()
     """The earlier, unresolved items that the bundle had to wait for."""
+    late_rollups: tuple[RollupId, ...] = ()
+    """The rollups that the bundle's timeout has suspended (A13)."""
     failures: tuple[LegFailure, ...] = ()
     """The failed conditions and operations on the rollups that this node executes."""
     evm_bundle: EvmBundle | None = None

@@ -119,6 +119,7 @@ def add_in_memory_details(trace: BundleTrace, replica: Replica, node_name: str) 
         dropped=replica.get_dropped(trace.bundle_id) if held is None else None,
         deadline=replica.engine.get_deadline(trace.bundle_id),
         waits=replica.engine.get_waits(trace.bundle_id),
+        late_rollups=replica.engine.get_late_rollups(trace.bundle_id),
         failures=replica.engine.get_failures(trace.bundle_id) or trace.failures,
     )
 

@@ -40,7 +40,7 @@ def sign_payments(
         check = sdk.operation("require_equal", argument, expected)
         builder.add_leg(rollup, alice, [check, sdk.operation("transfer", "gold", bytes(32), argument)])
     account = client.get_account(alice)
-    bundle = builder.build(alice, account.sequences[0], account.height, decide_within=decide_within)
+    bundle = builder.build(alice, account.pending_sequences[0], account.height, decide_within=decide_within)
     return sdk.sign_bundle(bundle, [alice])
 
 
@@ -116,13 +116,26 @@ def test_timeout_does_not_blame_the_rollups_that_waited_for_an_output(
 ) -> None:
     signed = sign_payments(client, ("hotel", 1), ("bank", PREVIOUS), ("alpha", PREVIOUS))
     devnet.kill("hotel-0")
-    printed = run_cli(devnet, "bundle", "send", write_bundle(tmp_path, signed)).stdout
+    result = run_cli(devnet, "bundle", "send", write_bundle(tmp_path, signed), "--preflight")
+    assert "could not check the legs on bank, hotel" in result.stderr
     trace = client.get_trace(signed.id)
     assert (trace.reason, trace.late_rollups) == ("TIMEOUT:alpha,bank,hotel", ("hotel",))
-    for text in (printed, str(trace)):
+    for text in (result.stdout, str(trace)):
         assert "  hotel gave no valid verdict" in text
         assert "no verdict from bank" not in text
-    assert "gave no" not in sdk.explain_abort("TIMEOUT:alpha,bank,hotel")
+    assert "gave no" not in sdk.explain_abort("TIMEOUT:alpha")
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("rollups", [["bank"], ["hotel", "bank"]])
+def test_timeout_does_not_blame_a_rollup_on_which_an_earlier_bundle_lacks_an_input(
+    devnet: Devnet, client: sdk.SyncClient, rollups: list[str]
+) -> None:
+    devnet.kill("hotel-0")
+    client.send(sign_payments(client, ("hotel", 1), ("bank", PREVIOUS), decide_within=64))
+    queued = sign_payments(client, *[(rollup, 1) for rollup in rollups])
+    assert client.send_and_wait(queued).reason.startswith("TIMEOUT:bank")
+    assert client.get_trace(queued.id).late_rollups == ()
 
 
 @pytest.mark.release

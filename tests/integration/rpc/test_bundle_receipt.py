@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 from typing import Any
 
-import pytest
-
 from sequencer.api.encoding import to_hex, to_json
-from sequencer.execution.engine.explanations import AncestorWait
 from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.node.rpc.methods.bundles import make_bundle_receipt
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -98,16 +94,3 @@ def test_external_leg_lists_the_signers_of_the_certificate_that_counted() -> Non
     assert (delta["verdict"], delta["source"], delta["signers"]) == ("no", "certificate", ["executor-0", "executor-2"])
     assert [(entry["height"], entry["verdict"]) for entry in response["certificates"]] == [(8, "yes"), (9, "no")]
     assert (response["ordered_at"], response["decided_at"]) == ({"height": 7, "index": 2}, {"height": 9})
-
-
-@pytest.mark.parametrize(("has_waited", "late_rollups"), [(False, ("delta",)), (True, ())])
-def test_rollup_that_has_voted_ahead_of_an_earlier_bundle_is_not_late(
-    has_waited: bool, late_rollups: tuple[str, ...]
-) -> None:
-    trace = make_external_trace()
-    trace = dataclasses.replace(
-        trace,
-        result=ItemResult(2, trace.bundle_id, Status.ABORT, "TIMEOUT:alpha,delta", 12),
-        waits=(AncestorWait(DELTA, bytes(32)),) if has_waited else (),
-    )
-    assert make_bundle_receipt(trace, None, EXTERNAL_GENESIS, {}).late_rollups == late_rollups

@@ -122,6 +122,8 @@ def test_error_names_the_typed_parameter_and_repeats_no_secret(line: str, messag
         ("status", "$.height"),
         ("bundle send swap.json --key alice", "$.legs[0].conditions[0].key"),
         ("bundle send swap.json --key alice", "$.payer"),
+        ("bundle send swap.json --key alice", "$.key"),
+        ("bundle send swap.json --no-wait", "$.no_wait"),
         ("query rpc seq_getBlock {}", "$.height"),
     ],
 )

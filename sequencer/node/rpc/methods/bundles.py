@@ -6,7 +6,7 @@ external rollups arrive in the log as certificates signed by the rollup's execut
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -28,9 +28,8 @@ from sequencer.node.rpc.leg_lines import describe_legs
 from sequencer.node.rpc.methods.bridge import get_finality
 from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.node.rpc.methods.transactions import make_failure_infos
-from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import UnknownEpochError
-from sequencer.protocol.items.bundle import Bundle, OutputReference
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import RollupVerdict
@@ -103,45 +102,16 @@ def make_bundle_receipt(
         is_final=proof is not None,
         proof=proof,
         gossip=trace.gossip,
-        late_rollups=_find_late_rollups(trace, amended_genesis),
+        late_rollups=_name_late_rollups(trace, amended_genesis),
     )
 
 
-def _find_late_rollups(trace: BundleTrace, amended_genesis: Genesis) -> tuple[str, ...] | None:
-    """Return the rollups that have caused a timeout, or None if there was none or the node lacks the bundle."""
-    if trace.bundle is None or trace.result is None or not trace.result.reason.startswith("TIMEOUT:"):
+def _name_late_rollups(trace: BundleTrace, amended_genesis: Genesis) -> tuple[str, ...] | None:
+    """Return the rollups that have caused a timeout, or None if there was none or the node knows no cause."""
+    has_timed_out = trace.result is not None and trace.result.reason.startswith("TIMEOUT:")
+    if not has_timed_out or not (trace.late_rollups or trace.waits):
         return None
-    names = trace.result.reason.removeprefix("TIMEOUT:").split(",")
-    missing = [amended_genesis.get_rollup_by_name(name) for name in names]
-    unknown_legs = _find_legs_without_outputs(trace.bundle, missing)
-    # Executors vote ahead of an earlier bundle's outcome, and it is not their fault if that outcome never comes.
-    certified = {ordered.verdict.rollup for ordered in trace.certificates if ordered.result.status is Status.COMMIT}
-    excused = certified & {wait.rollup for wait in trace.waits}
-    for rollup_id, inputs in trace.bundle.inputs.items():
-        if any(leg in unknown_legs for leg, _ in inputs):
-            excused.add(rollup_id)
-    return tuple(rollup.name for rollup in missing if rollup.is_external and rollup.id not in excused)
-
-
-def _find_legs_without_outputs(bundle: Bundle, missing: Sequence[Rollup]) -> set[int]:
-    """Return the indices of the legs whose outputs are unknown, given the rollups that have no verdict (A15).
-
-    An embedded rollup runs its legs until one lacks an input. If it lacks none, it waits for an earlier bundle.
-    """
-    missing_ids = {rollup.id for rollup in missing}
-    stopped = set()
-    for rollup in missing:
-        sources = {bundle.legs[leg].rollup for leg, _ in bundle.inputs.get(rollup.id, ())}
-        if rollup.is_external or sources.isdisjoint(missing_ids):
-            stopped.add(rollup.id)
-    unknown_legs: set[int] = set()
-    for index, leg in enumerate(bundle.legs):
-        arguments = [argument for operation in leg.operations for argument in operation.arguments]
-        if any(isinstance(argument, OutputReference) and argument.leg in unknown_legs for argument in arguments):
-            stopped.add(leg.rollup)
-        if leg.rollup in stopped:
-            unknown_legs.add(index)
-    return unknown_legs
+    return tuple(amended_genesis.get_rollup(rollup).name for rollup in trace.late_rollups)
 
 
 def _list_legs(trace: BundleTrace) -> list[tuple[RollupId, bytes, Digest]]:

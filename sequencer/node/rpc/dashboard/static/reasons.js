@@ -27,7 +27,7 @@ export function describeFailure(failure) {
 /** A timeout's reason also lists the rollups that only waited. Only a trace has the `lateRollups`, which are at fault. */
 function explainTimeout(missing, lateRollups) {
   const format = (kind, rollups) => TIMEOUT_SENTENCES.get(kind).replace("{}", () => rollups.join(" and "));
-  if (!lateRollups) return format(missing.length === 1 ? "late" : "unknown", missing);
+  if (!lateRollups) return format("unknown", missing);
   return format(lateRollups.length ? "late" : "queued", lateRollups);
 }
 
