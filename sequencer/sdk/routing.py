@@ -314,7 +314,7 @@ class Router(RpcCaller):
                 endpoint = await self._find_next(errors, rollup)
         if not rejections:
             raise self._choose_error(errors, rollup)
-        raise rejections[-1]
+        raise rejections[0]  # A later node may reject only because it is behind.
 
     def _follow_submission(self, endpoint: Endpoint, rollup: str | None) -> None:
         """Send later calls to the node that has taken a transaction."""

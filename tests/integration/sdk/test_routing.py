@@ -55,9 +55,11 @@ class Node(InMemoryBackend):
 class RejectingNode(Node):
     """Rejects every transaction."""
 
+    reason = Reason.UNFUNDED
+
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         self.submissions += len(items)
-        rejection = Rejection(Reason.UNFUNDED, "payer", "has no funds")
+        rejection = Rejection(self.reason, "payer", "has no funds")
         return (SubmissionResult(SubmissionStatus.REJECTED, bytes(32), rejection),) * len(items)
 
 
@@ -133,8 +135,9 @@ async def test_transaction_that_one_node_rejects_commits_through_another(
 
 
 @pytest.mark.parametrize("method", ["send", "send_and_wait"])
-async def test_rejection_by_two_nodes_is_believed(nursery: trio.Nursery, method: str) -> None:
+async def test_rejection_by_two_nodes_is_believed_with_the_first_reason(nursery: trio.Nursery, method: str) -> None:
     nodes = [RejectingNode(name) for name in "abc"]
+    nodes[1].reason = Reason.NOT_YET_VALID
     async with await connect(nursery, *nodes) as client:
         with pytest.raises(RejectedError, match="UNFUNDED"):
             await getattr(client, method)(make_transfer(client.genesis, 0))
