@@ -185,8 +185,8 @@ def reserves(
     """
     from sequencer.api import methods
     from sequencer.execution.transfers.reserves import make_in_transit_key, make_reserve_key
+    from sequencer.vm import Revert
     from sequencer.vm.builtin.context import parse_asset
-    from sequencer.vm.interface import Revert
 
     try:
         parse_asset((asset,), 0)
