@@ -96,7 +96,9 @@ def _find_typed_parameters(root: TyperGroup, arguments: Sequence[str]) -> dict[s
         path.append(words.pop(0))
         command = command.commands[path[-1]]
     spellings = {word.partition("=")[0] for word in words}
-    context = command.context_class(command, resilient_parsing=True, **command.context_settings)
+    context = command.context_class(
+        command, resilient_parsing=True, **(root.context_settings | command.context_settings)
+    )
     values, _, _ = command.make_parser(context).parse_args(words)
 
     typed = {}

@@ -30,7 +30,7 @@ def parse_arguments(arguments: Sequence[str]) -> dict[str, Any]:
         _, child, rest = command.resolve_command(command.context_class(command), rest)
         assert child is not None
         command = child
-    return dict(command.make_context("sequencer", rest).params)
+    return dict(command.make_context("sequencer", rest, **ROOT_COMMAND.context_settings).params)
 
 
 class JsonCli:
