@@ -122,6 +122,8 @@ test("a read gets past a reset connection and a node that is behind, but a submi
   const targets: unknown[] = [];
   const server = createServer((request, response) => {
     targets.push(request.url);
+    // An idle connection has a timer, which Node.js could not clear once a later test has mocked the timers.
+    response.setHeader("connection", "close");
     const answer = script.shift();
     if (answer === LOST) request.socket.resetAndDestroy();
     else response.end(JSON.stringify(answer));
