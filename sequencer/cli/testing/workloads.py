@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias, get_args
 
 from typer import Argument, Exit, Option
 
@@ -26,7 +26,7 @@ from sequencer.cli.output import print_diagnostic, print_result
 if TYPE_CHECKING:
     from sequencer.testing.load.tracker import LoadReport
 
-_EXAMPLES_WITH_OWN_DEVNET = (
+_ExampleWithOwnDevnet: TypeAlias = Literal[
     "fork",
     "wallet",
     "mixed",
@@ -38,7 +38,7 @@ _EXAMPLES_WITH_OWN_DEVNET = (
     "private",
     "fraud",
     "validity",
-)
+]
 
 
 def example(
@@ -55,17 +55,7 @@ def example(
             "external_swap",
             "route",
             "rebalance",
-            "fork",
-            "wallet",
-            "mixed",
-            "solana",
-            "staking",
-            "bridge",
-            "erc20",
-            "frontrun",
-            "private",
-            "fraud",
-            "validity",
+            _ExampleWithOwnDevnet,
         ],
         Argument(metavar="NAME", help="Example to run."),
     ],
@@ -116,7 +106,7 @@ def example(
         reject_options("applies only to the example solana", wasmd=wasmd)
     if name not in ("mixed", "solana", "wallet"):
         reject_options("applies only to the examples mixed, solana and wallet", geth=geth or None)
-    if name in _EXAMPLES_WITH_OWN_DEVNET:
+    if name in get_args(_ExampleWithOwnDevnet):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
         given = {"uses_geth": geth, "wasmd": wasmd, "swaps": swaps}
         options = {option: value for option, value in given.items() if value}

@@ -34,7 +34,7 @@ class ExplanationTable:
         self._late_rollups = _RecentRecords[RollupId]()
 
     def add(self, decided: DecidedItem) -> None:
-        """Store an item's failures and waits. After `evm_revert`, they replace those of its earlier decision."""
+        """Store an item's explanation. After `evm_revert`, its failures and waits replace the earlier ones."""
         item_id = decided.decision.item_id
         if decided.failures or decided.waits or item_id in self._failures.by_id:
             self._failures.add(item_id, decided.failures)

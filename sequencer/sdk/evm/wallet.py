@@ -17,7 +17,6 @@ from sequencer.api.ethereum import Address, Data, Hash, Quantity
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.signatures import sign_digest
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.sdk.abi import encode_call, parse_signature
@@ -181,12 +180,11 @@ class WalletBundles:
 
     async def sign(self, calls: Sequence[WalletCall], *, key: bytes, deadline: int | None = None) -> SignedWalletBundle:
         """Prepare a bundle and sign it with the owner's key, as her wallet would."""
-        from eth_account.messages import encode_typed_data  # This import would slow the start of every node.
+        from eth_account import Account as EthereumAccount  # This import would slow the start of every node.
 
         bundle = await self.prepare(calls, owner=get_address(key), deadline=deadline)
-        message = encode_typed_data(full_message=self.make_typed_data(bundle))
-        digest = keccak(b"\x19" + message.version + message.header + message.body)
-        return SignedWalletBundle(bundle, (sign_digest(key, digest),) * len(calls))
+        signed = EthereumAccount.sign_typed_data(key, full_message=self.make_typed_data(bundle))
+        return SignedWalletBundle(bundle, (bytes(signed.signature),) * len(calls))
 
     def make_calls(self, signed: SignedWalletBundle, *, key: bytes) -> list[Call]:
         """Return the transactions in which the relayer with this key sends the legs, for example to simulate them."""

@@ -15,21 +15,13 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import SyncEvmClient
 from sequencer.testing import Devnet
+from tests.support.browser_wallet import PROVIDER
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess, run_json
 from tests.support.repository import ROOT
 from tests.support.tools import needs_chromium
 
 pytestmark = pytest.mark.release
 
-PROVIDER = """
-window.ethereum = {
-  async request(request) {
-    const { result, error } = await window.askWallet(request);
-    if (error) throw Object.assign(new Error(error.message), error);
-    return result;
-  },
-};
-"""
 TIMEOUT_MS = 1_000 * COMMAND_TIMEOUT_SECONDS
 
 

@@ -15,6 +15,7 @@ from web3 import HTTPProvider, Web3
 from sequencer.api.encoding import to_hex
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import SyncEvmClient, WalletBundles, WalletCall, derive_key, get_address, load_contract
+from tests.support.browser_wallet import PROVIDER
 from tests.support.geth import needs_geth
 from tests.support.guides import read_blocks
 from tests.support.terminal import WAIT_SECONDS, Terminal
@@ -23,16 +24,6 @@ from tests.support.typescript import compile_package, run_node
 
 pytestmark = needs_node
 
-PROVIDER = """
-window.ethereum = {
-  on() {},
-  async request(request) {
-    const { result, error } = await window.askWallet(request);
-    if (error) throw Object.assign(new Error(error.message), error);
-    return result;
-  },
-};
-"""
 BEFORE_GUIDE = """
 import { createWalletClient, http, publicActions } from "viem";
 const { CONTRACT, TOKEN, BOB, OWNER_KEY, RELAYER_KEY, EAST, FROM_PYTHON } = process.env;
