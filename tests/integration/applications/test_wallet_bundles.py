@@ -14,7 +14,7 @@ import pytest
 from eth_account import Account as EthereumAccount
 from msgspec import structs
 
-from sequencer.api.encoding import from_json
+from sequencer.api.encoding import from_json, to_hex
 from sequencer.protocol.ethereum.mailbox import Message
 from sequencer.sdk import Account, DecodeError, LocalError, RejectedError, sign_bundle
 from sequencer.sdk.abi import encode_call
@@ -38,7 +38,7 @@ from sequencer.sdk.evm import (
 )
 from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages
 from sequencer.testing import Devnet
-from tests.support.devnet import SHORT_RETENTION, prune_first_blocks
+from tests.support.devnet import SHORT_RETENTION, prune_first_blocks, run_json
 from tests.support.geth import needs_geth
 from tests.support.repository import ROOT
 from tests.support.tools import needs_node
@@ -367,3 +367,33 @@ async def test_client_refuses_a_wrong_contract_a_futile_cancellation_and_missing
         await scenario.bundles.cancel("geth", signed.bundle, key=RELAYER_KEY)
     with pytest.raises(DecodeError, match="each of the 2 legs"):
         SignedWalletBundle.from_json(signed.to_json() | {"signatures": []})
+
+
+def test_signatures_and_used_nonces_on_a_registered_rollup_survive_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+    def relay(signed: SignedWalletBundle) -> None:
+        evm.run(lambda client: WalletBundles(client, contract).relay(signed, key=RELAYER_KEY))
+
+    def sign() -> SignedWalletBundle:
+        calls = [WalletCall(rollup, b"\x77" * 20) for rollup in rollups]
+        return evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=SIGNER_KEY))
+
+    monkeypatch.chdir(ROOT)
+    monkeypatch.setattr(wallet, "compile_contracts", compile_once)
+    rollups = ["attested", "late"]
+    with Devnet(
+        validators=1, rollups="attested:evm:executors=1", options=["--epoch-seconds", "3"], time="real"
+    ) as devnet:
+        relayer = to_hex(get_address(RELAYER_KEY))
+        run_json(devnet, "rollup", "register", "late", "--vm", "evm", "--fund", relayer, "--key", "alice", "--wait")
+        with SyncEvmClient(devnet.ready["rpc"]) as evm:
+            contract = evm.run(WalletBundles.deploy, rollups, key=RELAYER_KEY).address
+            used = sign()
+            unused = sign()
+            relay(used)
+
+            devnet.schedule_upgrade()
+            devnet.wait_for_upgrade()
+            devnet.delay("attested-0", milliseconds=300)
+            relay(unused)
+            with pytest.raises(RevertedError, match="already run"):
+                relay(used)
