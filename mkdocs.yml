@@ -114,32 +114,32 @@ nav:
           - reference/types.md
   - Specification:
       - specs/README.md
-      - specs/system-model.md
+      - specs/core/system-model.md
       - specs/glossary.md
-      - specs/ordering.md
-      - specs/epochs.md
-      - specs/light-client.md
-      - specs/staking.md
-      - specs/atomicity.md
-      - specs/encryption.md
-      - specs/security.md
-      - specs/solvency.md
-      - specs/settlement.md
-      - specs/l1-contract.md
-      - specs/continuation.md
-      - specs/evm.md
-      - specs/wrappers.md
-      - specs/directory.md
-      - specs/execution-clients.md
-      - specs/execution-protocol.md
-      - specs/validity.md
-      - specs/objects.md
-      - specs/messages.md
-      - specs/p2p.md
-      - specs/store.md
-      - specs/rpc.md
-      - specs/eth-rpc.md
-      - specs/invariants.md
+      - specs/core/ordering.md
+      - specs/core/epochs.md
+      - specs/core/light-client.md
+      - specs/extensions/staking.md
+      - specs/core/atomicity.md
+      - specs/extensions/encryption.md
+      - specs/extensions/secured-rollups.md
+      - specs/core/claims.md
+      - specs/extensions/bridge/l1-inbox.md
+      - specs/extensions/bridge/l1-contract.md
+      - specs/extensions/upgrades.md
+      - specs/extensions/ethereum/evm.md
+      - specs/extensions/ethereum/wrappers.md
+      - specs/extensions/directory.md
+      - specs/extensions/execution-clients/execution-clients.md
+      - specs/extensions/execution-clients/execution-protocol.md
+      - specs/extensions/validity-proofs.md
+      - specs/core/objects.md
+      - specs/core/messages.md
+      - specs/core/p2p.md
+      - specs/node/store.md
+      - specs/extensions/rpc.md
+      - specs/node/eth-rpc.md
+      - specs/core/invariants.md
       - specs/threats.md
       - specs/coverage.md
   - Development:

@@ -27,7 +27,7 @@ ROLLUP = "vault"
 FAULTY = ("vault-0", "vault-1")
 WATCHER = "vault-2"
 CHALLENGE_RULE = "W12"
-"""The rule that a slashing cites after a successful challenge (specs/security.md)."""
+"""The rule that a slashing cites after a successful challenge (specs/extensions/secured-rollups.md)."""
 THEFT_GAS = 100_000
 """With a gas limit, the client skips the estimate that would refuse the theft."""
 WINDOW_SECONDS = 5

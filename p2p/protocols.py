@@ -1,4 +1,4 @@
-"""Protocol ids, limits and intervals of the peer-to-peer transport (specs/p2p.md).
+"""Protocol ids, limits and intervals of the peer-to-peer transport (specs/core/p2p.md).
 
 The `votes` and `data` streams connect validators, and `open` is public. In gossip, the origin is the peer that signed
 a message and the forwarder is the peer that delivered it.

@@ -1,4 +1,4 @@
-"""The parameters and results of the methods that serve claims (specs/solvency.md)."""
+"""The parameters and results of the methods that serve claims (specs/core/claims.md)."""
 
 from __future__ import annotations
 

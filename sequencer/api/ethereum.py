@@ -1,4 +1,4 @@
-"""The parameters of the Ethereum JSON-RPC methods, and the results of those for bundles (`specs/eth-rpc.md`).
+"""The parameters of the Ethereum JSON-RPC methods, and the results of those for bundles (`specs/node/eth-rpc.md`).
 
 Ethereum's conventions differ from those of the `seq_` methods: names are in camel case, integers are hexadecimal
 *quantities*, hex digits may have either case, and null stands for an omitted value.

@@ -1,4 +1,4 @@
-"""The parameters of the methods that only a development network serves (`specs/eth-rpc.md`)."""
+"""The parameters of the methods that only a development network serves (`specs/node/eth-rpc.md`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The types of geth's `debug_trace` methods and Parity's `trace_` methods (`specs/eth-rpc.md`)."""
+"""The types of geth's `debug_trace` methods and Parity's `trace_` methods (`specs/node/eth-rpc.md`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The messages and the authentication of the execution protocol (specs/execution-protocol.md)."""
+"""The messages and the authentication of the execution protocol (specs/extensions/execution-clients/execution-protocol.md)."""
 
 from __future__ import annotations
 

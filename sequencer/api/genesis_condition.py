@@ -1,4 +1,4 @@
-"""The query parameter with which a client submits only to nodes that have its genesis (`specs/rpc.md`).
+"""The query parameter with which a client submits only to nodes that have its genesis (`specs/extensions/rpc.md`).
 
 A signed transaction stays valid after an upgrade. Without this condition, it would also run for a client that can no
 longer verify its receipt. Unlike a header, a query parameter also works on a browser's WebSocket.

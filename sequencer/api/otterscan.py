@@ -1,4 +1,4 @@
-"""The parameters of Otterscan's `ots_` methods (`specs/eth-rpc.md`)."""
+"""The parameters of Otterscan's `ots_` methods (`specs/node/eth-rpc.md`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The binary messages of the WebSocket routes `/submit` and `/blocks` (`specs/rpc.md`).
+"""The binary messages of the WebSocket routes `/submit` and `/blocks` (`specs/extensions/rpc.md`).
 
 An item is an encoded transaction. A commitment holds a block's Merkle roots, and a certificate is a quorum of validator
 signatures on one.

@@ -1,4 +1,4 @@
-"""The parameters and results of the methods that serve provers (specs/validity.md)."""
+"""The parameters and results of the methods that serve provers (specs/extensions/validity-proofs.md)."""
 
 from __future__ import annotations
 

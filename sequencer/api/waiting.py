@@ -1,4 +1,4 @@
-"""The calls with which a client waits for the outcome of a transaction (`specs/rpc.md`).
+"""The calls with which a client waits for the outcome of a transaction (`specs/extensions/rpc.md`).
 
 A node can hold such a call until the outcome exists, so that the cost of waiting does not grow with the latency.
 """

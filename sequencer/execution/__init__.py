@@ -1,4 +1,4 @@
-"""Execute finalized blocks deterministically, and commit or abort each bundle (specs/atomicity.md).
+"""Execute finalized blocks deterministically, and commit or abort each bundle (specs/core/atomicity.md).
 
 Each subpackage imports only those listed before it.
 

@@ -1,4 +1,4 @@
-"""The objects that nodes sign, hash and exchange, with their decoding and verification (specs/objects.md).
+"""The objects that nodes sign, hash and exchange, with their decoding and verification (specs/core/objects.md).
 
 A *rollup* is a chain with its own state and VM. Every node executes an *embedded* rollup. An *external* rollup is
 executed only by dedicated nodes, its *executors*. A *namespace* is the number of a rollup, or 0 for the system state,

@@ -41,7 +41,7 @@ MIN_UNBONDING_EPOCHS = 3
 
 
 class Parameters(WireStruct, frozen=True):
-    """The configurable protocol constants. The names in capitals are their symbols in specs/ordering.md.
+    """The configurable protocol constants. The names in capitals are their symbols in specs/core/ordering.md.
 
     The ranges exclude values that would make honest messages undecodable, exhaust memory or stall the network.
     """

@@ -1,4 +1,4 @@
-"""Decide what the failed attempts to submit a transaction say about it (`specs/rpc.md`).
+"""Decide what the failed attempts to submit a transaction say about it (`specs/extensions/rpc.md`).
 
 A refusal concerns only its own attempt. If an earlier attempt may have worked, that copy can still execute, and may be
 the very reason for the refusal. Code that repeats a submission must then report the earlier, inconclusive error.

@@ -17,9 +17,9 @@ The remaining modules belong to one feature each:
 - Ethereum rollups (evm.md, wrappers.md): `ethereum`, `evm_blocks`, `evm_mailbox`, `evm_calls` and `wrappers`.
 - Client rollups (execution-clients.md): `client_records`.
 - Encrypted bundles (encryption.md): `pvss`.
-- Validity rollups (validity.md): `poseidon` and `validity`.
-- The L1 (solvency.md, l1-contract.md): `claims` and `settlement_contract`.
-- Upgrades (continuation.md): the package `continuation`.
+- Validity rollups (validity-proofs.md): `poseidon` and `validity`.
+- The L1 (claims.md, l1-contract.md): `claims` and `settlement_contract`.
+- Upgrades (upgrades.md): the package `continuation`.
 
 `generators` and `draws` only produce test cases, and state no rules.
 

@@ -1,4 +1,4 @@
-"""Claims and their Merkle sum trees (solvency.md, S1 and S4)."""
+"""Claims and their Merkle sum trees (claims.md, S1 and S4)."""
 
 from __future__ import annotations
 

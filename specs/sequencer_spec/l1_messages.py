@@ -1,4 +1,4 @@
-"""The contract, the storage slots and the claims of L1 messages (settlement.md, B11)."""
+"""The contract, the storage slots and the claims of L1 messages (l1-inbox.md, B11)."""
 
 from __future__ import annotations
 

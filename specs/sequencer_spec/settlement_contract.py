@@ -1,4 +1,4 @@
-"""The settlement contract, with one function per rule (l1-contract.md, and U5 of continuation.md).
+"""The settlement contract, with one function per rule (l1-contract.md, and U5 of upgrades.md).
 
 A function raises `InvalidError` to reject its call, and the caller then discards every change. Amounts are in gwei
 unless wei are named.

@@ -14,7 +14,7 @@ from scripts.website.hooks import ROOT, expand_patterns, rewrite_links
 @pytest.mark.parametrize(
     ("page", "link", "expected"),
     [
-        ("docs/guides/evm.md", "../../specs/rpc.md#errors", "../specs/rpc.md#errors"),
+        ("docs/guides/evm.md", "../../specs/extensions/rpc.md#errors", "../specs/extensions/rpc.md#errors"),
         ("specs/README.md", "../docs/guides/evm.md", "../guides/evm.md"),
         ("docs/index.md", "../sequencer/protocol/errors.py", "sequencer/protocol/errors.py.md"),
         ("docs/index.md", "../specs/vectors/", "specs/vectors/files.md"),

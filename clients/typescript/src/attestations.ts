@@ -1,4 +1,4 @@
-/** Verifies what the executors of an external rollup have certified (A9; specs/objects.md, "Attestations"). */
+/** Verifies what the executors of an external rollup have certified (A9; specs/core/objects.md, "Attestations"). */
 import type { Hex } from "viem";
 import { listSigners, signerBitmap } from "./certificates.js";
 import { decodeFile, toGenesis, type TrustRoot } from "./chain.js";

@@ -61,7 +61,7 @@ export function suggestMaxPrice(genesis: Genesis, prices: Prices, legs: Bundle["
   return Math.min(Math.max(DEFAULT_MAX_PRICE, 4 * Math.max(1, ...raised)), 0xffff_ffff);
 }
 
-/** Returns an operation, such as `operation("transfer", "gold", bob.address, 7n)`. specs/rpc.md lists the built-in ones. */
+/** Returns an operation, such as `operation("transfer", "gold", bob.address, 7n)`. specs/extensions/rpc.md lists the built-in ones. */
 export const operation = (name: string, ...args: Argument[]): Operation => ({ name, arguments: args });
 
 /** Returns the memo with which a transaction on a client rollup runs only in a leg that this account has signed (A59). */
@@ -128,7 +128,7 @@ function mergeAccess(access: Access[]): Access[] {
 const read = (key: string): Access => ({ key, mode: "read" });
 const write = (key: string): Access => ({ key, mode: "write" });
 
-/** Returns the keys that a leg on a built-in VM touches if it succeeds (specs/atomicity.md, "Built-in VMs"). */
+/** Returns the keys that a leg on a built-in VM touches if it succeeds (specs/core/atomicity.md, "Built-in VMs"). */
 function impliedAccess(signer: Hex, conditions: Condition[], operations: Operation[]): Access[] {
   const conditionKeys = conditions.flatMap((condition) => {
     if (condition.kind === "nonceIs") return [write(`nonce/${signer.slice(2).toLowerCase()}`)];

@@ -1,4 +1,4 @@
-/** The encoding, id and signatures of a bundle (specs/objects.md, "Bundles and items"). */
+/** The encoding, id and signatures of a bundle (specs/core/objects.md, "Bundles and items"). */
 import { bytesToHex, type Hex } from "viem";
 import * as c from "./codec.js";
 import { clientSigningBytes, hash, type Account } from "./crypto.js";

@@ -1,4 +1,4 @@
-/** The certificates of a committee, and epoch changes (specs/objects.md and E5). */
+/** The certificates of a committee, and epoch changes (specs/core/objects.md and E5). */
 import { secp256k1 } from "@noble/curves/secp256k1.js";
 import { concat, encodeAbiParameters, hexToBytes, keccak256, parseAbiParameters, slice, toHex, type Hex } from "viem";
 import * as c from "./codec.js";

@@ -1,4 +1,4 @@
-/** Maps TypeScript objects to the arrays of specs/objects.md, and checks their types and limits in both directions. */
+/** Maps TypeScript objects to the arrays of specs/core/objects.md, and checks their types and limits in both directions. */
 import { bytesToHex, hexToBytes, stringToBytes, type Hex } from "viem";
 import { decode, encode, MAX_U64, type Value } from "./encoding.js";
 import { MalformedError } from "./errors.js";

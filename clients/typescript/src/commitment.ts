@@ -1,4 +1,4 @@
-/** The commitment of a block (specs/objects.md, "Commitments"). */
+/** The commitment of a block (specs/core/objects.md, "Commitments"). */
 import * as c from "./codec.js";
 import { hash } from "./crypto.js";
 

@@ -1,4 +1,4 @@
-/** Hashes and signatures (specs/objects.md, "Hashes" and "Signatures"). */
+/** Hashes and signatures (specs/core/objects.md, "Hashes" and "Signatures"). */
 import { ed25519 } from "@noble/curves/ed25519.js";
 import { bytesToNumberBE, bytesToNumberLE, concatBytes, numberToBytesBE } from "@noble/curves/utils.js";
 import { sha256, sha512 } from "@noble/hashes/sha2.js";

@@ -1,4 +1,4 @@
-/** Verifies the entries that a data rollup published at one height (A23; specs/objects.md, "Data proofs"). */
+/** Verifies the entries that a data rollup published at one height (A23; specs/core/objects.md, "Data proofs"). */
 import type { Hex } from "viem";
 import { bundleHeader, bundleOptions, idFromDigests, leg, legDigest, type Leg } from "./bundle.js";
 import type { Commitment } from "./commitment.js";

@@ -1,4 +1,4 @@
-/** Canonical MessagePack (specs/objects.md, "Encoding"). */
+/** Canonical MessagePack (specs/core/objects.md, "Encoding"). */
 import { Encoder } from "@msgpack/msgpack";
 import { equalBytes } from "@noble/curves/utils.js";
 import { MalformedError } from "./errors.js";

@@ -1,6 +1,6 @@
 import type { Hex } from "viem";
 
-/** A value or its encoding violates specs/objects.md. `path` names the field, as in `bundle.legs[0].signer`. */
+/** A value or its encoding violates specs/core/objects.md. `path` names the field, as in `bundle.legs[0].signer`. */
 export class MalformedError extends Error {
   override name = "MalformedError";
   constructor(
@@ -55,7 +55,7 @@ export class OutdatedGenesisError extends Error {
   }
 }
 
-/** A node answered with an error. specs/rpc.md lists the codes and their `data`. */
+/** A node answered with an error. specs/extensions/rpc.md lists the codes and their `data`. */
 export class RpcError extends Error {
   override name = "RpcError";
   constructor(

@@ -1,4 +1,4 @@
-/** Verifies evidence that a validator is faulty (X1-X7; specs/objects.md, "Evidence"). */
+/** Verifies evidence that a validator is faulty (X1-X7; specs/core/objects.md, "Evidence"). */
 import { size, zeroHash, type Hex } from "viem";
 import { decodeFile, toLightClient, type TrustRoot } from "./chain.js";
 import * as c from "./codec.js";

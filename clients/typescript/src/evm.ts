@@ -1,4 +1,4 @@
-/** Binds and signs bundles of Ethereum transactions (specs/evm.md). */
+/** Binds and signs bundles of Ethereum transactions (specs/extensions/ethereum/evm.md). */
 import { concat, encodeAbiParameters, keccak256, pad, parseAbiParameters, toHex, zeroAddress, zeroHash } from "viem";
 import { parseTransaction, type Address, type Hex, type LocalAccount } from "viem";
 import * as c from "./codec.js";

@@ -1,5 +1,5 @@
 /**
- * Keeps a client's reads from going back in time (specs/rpc.md, "Minimum height").
+ * Keeps a client's reads from going back in time (specs/extensions/rpc.md, "Minimum height").
  *
  * A commitment has the state of an external rollup that its executors have attested last. The system state records the
  * height of that state and of the rollup's last change, so proofs of those two values show whether it lacks anything.

@@ -1,4 +1,4 @@
-/** What signed bundles of both kinds have in common (specs/objects.md, "Item"). */
+/** What signed bundles of both kinds have in common (specs/core/objects.md, "Item"). */
 import { bytesToHex, type Hex } from "viem";
 import { check } from "./codec.js";
 import { encode, type Value } from "./encoding.js";

@@ -1,4 +1,4 @@
-/** Follows committee changes and decides whose certificates to believe (specs/light-client.md). */
+/** Follows committee changes and decides whose certificates to believe (specs/core/light-client.md). */
 import { checkHandover, epochChange, verifyCommitment, verifyL1Certificate } from "./certificates.js";
 import { commitmentCertificate, verifyCertificate } from "./certificates.js";
 import { hashCommitment } from "./commitment.js";

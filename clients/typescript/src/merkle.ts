@@ -1,4 +1,4 @@
-/** Verifies paths in Merkle lists and state trees (specs/objects.md, "Merkle lists" and "State tree"). */
+/** Verifies paths in Merkle lists and state trees (specs/core/objects.md, "Merkle lists" and "State tree"). */
 import { stringToBytes, zeroHash, type Hex } from "viem";
 import * as c from "./codec.js";
 import { hash } from "./crypto.js";

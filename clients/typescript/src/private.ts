@@ -1,4 +1,4 @@
-/** The entries of private rollups (specs/execution-protocol.md). */
+/** The entries of private rollups (specs/extensions/execution-clients/execution-protocol.md). */
 import { randomBytes } from "@noble/hashes/utils.js";
 import { AEAD_ChaCha20Poly1305, KDF_HKDF_SHA256, KEM_MLKEM768_X25519 } from "@panva/hpke-noble";
 import { CipherSuite } from "hpke";

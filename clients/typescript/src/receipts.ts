@@ -1,4 +1,4 @@
-/** Verifies inclusion proofs and receipts (specs/objects.md, "Proof files"). */
+/** Verifies inclusion proofs and receipts (specs/core/objects.md, "Proof files"). */
 import type { Hex } from "viem";
 import { batchRootOf, chain, openFile, type ProvenBlock, type TrustRoot } from "./chain.js";
 import * as c from "./codec.js";

@@ -1,4 +1,4 @@
-/** Verifies that a proof file of any kind answers the request for it (specs/rpc.md, `seq_getProof`). */
+/** Verifies that a proof file of any kind answers the request for it (specs/extensions/rpc.md, `seq_getProof`). */
 import { stringToBytes, type Hex } from "viem";
 import { openAttestation } from "./attestations.js";
 import { toGenesis, type TrustRoot } from "./chain.js";

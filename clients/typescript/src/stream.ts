@@ -1,4 +1,4 @@
-/** Verifies the messages of the WebSocket route `/blocks` (specs/rpc.md, "Block stream" and "Verifying finality"). */
+/** Verifies the messages of the WebSocket route `/blocks` (specs/extensions/rpc.md, "Block stream" and "Verifying finality"). */
 import { hexToBytes, type Hex } from "viem";
 import { commitmentCertificate } from "./certificates.js";
 import { commitment, hashCommitment } from "./commitment.js";

@@ -78,7 +78,7 @@ export const isOtherGenesis = (error: unknown): error is RpcError => hasCode(err
 export const isTransient = (error: unknown) =>
   isUnavailable(error) || hasCode(error, LIMIT_EXCEEDED) || isOtherGenesis(error);
 
-/** Returns whether a submission that has failed with this error may nevertheless have worked (specs/rpc.md). */
+/** Returns whether a submission that has failed with this error may nevertheless have worked (specs/extensions/rpc.md). */
 export function mayHaveBeenProcessed(error: unknown): boolean {
   // A node applies its limits before it runs a request.
   if (hasCode(error, UNAVAILABLE)) return (error.data as { limit?: string } | undefined)?.limit === undefined;

@@ -1,4 +1,4 @@
-/** Builds wrappers, the bundles that carry Ethereum transactions beside a payer and other legs (specs/wrappers.md). */
+/** Builds wrappers, the bundles that carry Ethereum transactions beside a payer and other legs (specs/extensions/ethereum/wrappers.md). */
 import { bytesToHex, decodeAbiParameters, parseAbiParameters, size, toEventSelector, zeroHash, type Hex } from "viem";
 import { buildBundle, operation, type BundleRequest, type LegRequest } from "./builder.js";
 import { legDigest, type Bundle } from "./bundle.js";

@@ -1,4 +1,4 @@
-"""A node's API: JSON-RPC, WebSockets, server-sent events, health and metrics (specs/rpc.md).
+"""A node's API: JSON-RPC, WebSockets, server-sent events, health and metrics (specs/extensions/rpc.md).
 
 `server.serve_rpc` is the entry point. After `sequencer.node.http` has accepted a call, it passes through these modules:
 

@@ -1,4 +1,4 @@
-"""Durable storage for a node, as specified in specs/store.md. `NodeStore` is the entry point.
+"""Durable storage for a node, as specified in specs/node/store.md. `NodeStore` is the entry point.
 
 interface      The `Store` protocol, which the node's driver uses.
 node_store     Its implementation, which orders writes and recovers after a restart.

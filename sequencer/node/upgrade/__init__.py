@@ -1,4 +1,4 @@
-"""Take a node's home from one genesis to the next, in place (specs/continuation.md).
+"""Take a node's home from one genesis to the next, in place (specs/extensions/upgrades.md).
 
 The validators' operators agree on a *plan*, which names the last epoch and the changes, and put it into their homes.
 The end of that epoch is the *halt*. From there the node needs nobody's help:

@@ -1,4 +1,4 @@
-"""Simplex consensus, by which the validators agree on a chain of blocks (specs/ordering.md).
+"""Simplex consensus, by which the validators agree on a chain of blocks (specs/core/ordering.md).
 
 Consensus proceeds in numbered *views*. The leader of a view proposes a block with a *cut*, which names the newest batch
 of each lane that the block orders. Validators vote to *notarize* the block, or to *nullify* the view on a timeout. A

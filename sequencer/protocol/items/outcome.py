@@ -125,7 +125,7 @@ class ItemResult(WireStruct, frozen=True, gc=False):
     reason: Annotated[str, Meta(max_length=MAX_STRING_BYTES)]
     """Empty for COMMIT and PENDING, and a `Reason` for INADMISSIBLE.
 
-    For ABORT it is one of the reasons in specs/atomicity.md, such as `NO:<rollup>:<code>@<path>` (A8).
+    For ABORT it is one of the reasons in specs/core/atomicity.md, such as `NO:<rollup>:<code>@<path>` (A8).
     """
     fee: U64
     """The amount burned from the payer's fee balance, or the amount reserved if the item is PENDING (A17)."""

@@ -1,4 +1,4 @@
-"""Claims on an asset, and proofs of their inclusion in a Merkle sum tree (specs/solvency.md).
+"""Claims on an asset, and proofs of their inclusion in a Merkle sum tree (specs/core/claims.md).
 
 Each closing block assigns the whole supply of every asset to claims. The encodings have fixed widths and use untagged
 SHA-256, because the settlement contract on the L1 verifies the same paths for ether.

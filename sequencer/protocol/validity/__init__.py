@@ -1,4 +1,4 @@
-"""What the proofs of a validity rollup state, and their verification (specs/validity.md).
+"""What the proofs of a validity rollup state, and their verification (specs/extensions/validity-proofs.md).
 
 A *validity rollup* is an external rollup that only makes payments, and whose state becomes final when a proof shows
 that it results from the rollup's steps. A *batch* proves up to 64 steps. A *fold* proves any number of consecutive

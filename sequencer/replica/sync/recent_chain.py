@@ -1,4 +1,4 @@
-"""Keep the newest stored blocks in memory for the followers at the head of the chain (specs/p2p.md).
+"""Keep the newest stored blocks in memory for the followers at the head of the chain (specs/core/p2p.md).
 
 Every executor waits for the next block, so a read from the disk would delay each bundle. Most of them have nothing to
 do with that block, however. An idle executor therefore names its rollup in its request, and the server *defers* the

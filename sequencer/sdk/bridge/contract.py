@@ -1,4 +1,4 @@
-"""A binding for the settlement contract (specs/l1-contract.md). It needs no sequencer node."""
+"""A binding for the settlement contract (specs/extensions/bridge/l1-contract.md). It needs no sequencer node."""
 
 from __future__ import annotations
 

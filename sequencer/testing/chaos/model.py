@@ -1,4 +1,4 @@
-"""A small model of execution, which says what a bundle does to a dictionary (specs/atomicity.md).
+"""A small model of execution, which says what a bundle does to a dictionary (specs/core/atomicity.md).
 
 The model runs one bundle at a time, so it has no pending bundles, no speculation and no certificates. It takes only the
 data types of legs from the node, and therefore cannot share a bug with the node's execution. It knows the operations

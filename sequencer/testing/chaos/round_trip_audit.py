@@ -203,7 +203,7 @@ class RoundTripAudit:
         )
 
     def _draw_options(self, account: AccountResponse) -> tuple[dict[str, Any], list[Condition]]:
-        """Return ERC-7796 options, and the conditions that they mean according to specs/rpc.md."""
+        """Return ERC-7796 options, and the conditions that they mean according to specs/extensions/rpc.md."""
         generator = self._generator
         owner = generator.randbytes(32)
         amount = generator.choice([0, 0, 0, 1])

@@ -1,4 +1,4 @@
-"""Compare the settlement contract's events with the state of the network (specs/settlement.md).
+"""Compare the settlement contract's events with the state of the network (specs/extensions/bridge/l1-inbox.md).
 
 The events are read with plain JSON-RPC and without the bridge SDK, so that they are independent of what nodes report.
 """

@@ -14,10 +14,10 @@ plain dicts and linear scans where a node needs journals and indexes. `layout` h
 | | `reserves` (A24), `system_items` (A27), `waiting` (A25), `vm`, `plugins` (A40), |
 | | `meters` and `charges` (A54) |
 | evm.md, wrappers.md, execution-clients.md | The package `evm`, and `client_blocks` (A38) |
-| security.md, validity.md | The package `security` |
+| secured-rollups.md, validity-proofs.md | The package `security` |
 | encryption.md | `decryption` |
 | epochs.md, staking.md | `epochs`, `staking`, `election`, `service` |
-| settlement.md, solvency.md | `inbox`, `deliveries`, `claims` |
+| l1-inbox.md, claims.md | `inbox`, `deliveries`, `claims` |
 | directory.md | `directory`, `rollup_table` |
 
 atomicity.md defines the terms. The code adds these:

@@ -1,4 +1,4 @@
-"""What the system state records about the L1 inbox (settlement.md, B3-B5)."""
+"""What the system state records about the L1 inbox (l1-inbox.md, B3-B5)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Vectors for the claims of an epoch, their sum trees and solvency proofs (solvency.md)."""
+"""Vectors for the claims of an epoch, their sum trees and solvency proofs (claims.md)."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -451,7 +451,7 @@ def _list_solvency_proofs() -> list[Case]:
 HANDLERS = [
     Handler(
         "claims",
-        """Compute the claims of a closing block (solvency.md, S2 to S6).
+        """Compute the claims of a closing block (claims.md, S2 to S6).
         Input: {genesis (encoded), states, deliveries}. `states` maps namespace ids to objects whose values are decimal
         amounts or hex bytes. A missing namespace is empty. `deliveries` are the encoded transfers of the pending ones.
         Output: {solvent, claims (by asset, each encoded as [kind, id, payee, amount], in tree order), claims_root,
@@ -461,14 +461,14 @@ HANDLERS = [
     ),
     Handler(
         "sum_tree",
-        """Build a Merkle sum tree over sorted claims (solvency.md, S4).
+        """Build a Merkle sum tree over sorted claims (claims.md, S4).
         Input: {claims (encoded)}. Output: {root, total (decimal), proofs (the encoded claim proof of each claim)}.""",
         _build_tree,
         _list_trees,
     ),
     Handler(
         "solvency_proof",
-        f"""Verify a solvency proof file (solvency.md, S8). Input: {{genesis, file}}, both encoded.
+        f"""Verify a solvency proof file (claims.md, S8). Input: {{genesis, file}}, both encoded.
         {samples.KNOWN_EPOCHS}
         Output: {{valid: false}}, or {{valid: true, asset, account, balances: [{{rollup, amount (decimal)}}]}}.""",
         _verify_solvency,

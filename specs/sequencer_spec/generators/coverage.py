@@ -17,6 +17,7 @@ from sequencer_spec.generators.requirements import SPECS, Section, read_sections
 
 KINDS = ("vector", "regression", "simulator", "rpc", "test", "uncovered")
 """The ways in which a requirement can be checked, from the most to the least portable."""
+_LINK = re.compile(r"\[([^][]*)\]\([^)]*\)")
 
 
 @dataclass(frozen=True)
@@ -109,6 +110,7 @@ class Coverage:
             f"| Document | {' | '.join(KINDS)} |",
             "|---|" + "--:|" * len(KINDS),
         ]
+        paths = {section.document: section.path for section in self.sections}
         documents: defaultdict[str, dict[str, str]] = defaultdict(dict)
         for section in self.sections:
             if section.requirements:
@@ -116,7 +118,8 @@ class Coverage:
         for document, requirements in documents.items():
             counts = Counter(self.get_kind(requirement) for requirement in requirements if requirement in protocol)
             if counts:
-                lines.append(f"| [{document}]({document}.md) | {' | '.join(str(counts[kind]) for kind in KINDS)} |")
+                cells = " | ".join(str(counts[kind]) for kind in KINDS)
+                lines.append(f"| [{document}]({paths[document]}) | {cells} |")
         lines += [
             "",
             "These further requirements bind only this node. They are not counted above, and are marked with † below.",
@@ -130,7 +133,7 @@ class Coverage:
         for document, requirements in documents.items():
             lines += ["", f"## {document}", "", "| Id | Requirement | Checked by |", "|---|---|---|"]
             for requirement, text in requirements.items():
-                text = text.replace("|", "\\|").replace("](#", f"]({document}.md#")
+                text = _LINK.sub(r"\1", text).replace("|", "\\|")
                 mark = "" if requirement in protocol else " †"
                 lines.append(f"| {requirement}{mark} | {text} | {self._describe(requirement)} |")
         return "\n".join(lines) + "\n"
@@ -140,7 +143,7 @@ class Coverage:
         rules = (section for section in self.sections if " · " in section.title)
         for rule in sorted(rules, key=lambda section: (section.id[0], int(re.sub(r"\D", "", section.id)), section.id)):
             anchor = re.sub(r"[^\w -]", "", rule.title.lower()).replace(" ", "-")
-            lines.append(f"| {rule.id} | [{rule.title.partition(' · ')[2]}]({rule.document}.md#{anchor}) |")
+            lines.append(f"| {rule.id} | [{rule.title.partition(' · ')[2]}]({rule.path}#{anchor}) |")
         return lines
 
     def _describe(self, requirement: str) -> str:

@@ -81,7 +81,7 @@ def _list_cases() -> Iterator[Case]:
 HANDLERS = [
     Handler(
         "validity_statement",
-        """Run the steps of a validity rollup, and compute the digests that a fold of them states (validity.md).
+        """Run the steps of a validity rollup, and compute the digests that a fold of them states (validity-proofs.md).
         Input: {network_id, rollup, state (decimal amounts by key), steps}. A step is {payer, recipient, amount}, where
         an account is the state key of its balance, or null.
         Output: {first, last (the digests of the two states), root, size, step_chain, void_chain, void_steps}.""",

@@ -14,6 +14,7 @@ from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.bundle import MAX_DECIDE_WITHIN
 from sequencer_spec.types.commitment import Commitment
 from sequencer_spec.types.committee import Committee, Validator, make_committee
+from sequencer_spec.types.extension import PREREQUISITES, ROLLUP_EXTENSIONS, Extension
 from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import (
@@ -173,6 +174,19 @@ class Rollup:
         return self.security != Security.ATTESTED
 
     @property
+    def extensions(self) -> set[Extension]:
+        """The extensions that a genesis has because it lists this rollup (N1)."""
+        conditions = {
+            Extension.DIRECTORY: any(executor.account is not None for executor in self.executors),
+            Extension.PLUGINS: self.plugin is not None,
+            Extension.ETHEREUM: self.vm in (EVM_VM, GETH_VM),
+            Extension.EXECUTION_CLIENTS: self.vm in VMS_WITH_CLIENTS,
+            Extension.SECURED_ROLLUPS: self.is_secured,
+            Extension.VALIDITY_PROOFS: self.security == Security.VALIDITY,
+        }
+        return {extension for extension, holds in conditions.items() if holds}
+
+    @property
     def coinbase(self) -> bytes:
         """The address that receives the priority fees of an Ethereum rollup (A32)."""
         return self.fee_recipient or bytes(L1_ADDRESS_BYTES)
@@ -324,6 +338,30 @@ class Genesis:
         share_bytes = LANE_MEMORY_BYTES // max(sizes)
         batch_bytes = self.parameters.max_batch_bytes + BATCH_OVERHEAD_BYTES
         require(batch_bytes <= share_bytes, "a batch must fit in its lane's memory (L3)")
+
+    @cached_property
+    def extensions(self) -> frozenset[Extension]:
+        """The extensions that every node of this network must implement (N1)."""
+        has_stake_accounts = any(validator.account is not None for validator in self.validators)
+        allows_registration = self.registration.accounts != ()
+        conditions = {
+            Extension.STAKING: has_stake_accounts or self.allowed_validators != (),
+            Extension.DIRECTORY: allows_registration,
+            Extension.UPGRADES: self.predecessor is not None,
+            Extension.ENCRYPTION: any(validator.encryption_key for validator in self.validators),
+            Extension.BRIDGE: self.l1 is not None,
+            Extension.DEVELOPMENT: self.is_development,
+        }
+        extensions = {extension for extension, holds in conditions.items() if holds}
+        for rollup in self.rollups:
+            extensions.update(rollup.extensions)
+        if allows_registration:
+            extensions.update(ROLLUP_EXTENSIONS)
+
+        for extension, prerequisites in PREREQUISITES.items():
+            if extension in extensions:
+                extensions.update(prerequisites)
+        return frozenset(extensions)
 
     @property
     def pins(self) -> dict[RollupId, Pin]:

@@ -1,4 +1,4 @@
-"""The L1 inbox and its ranges (settlement.md, B3 and B4)."""
+"""The L1 inbox and its ranges (l1-inbox.md, B3 and B4)."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Cross-chain calls in calls, receipts, traces and proofs (specs/eth-rpc.md, "Cross-chain calls")."""
+"""Cross-chain calls in calls, receipts, traces and proofs (specs/node/eth-rpc.md, "Cross-chain calls")."""
 
 from __future__ import annotations
 

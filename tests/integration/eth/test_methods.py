@@ -1,4 +1,4 @@
-"""The Ethereum methods over HTTP (specs/eth-rpc.md)."""
+"""The Ethereum methods over HTTP (specs/node/eth-rpc.md)."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ async def test_results_match_the_schemas_of_execution_apis(node: EthNode) -> Non
 
 
 def list_specified_methods() -> set[str]:
-    table = (ROOT / "specs" / "eth-rpc.md").read_text().partition("## Methods")[2].partition("A node holds")[0]
+    table = (ROOT / "specs/node/eth-rpc.md").read_text().partition("## Methods")[2].partition("A node holds")[0]
     return set(re.findall(r"`(\w+_\w+)`", table)) - {"eth_subscribe", "eth_unsubscribe"}
 
 

@@ -1,4 +1,4 @@
-"""Otterscan's methods (specs/eth-rpc.md)."""
+"""Otterscan's methods (specs/node/eth-rpc.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The methods that look ahead, and those that show and await pending transactions (specs/eth-rpc.md)."""
+"""The methods that look ahead, and those that show and await pending transactions (specs/node/eth-rpc.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""geth's and Parity's trace methods (specs/eth-rpc.md)."""
+"""geth's and Parity's trace methods (specs/node/eth-rpc.md)."""
 
 from __future__ import annotations
 

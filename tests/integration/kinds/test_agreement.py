@@ -161,7 +161,7 @@ def test_listed_difference_is_real(chains: list[Chain], difference: Difference) 
 
 def list_specified_methods() -> list[str]:
     """Return the methods in the specification's tables, including those that it excepts."""
-    rows = [line for line in (ROOT / "specs/eth-rpc.md").read_text().splitlines() if line.startswith("|")]
+    rows = [line for line in (ROOT / "specs/node/eth-rpc.md").read_text().splitlines() if line.startswith("|")]
     return sorted(set(re.findall(r"`([a-z0-9]+_\w+)`", "".join(rows))))
 
 

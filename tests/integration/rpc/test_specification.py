@@ -1,4 +1,4 @@
-"""Checks the tables of `specs/rpc.md` against the code, and runs its examples and its standalone client."""
+"""Checks the tables of `specs/extensions/rpc.md` against the code, and runs its examples and its standalone client."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.support.openrpc import METHODS, validate_params, validate_response
 from tests.support.rpc_backend import make_transfer
 from tests.unit.specs.markdown import get_section, read_document, read_fenced, read_tables, split_sections, strip_code
 
-DOCUMENT = read_document("specs/rpc.md")
+DOCUMENT = read_document("specs/extensions/rpc.md")
 EXPECTED_ERRORS = {
     "seq_getRollupState": -32001,
     "seq_getClientBlocks": -32001,
@@ -57,7 +57,7 @@ def test_every_method_has_a_section_with_an_example() -> None:
 
 
 def test_openrpc_document_has_every_method_of_the_root_endpoint() -> None:
-    table = read_tables(get_section(read_document("specs/eth-rpc.md"), "Bundles"))[0]
+    table = read_tables(get_section(read_document("specs/node/eth-rpc.md"), "Bundles"))[0]
     assert METHODS.keys() == HANDLERS.keys() | {strip_code(row[0]) for row in table}
 
 

@@ -1,4 +1,4 @@
-"""The conditions, VMs, operations and reason codes in specs/atomicity.md match the code."""
+"""The conditions, VMs, operations and reason codes in specs/core/atomicity.md match the code."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.repository import ROOT
 from tests.unit.specs.markdown import get_section, read_document, read_tables, strip_code
 
-DOCUMENT = read_document("specs/atomicity.md")
+DOCUMENT = read_document("specs/core/atomicity.md")
 _CODE = re.compile(r'(?:Revert|fail|_check_within)\(\s*"([A-Z_]+)"')
 
 

@@ -12,7 +12,7 @@ from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.repository import ROOT, get_sources
 from tests.unit.specs.markdown import Section, get_section, read_document, read_tables, split_sections, strip_code
 
-ATOMICITY = read_document("specs/atomicity.md")
+ATOMICITY = read_document("specs/core/atomicity.md")
 _CODE = re.compile(r"[A-Z]{3,}(?:_[A-Z]+)*\Z")
 
 
@@ -33,7 +33,7 @@ def read_codes(section: Section) -> set[str]:
 
 
 def test_reasons_in_objects_match_the_code() -> None:
-    (rows,) = read_tables(get_section(read_document("specs/objects.md"), "Reason"))
+    (rows,) = read_tables(get_section(read_document("specs/core/objects.md"), "Reason"))
     assert [strip_code(row[0]) for row in rows] == [reason.value for reason in Reason]
 
 
@@ -41,10 +41,12 @@ def test_revert_codes_in_atomicity_match_the_code() -> None:
     paths = [*get_sources("sequencer/execution"), *get_sources("sequencer/vm")]
     raised = {code for path in paths for code in find_raised_codes(path.read_text())}
     documented = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Built-in VMs"))
-    operations, *_ = read_tables(get_section(read_document("specs/staking.md"), "K1 · Stakes elect the committee"))
+    operations, *_ = read_tables(
+        get_section(read_document("specs/extensions/staking.md"), "K1 · Stakes elect the committee")
+    )
     documented |= {code for row in operations for code in re.findall(r"`([A-Z_]+)`", row[2])}
-    documented |= read_codes(get_section(read_document("specs/directory.md"), "A51 · Registration"))
-    documented |= read_codes(get_section(read_document("specs/directory.md"), "A52 · The keys of executors"))
+    documented |= read_codes(get_section(read_document("specs/extensions/directory.md"), "A51 · Registration"))
+    documented |= read_codes(get_section(read_document("specs/extensions/directory.md"), "A52 · The keys of executors"))
     assert documented == raised
 
 
@@ -59,8 +61,10 @@ def test_failure_codes_of_ethereum_transactions_match_the_code() -> None:
     # The VM imports this code, because a gateway's index needs it too.
     if f"LegFailure(rollup, {INVALID_WRAPPER}," in (ROOT / "sequencer/vm/evm/legs.py").read_text():
         raised.add(INVALID_WRAPPER)
-    documented = read_codes(get_section(read_document("specs/evm.md"), "A32 · Commit and abort"))
-    documented |= read_codes(get_section(read_document("specs/wrappers.md"), "A47 · External EVM rollups"))
+    documented = read_codes(get_section(read_document("specs/extensions/ethereum/evm.md"), "A32 · Commit and abort"))
+    documented |= read_codes(
+        get_section(read_document("specs/extensions/ethereum/wrappers.md"), "A47 · External EVM rollups")
+    )
     assert documented | {"BUSY", "EXPIRED", "OVERSIZE"} == raised  # The last two are reasons for a rejection.
 
 
@@ -75,5 +79,5 @@ def test_operations_in_atomicity_match_the_code() -> None:
 
 
 def test_error_codes_in_rpc_match_the_code() -> None:
-    (rows,) = read_tables(get_section(read_document("specs/rpc.md"), "Errors"))
+    (rows,) = read_tables(get_section(read_document("specs/extensions/rpc.md"), "Errors"))
     assert {(int(row[0]), strip_code(row[1])) for row in rows} == {(int(code), code.name) for code in ErrorCode}

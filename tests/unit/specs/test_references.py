@@ -38,7 +38,7 @@ def test_links_to_sections_name_existing_headings(name: str) -> None:
 
 
 def test_checkers_named_in_the_invariants_exist() -> None:
-    named = set(re.findall(r"`(\w+Checker)`", (ROOT / "specs/invariants.md").read_text()))
+    named = set(re.findall(r"`(\w+Checker)`", (ROOT / "specs/core/invariants.md").read_text()))
     source = "".join(path.read_text() for path in get_sources("sequencer/testing/simulation"))
     assert named
     assert named <= set(re.findall(r"class (\w+)", source))
@@ -53,7 +53,7 @@ def test_rules_cited_in_code_are_exactly_those_specified() -> None:
 
 
 def test_every_function_of_the_executable_specification_cites_a_rule_a_section_or_a_standard() -> None:
-    prose = "".join(path.read_text() for path in ROOT.glob("specs/*.md"))
+    prose = "".join(path.read_text() for path in ROOT.glob("specs/**/*.md"))
     titles = re.findall(r"^#+ (.+)", prose, re.MULTILINE) + re.findall(r"\*\*(.+?)\.?\*\*", prose)
     citable = {*(section.id for section in read_sections()), *titles}
 

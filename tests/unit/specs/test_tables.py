@@ -115,57 +115,57 @@ DEFAULTS = [(field.name, field.default) for field in structs.fields(Parameters)]
 
 
 def test_parameters_in_ordering_match_the_code() -> None:
-    assert read_parameters(read_document("specs/ordering.md")) == DEFAULTS
+    assert read_parameters(read_document("specs/core/ordering.md")) == DEFAULTS
 
 
 @pytest.mark.parametrize(
     ("original", "altered"), [("| 300 | 1..60,000 |", "| 301 | 1..60,000 |"), ("`pace_ms` |", "`pace_s` |")]
 )
 def test_wrong_parameter_name_or_default_is_detected(original: str, altered: str) -> None:
-    text = read_document("specs/ordering.md")
+    text = read_document("specs/core/ordering.md")
     assert original in text
     assert read_parameters(text.replace(original, altered, 1)) != DEFAULTS
 
 
 def test_bounds_in_ordering_name_the_tables_of_a_replica() -> None:
-    (table,) = read_tables(get_section(read_document("specs/ordering.md"), "Bounds"))
+    (table,) = read_tables(get_section(read_document("specs/core/ordering.md"), "Bounds"))
     named = [strip_code(row[0]) for row in table]
     assert named == list(ReplicaCluster().replicas[0].get_bounds(at(0)))
 
 
 def test_tags_in_objects_match_the_code() -> None:
-    (rows,) = read_tables(get_section(read_document("specs/objects.md"), "Hashes"))
+    (rows,) = read_tables(get_section(read_document("specs/core/objects.md"), "Hashes"))
     assert [(row[0], strip_code(row[1]).encode()) for row in rows] == [(tag.name, tag.value) for tag in Tag]
 
 
 def test_signature_kinds_in_objects_match_the_code() -> None:
-    _, rows = read_tables(get_section(read_document("specs/objects.md"), "Protocol signatures: 85 bytes (G2)"))
+    _, rows = read_tables(get_section(read_document("specs/core/objects.md"), "Protocol signatures: 85 bytes (G2)"))
     assert [(int(row[0]), row[1]) for row in rows] == [(int(kind), kind.name) for kind in SignatureKind]
 
 
 def test_item_kinds_in_objects_match_the_code() -> None:
-    (rows,) = read_tables(get_section(read_document("specs/objects.md"), "Item"))
+    (rows,) = read_tables(get_section(read_document("specs/core/objects.md"), "Item"))
     assert [(int(row[0]), row[1]) for row in rows] == [(int(kind), kind.name) for kind in ItemKind]
 
 
 def test_conditions_in_objects_match_the_code() -> None:
-    (rows,) = read_tables(get_section(read_document("specs/objects.md"), "Condition"))
+    (rows,) = read_tables(get_section(read_document("specs/core/objects.md"), "Condition"))
     documented = [(int(row[0]), row[1], row[2].replace("?", "").split(", ")) for row in rows]
     assert documented == [(kind.__struct_config__.tag, kind.__name__, get_field_names(kind)) for kind in CONDITIONS]
 
 
-@pytest.mark.parametrize("document", ["specs/objects.md", "specs/messages.md"])
+@pytest.mark.parametrize("document", ["specs/core/objects.md", "specs/core/messages.md"])
 def test_fields_of_objects_match_the_code(document: str) -> None:
     tables = read_field_tables(document)
     assert tables == {title: get_field_names(OBJECTS[title]) for title in tables}
 
 
 def test_every_object_has_a_table_of_fields() -> None:
-    assert {*read_field_tables("specs/objects.md"), *read_field_tables("specs/messages.md")} == set(OBJECTS)
+    assert {*read_field_tables("specs/core/objects.md"), *read_field_tables("specs/core/messages.md")} == set(OBJECTS)
 
 
 def test_messages_match_the_code() -> None:
-    _, rows = read_tables(split_sections(read_document("specs/messages.md"))[1])
+    _, rows = read_tables(split_sections(read_document("specs/core/messages.md"))[1])
     documented = [(int(row[0]), row[1], row[2], row[3].split(", ")) for row in rows]
     assert documented == [
         (row.number, kind.__name__, row.stream.value, get_field_names(kind))
@@ -174,12 +174,12 @@ def test_messages_match_the_code() -> None:
 
 
 def test_message_limits_per_stream_match_the_code() -> None:
-    rows, _ = read_tables(split_sections(read_document("specs/messages.md"))[1])
+    rows, _ = read_tables(split_sections(read_document("specs/core/messages.md"))[1])
     documented = {row[0]: int(row[2].removesuffix(" bytes").replace(",", "")) for row in rows}
     assert documented == {"votes": peer_messages.MAX_VOTES_MESSAGE_BYTES, "data": peer_messages.MAX_MESSAGE_BYTES}
 
 
-@pytest.mark.parametrize("document", ["specs/objects.md", "specs/messages.md"])
+@pytest.mark.parametrize("document", ["specs/core/objects.md", "specs/core/messages.md"])
 def test_limits_match_the_code(document: str) -> None:
     (rows,) = read_tables(get_section(read_document(document), "Limits"))
     documented = {(strip_code(row[1]), strip_code(row[0])): int(row[2]) for row in rows}
@@ -187,5 +187,5 @@ def test_limits_match_the_code(document: str) -> None:
 
 
 def test_frames_in_store_match_the_code() -> None:
-    (rows,) = read_tables(get_section(read_document("specs/store.md"), "Frames (D1)"))
+    (rows,) = read_tables(get_section(read_document("specs/node/store.md"), "Frames (D1)"))
     assert [(int(row[0]), row[1]) for row in rows] == [(int(kind), kind.name) for kind in (*RecordKind, *FrameKind)]

@@ -1,4 +1,4 @@
-"""The executable specification reproduces the worked examples of specs/objects.md.
+"""The executable specification reproduces the worked examples of specs/core/objects.md.
 
 The conformance vectors in turn compare the node with the executable specification.
 """
@@ -33,7 +33,7 @@ from sequencer_spec.types.commitment import Commitment
 from sequencer_spec.types.outcome import Status
 from tests.unit.specs.markdown import get_section, read_document, read_hex, read_tables
 
-OBJECTS = read_document("specs/objects.md")
+OBJECTS = read_document("specs/core/objects.md")
 
 
 BUNDLE = Bundle(

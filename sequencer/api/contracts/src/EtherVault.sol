@@ -4,7 +4,7 @@ pragma solidity ^0.8.24;
 import {MAILBOX} from "./IMailbox.sol";
 import {Withdrawals} from "./Withdrawals.sol";
 
-/// @notice Carries L1 ether to and from attested Ethereum rollups (A57 in specs/wrappers.md).
+/// @notice Carries L1 ether to and from attested Ethereum rollups (A57 in specs/extensions/ethereum/wrappers.md).
 /// A transfer is a bundle that calls `lock` on one chain and `release` on the other. One of them is the escrow chain,
 /// an embedded rollup that holds the deposits. On an attested rollup, this contract starts with all ether, so whatever
 /// it has released there is locked on the escrow chain.

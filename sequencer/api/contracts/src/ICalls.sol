@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-/// @notice Calls contracts on the other chains of a call group within the current transaction (A45 in specs/evm.md).
+/// @notice Calls contracts on the other chains of a call group within the current transaction (A45 in specs/extensions/ethereum/evm.md).
 /// The target sees the caller's alias as `msg.sender`. If any enclosing call fails, the effects on all chains are undone.
 /// Ether cannot be attached.
 interface ICalls {

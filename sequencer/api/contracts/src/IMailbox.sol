@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-/// @notice Passes messages from one leg of a bundle to later legs (A35 in specs/evm.md).
+/// @notice Passes messages from one leg of a bundle to later legs (A35 in specs/extensions/ethereum/evm.md).
 /// A bundle aborts unless every message is taken, so a sender can rely on the receiver having accepted its message.
 /// A bundle may send 16 messages of up to 4,096 bytes each.
 interface IMailbox {

@@ -8,7 +8,7 @@ L1Messages constant L1_MESSAGES = L1Messages(address(0xb0d9));
 /// @notice Lets a contract on an embedded EVM rollup exchange L1 messages with an `L1Messenger` on the L1. An L1 message
 /// is a hash with a sender and a recipient. It runs no code, and its recipient consumes it in a later transaction.
 /// A rollup gets this contract with its first message from the L1, whoever sends it. Until then, calls to it revert.
-/// @dev Each message is a storage slot, which nodes turn into a leaf of every checkpoint (specs/settlement.md).
+/// @dev Each message is a storage slot, which nodes turn into a leaf of every checkpoint (specs/extensions/bridge/l1-inbox.md).
 /// The compiled code is part of the protocol.
 contract L1Messages {
     error MessageAlreadySent();

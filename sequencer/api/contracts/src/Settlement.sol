@@ -4,7 +4,7 @@ pragma solidity ^0.8.27;
 /// @title The settlement contract of a sequencer network
 /// @notice Holds the network's ether, queues deposits and forced items, and accepts one checkpoint per epoch. If the
 /// checkpoints stop covering the queue, anyone can freeze it and every holder can exit. It has no administrator.
-/// @dev specs/l1-contract.md defines the rules. The contract checks signatures and totals but not execution, so a
+/// @dev specs/extensions/bridge/l1-contract.md defines the rules. The contract checks signatures and totals but not execution, so a
 /// quorum of validators can steal the deposits. Every function that sends ether does so after its last write.
 contract Settlement {
     /// @notice The state of the network at the end of an epoch. Validators sign it with the chain id and this address.

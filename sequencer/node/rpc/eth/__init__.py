@@ -1,4 +1,4 @@
-"""Ethereum JSON-RPC for every Ethereum rollup, at `/evm/<name>` (`specs/eth-rpc.md`).
+"""Ethereum JSON-RPC for every Ethereum rollup, at `/evm/<name>` (`specs/node/eth-rpc.md`).
 
 service      assembles the endpoints, and routes bundles
 endpoint     the method table of one rollup

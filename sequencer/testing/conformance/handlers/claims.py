@@ -1,4 +1,4 @@
-"""The handlers for the claims, sum trees and solvency proofs of specs/solvency.md."""
+"""The handlers for the claims, sum trees and solvency proofs of specs/core/claims.md."""
 
 from __future__ import annotations
 

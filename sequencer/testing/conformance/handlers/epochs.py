@@ -1,4 +1,4 @@
-"""The handlers for the epoch changes and base headers of specs/epochs.md, and for specs/light-client.md."""
+"""The handlers for the epoch changes and base headers of specs/core/epochs.md, and for specs/core/light-client.md."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ def explain_seed(seed: int, options: SimulationOptions) -> tuple[SeedResult, Rep
 
 @cache
 def read_rule_titles() -> dict[str, str]:
-    """Return a name such as `I1 ("Agreement", specs/invariants.md)` for each rule of the specification."""
+    """Return a name such as `I1 ("Agreement", specs/core/invariants.md)` for each rule of the specification."""
     rows = re.findall(r"^\| (\w+) \| \[(.+?)\]\(([^#)]+)", _RULE_INDEX.read_text(encoding="utf-8"), re.MULTILINE)
     return {rule: f'{rule} ("{title}", specs/{page})' for rule, title, page in rows}
 

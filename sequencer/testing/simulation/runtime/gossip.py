@@ -15,7 +15,7 @@ MAX_HOP_MS = 300
 
 
 class SimulatedGossip:
-    """Delivers each message to each node at most once. Nodes forward it under the conditions of specs/p2p.md."""
+    """Delivers each message to each node at most once. Nodes forward it under the conditions of specs/core/p2p.md."""
 
     def __init__(self, scheduler: Scheduler, rng: random.Random, network: SimulatedNetwork) -> None:
         self._scheduler = scheduler

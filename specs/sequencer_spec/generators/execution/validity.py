@@ -1,4 +1,4 @@
-"""Cases for validity.md, in which `delta` and `epsilon` are validity rollups.
+"""Cases for validity-proofs.md, in which `delta` and `epsilon` are validity rollups.
 
 Bob and Carol own the first two seats of delta, which sign by default. A step of block 1 can be proven in block 3.
 """

@@ -355,7 +355,7 @@ def test_S9_large_claims_survive_and_those_of_an_undone_epoch_are_set_aside(home
 
 
 def test_files_that_every_release_must_read_keep_their_encoding(home: Path) -> None:
-    """Raising `STORE_FORMAT` does not allow a change of these files. See "Versions" in specs/store.md."""
+    """Raising `STORE_FORMAT` does not allow a change of these files. See "Versions" in specs/node/store.md."""
     with open_store(home) as store:
         store.perform([persist(0), persist(1, index_bytes=1 << 30)])
     write_lineage(home, Lineage((GenesisStart(NETWORK_ID, 1, 2),), NETWORK_ID, is_complete=True), DISK)

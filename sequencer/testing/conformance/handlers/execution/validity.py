@@ -1,4 +1,4 @@
-"""The handlers for specs/validity.md."""
+"""The handlers for specs/extensions/validity-proofs.md."""
 
 from __future__ import annotations
 

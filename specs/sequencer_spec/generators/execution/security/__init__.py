@@ -1,4 +1,4 @@
-"""Cases for security.md."""
+"""Cases for secured-rollups.md."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""The network and the items of the cases for security.md, in which `delta` is optimistic.
+"""The network and the items of the cases for secured-rollups.md, in which `delta` is optimistic.
 
 Bob and Carol own its first two seats, which sign by default, and Alice is the watcher. A step of block 1 can be
 asserted in block 3, and is then final at the end of block 6.
