@@ -1,6 +1,6 @@
 """Add the generated references to the site, and every file of the repository that a page links to.
 
-Documents use relative links that work in a checkout, such as `../../specs/extensions/rpc.md`. MkDocs knows only the files in
+Documents use relative links that work in a checkout, such as `../../README.md`. MkDocs knows only the files in
 docs/, so these hooks copy each link's target into the site and rewrite the link. A link to a missing file is left
 unchanged, so that MkDocs reports it. An entry of `nav` may also be a pattern, which stands for the matching pages that
 `nav` does not list.

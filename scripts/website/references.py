@@ -65,7 +65,8 @@ def render_rpc(document: dict[str, Any]) -> Iterator[str]:
     yield "# JSON-RPC API"
     yield (
         "This page lists the methods at the path `/` of a node, from the [OpenRPC document](../specs/openrpc.json). "
-        "The [RPC](../specs/extensions/rpc.md) and [Ethereum RPC](../specs/node/eth-rpc.md) specifications define their behaviour."
+        "The [RPC](../specs/extensions/rpc.md) and [Ethereum RPC](../specs/node/eth-rpc.md) specifications "
+        "define their behaviour."
     )
     yield "## Methods"
     for method in document["methods"]:

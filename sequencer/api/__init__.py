@@ -1,4 +1,4 @@
-"""What nodes and their clients share: the types of the JSON-RPC API (specs/extensions/rpc.md), contracts and file formats.
+"""What nodes and their clients share: the types of the JSON-RPC API, contracts and file formats.
 
 methods, results     each method's name, parameters and result
 ethereum, erc7796    the same for the Ethereum methods, and their conditional options

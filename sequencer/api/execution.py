@@ -1,4 +1,4 @@
-"""The messages and the authentication of the execution protocol (specs/extensions/execution-clients/execution-protocol.md)."""
+"""The messages and the authentication of the execution protocol (A59, A60)."""
 
 from __future__ import annotations
 

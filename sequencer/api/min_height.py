@@ -1,4 +1,4 @@
-"""The query parameter with which a client reads only states that include what it already knows (`specs/extensions/rpc.md`).
+"""The query parameter with which a client reads only states that include what it already knows.
 
 A read's *minimum height* says that its answer must include every item that was decided at or below that height. It is
 part of the URL, so that it applies to every method and leaves the parameters of Ethereum's methods as they are.

@@ -17,7 +17,8 @@ from sequencer.api.schemas import Schema, SchemaBuilder, get_docstring
 
 OPENRPC_VERSION = "1.3.2"
 _DESCRIPTION = (
-    "The JSON-RPC methods at the path `/` of a node. `specs/extensions/rpc.md` and `specs/node/eth-rpc.md` define their behaviour. "
+    "The JSON-RPC methods at the path `/` of a node. "
+    "`specs/extensions/rpc.md` and `specs/node/eth-rpc.md` define their behaviour. "
     "A client ignores result fields that it does not know. The `data` of an error below is the schema of the `data` "
     "in a response, which may be absent."
 )

@@ -1,4 +1,4 @@
-"""Serve the execution protocol for a chain that is written in Python (specs/extensions/execution-clients/execution-protocol.md)."""
+"""Serve the execution protocol for a chain that is written in Python (A59, A60)."""
 
 from __future__ import annotations
 

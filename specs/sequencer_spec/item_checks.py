@@ -48,6 +48,7 @@ from sequencer_spec.types.control import (
 )
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import compute_payer_marker, get_declared_gas
+from sequencer_spec.types.extension import EXTENSIONS_BY_KIND, EXTENSIONS_BY_OPERATION
 from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, GETH_VM, Genesis, Security
 from sequencer_spec.types.item import CertifiedRange, CheckedEntry, CheckedItem, EvmBundle, SignedBundle, read_item_kind
 from sequencer_spec.types.outcome import NO_FAILURE, FailureReason, Reason, Rejection
@@ -91,6 +92,8 @@ def check_item(item: bytes, genesis: Genesis, payer_marker: Digest | None = None
         kind = read_item_kind(item)
         check(kind is not None, Reason.MALFORMED)
         check(kind in BATCH_KINDS, Reason.UNKNOWN_KIND)
+        if kind in EXTENSIONS_BY_KIND:
+            check(EXTENSIONS_BY_KIND[kind] in genesis.extensions, Reason.UNKNOWN_KIND)  # N3
         return _check_by_kind(decode_value(item), genesis, payer_marker)
     except DecodeError:
         return Rejection(Reason.MALFORMED)
@@ -202,7 +205,6 @@ def _check_verifies(verify_signatures: Callable[[], None]) -> None:
 def _check_inbox_item(item: inbox.InboxItem, genesis: Genesis) -> CertifiedRange:
     """Check the entries and signatures of an inbox range, and return it with the items that it adds (B4)."""
     body = item.body
-    check(genesis.l1 is not None, Reason.UNKNOWN_KIND)
     for entry in body.entries:
         inbox.check_entry(entry)
     _check_signatures(body.signers, body.compute_signing_bytes(genesis.hash), item.signatures)
@@ -316,6 +318,9 @@ def _get_external_rollups(genesis: Genesis) -> set[RollupId]:
 def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     """Apply the checks of a bundle that precede that of its signatures ("Stateless checks", steps 5 to 12)."""
     check(bundle.network_id == genesis.network_id, Reason.WRONG_CHAIN)
+    if bundle.system_operation in EXTENSIONS_BY_OPERATION:
+        check(EXTENSIONS_BY_OPERATION[bundle.system_operation] in genesis.extensions, Reason.UNKNOWN_KIND)  # N3
+
     if bundle.is_control:
         _check_control(bundle, genesis)
         return
@@ -499,9 +504,8 @@ def _check_part(bundle: Bundle, genesis: Genesis) -> None:
 
 
 def _check_control(bundle: Bundle, genesis: Genesis) -> None:
-    """Check that a test control is a well-formed system item on a development network (A44)."""
+    """Check that a test control is a well-formed system item that suits the network (A44)."""
     _check_system_item(bundle)
-    check(genesis.is_development, Reason.UNKNOWN_KIND)
     check_control_rules(read_control(bundle), genesis)
 
 

@@ -96,6 +96,7 @@ def test_adapter_in_the_guide_passes(terminal: Terminal) -> None:
     [
         ((), 5),
         (("--handler", "second"), 2),
+        (("--handler", "*ir*"), 3),
         (("--rule", "A1"), 2),
         (("--rule", "A1.2", "--rule", "V1"), 2),
         (("--case", "CASE v"), 2),
@@ -110,6 +111,7 @@ def test_filters_select_cases(run: Run, arguments: tuple[str, ...], passed: int)
     "arguments",
     [
         ("--handler", "third"),
+        ("--require", "core,stakes"),
         ("--rule", "V3"),
         ("--case", "none"),
         ("--case", "CASE v", "--rule", "V1", "--rule", "A1"),
@@ -126,6 +128,62 @@ def test_adapter_that_skips_only_some_cases_of_a_handler_fails(run: Run, skipped
     code, result = run(make_adapter(f"say(unsupported=True) if r['id'] == {skipped} else say(output=r['input'])"))
     assert code == 1
     assert "but not to all" in result["failures"][0]["message"]
+
+
+def test_rule_with_a_letter_is_selected_and_sorted_as_a_rule_of_its_own(run: Run, tmp_path: Path) -> None:
+    write_vectors(tmp_path, "third", {"L3": 1, "L2b.1": 2, "L2.1": 3})
+    assert list(run(ECHO, "--handler", "third")[1]["rules"]) == ["L2", "L2b", "L3"]
+    assert list(run(ECHO, "--rule", "L2b")[1]["rules"]) == ["L2b"]
+
+
+def write_extension_vectors(directory: Path) -> None:
+    """Write cases whose inputs are 10 to 14 for the handler `mixed`, and 20 for the handler `stakes`."""
+    needs: dict[str, dict[int, list[str]]] = {
+        "mixed": {10: [], 11: ["staking", "bridge"], 12: ["staking"], 13: ["staking"], 14: ["bridge"]},
+        "stakes": {20: ["staking"]},
+    }
+    for handler, extensions in needs.items():
+        write_vectors(directory, handler, {f"A1.{value}": value for value in extensions})
+        path = directory / f"{handler}.json"
+        document = json.loads(path.read_text())
+        for case in document["cases"]:
+            case["extensions"] = extensions[case["input"]]
+        path.write_text(json.dumps(document))
+
+
+@pytest.mark.parametrize(
+    ("skips", "options", "code", "statuses"),
+    [
+        ("False", "", 0, "passed, passed, passed"),
+        ("r['extensions']", "", 0, "passed, not supported, not supported"),
+        ("'bridge' in r['extensions']", "", 0, "passed, passed, not supported"),
+        ("r['handler'] == 'stakes'", "", 0, "passed, incomplete, passed"),
+        ("r['handler'] == 'first'", "", 0, "incomplete, passed, passed"),
+        ("r['input'] == 10", "", 1, "incomplete, failed, failed"),
+        ("r['input'] == 11", "", 1, "passed, incomplete, failed"),
+        ("r['input'] == 13", "", 1, "passed, failed, passed"),
+        ("False", "--handler stakes", 0, "not run, incomplete, not run"),
+        ("False", "--rule A1.12 --rule A1.13 --rule A1.20", 0, "not run, incomplete, not run"),
+        ("r['extensions']", "--require core", 0, "passed"),
+        ("r['handler'] == 'first'", "--require core", 1, "failed"),
+        ("'bridge' in r['extensions']", "--require staking", 0, "passed, passed"),
+        ("r['handler'] == 'stakes'", "--require core,staking", 1, "passed, failed"),
+        ("r['extensions']", "--require upgrades", 1, "passed, failed"),
+    ],
+)
+def test_core_or_extension_passes_only_if_none_of_it_is_left_out(
+    run: Run, tmp_path: Path, skips: str, options: str, code: int, statuses: str
+) -> None:
+    """`statuses` are those of the core, of staking and of the bridge."""
+    write_extension_vectors(tmp_path)
+    adapter = make_adapter(f"say(unsupported=True) if {skips} else say(output=r['input'])")
+    actual_code, result = run(adapter, "--junit", str(tmp_path / "junit.xml"), *options.split())
+    scopes = result["scopes"]
+    assert (actual_code, ", ".join(scope["status"] for scope in scopes.values())) == (code, statuses)
+    properties = ElementTree.parse(tmp_path / "junit.xml").findall(".//property")
+    for element, (name, scope) in zip(properties, scopes.items(), strict=True):
+        assert element.attrib["name"] == name
+        assert element.attrib["value"].startswith(scope["status"])
 
 
 def test_fail_fast_stops_after_the_first_failure(run: Run) -> None:
@@ -194,8 +252,9 @@ def test_reports_point_at_the_first_difference(tmp_path: Path, run: Run, capsys:
     assert main(["conformance", "--vectors", str(tmp_path), "--command", command]) == 1
     text = capsys.readouterr().out
     assert re.match(r"FAILED first: .* \[A1\.2].*at \$\.legs\[1]\s+expected 1\s+actual +true", text, re.S)
-    assert text.splitlines()[-2:] == [
+    assert text.splitlines()[-3:] == [
         "skipped 2 in second: not supported by the implementation",
+        "core  failed in first",
         "1 passed, 2 failed, 2 skipped",
     ]
 
@@ -209,6 +268,7 @@ def test_passing_report_has_one_line_for_all_unsupported_handlers_and_the_totals
     assert main(["conformance", "--vectors", str(tmp_path), "--command", command]) == 0
     assert capsys.readouterr().out.splitlines() == [
         "skipped 8 in 4 handlers: not supported by the implementation",
+        "core  incomplete in b, c, d and 1 more",
         "2 passed, 0 failed, 8 skipped",
     ]
 

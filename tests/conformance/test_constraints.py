@@ -12,7 +12,7 @@ from sequencer_spec.encoding import InvalidError
 from sequencer_spec.generators.discovery import find_handlers
 from tests.support.repository import ROOT
 
-DECODERS = ("object_decoding", "node_object_decoding", "genesis", "evm_forks", "peer_message")
+DECODERS = ("object_decoding", "node_object_decoding", "genesis", "extended_genesis", "evm_forks", "peer_message")
 
 
 def list_rules() -> Iterator[str]:

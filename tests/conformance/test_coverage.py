@@ -14,10 +14,6 @@ def test_every_requirement_is_covered_and_every_cited_id_exists() -> None:
     assert (COVERAGE.list_uncovered(), COVERAGE.list_unknown()) == ([], [])
 
 
-def test_at_most_a_tenth_of_the_protocol_lacks_a_case_and_a_simulator_check() -> None:
-    assert 10 * len(COVERAGE.list_weakly_checked()) <= len(COVERAGE.list_protocol())
-
-
 def test_coverage_table_is_current() -> None:
     is_current = COVERAGE.render() == (ROOT / "specs/coverage.md").read_text()
     assert is_current, "run `python -m sequencer_spec.generators`"

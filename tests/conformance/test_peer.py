@@ -15,6 +15,7 @@ import pytest
 
 from sequencer.cli.main import main
 from sequencer.testing.conformance.peer.cases import CASES
+from sequencer.testing.conformance.peer.chain import make_network
 from tests.support.repository import ROOT
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_node
@@ -107,3 +108,7 @@ def test_program_that_does_not_speak_libp2p_fails_with_the_dial_error(
 def test_cases_cite_only_rules_of_the_specification() -> None:
     known = set(re.findall(r"[\w#-]+(?:\.\d+)?", (ROOT / "specs/coverage.md").read_text()))
     assert {rule for case in CASES for rule in case.rules} <= known
+
+
+def test_validator_under_test_needs_no_extension() -> None:
+    assert not make_network(view_timeout_ms=1_000).genesis.extensions

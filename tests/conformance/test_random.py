@@ -22,8 +22,11 @@ from sequencer.protocol.pricing import PriceRule
 from sequencer.protocol.security.window_clock import WindowClock
 from sequencer.testing.conformance import shrinking
 from sequencer.testing.conformance.vectors import read_vectors
-from sequencer_spec.draws.catalogue import DRAWS
+from sequencer_spec.draws.catalogue import DRAWS, Draw
 from sequencer_spec.draws.sampler import Sampler
+from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.discovery import find_handlers
+from sequencer_spec.generators.extensions import list_needed
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_engine
 
@@ -65,6 +68,14 @@ def test_node_passes_one_case_of_every_draw(terminal: Terminal) -> None:
     result = terminal.run("--random", "--json", replace={"2000": len(DRAWS)}).result
     assert (result["passed"], result["skipped"]) == (len(DRAWS), 0)
     assert set(result["handlers"]) == {draw.handler for draw in DRAWS}
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("draw", DRAWS, ids=lambda draw: f"{draw.handler}: {draw.name}")
+def test_draw_states_the_extensions_of_its_inputs_and_rules(draw: Draw) -> None:
+    for seed in "123":
+        case = Case(draw.name, draw.sections, draw.make_input(Sampler(seed)))
+        assert set(list_needed(find_handlers()[draw.handler], case)) <= set(draw.extensions)
 
 
 def test_failure_of_an_adapter_is_shrunk_and_saved_as_a_vector_that_this_node_passes(run: Run) -> None:

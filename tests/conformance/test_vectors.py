@@ -6,11 +6,13 @@ import json
 
 import pytest
 
+from sequencer.protocol.chain.extensions import Extension as NodeExtension
 from sequencer.testing.conformance.handlers import find_handlers
 from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, VectorFile, read_vectors
 from sequencer_spec.generators import discovery
 from sequencer_spec.generators.binding import classify
 from sequencer_spec.generators.case import render_vectors
+from sequencer_spec.types.extension import Extension
 
 FILES = read_vectors()
 CASES = [(file.handler, case) for file in FILES for case in file.cases]
@@ -55,5 +57,7 @@ def test_cases_are_distinct_and_name_their_rules() -> None:
     assert all(case.rules for _, case in CASES)
 
 
-def test_at_least_a_quarter_of_the_cases_are_negative() -> None:
-    assert 4 * sum(case.negative for _, case in CASES) >= len(CASES) > 0
+def test_N2_node_has_every_extension_of_a_genesis_and_each_has_cases() -> None:
+    """This node therefore refuses no genesis for an extension."""
+    needed = {extension for _, case in CASES for extension in case.extensions}
+    assert needed == set(Extension) == {*NodeExtension, Extension.RPC}

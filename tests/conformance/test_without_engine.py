@@ -31,7 +31,12 @@ def test_run_passes_the_other_cases_and_says_how_to_run_those_that_need_the_engi
     assert result.returncode == 0, result.stderr
     totals = r"[1-9]\d* passed, 0 failed, (\d+) skipped"
     advice = r"Run `sequencer build` to include the \1 skipped for lack of the EVM engine"
-    assert re.fullmatch(rf"{totals}\. {advice}\.\n", result.stdout)
+    assert re.fullmatch(rf"{totals}\. {advice}\.", result.stdout.splitlines()[-1])
+
+
+def test_required_case_that_needs_the_engine_fails() -> None:
+    result = run_conformance("--handler", "evm_forks", "--require", "development")
+    assert (result.returncode, "run `sequencer build`" in result.stdout) == (1, True)
 
 
 def test_random_case_that_needs_the_engine_counts_as_one_of_the_requested_cases() -> None:

@@ -55,7 +55,7 @@ class ContinuedNode:
     """The state of a node of a recorded release, after this program has upgraded its home."""
 
     def __init__(self, release: Path, name: str, scratch: Path) -> None:
-        network = generate_network(DevnetConfig(1, ROLLUPS, 7, is_development=False))
+        network = generate_network(DevnetConfig(1, ROLLUPS, 7, profile="public"))
         self.accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
         write_homes(network, scratch, make_configs(network))
         path = scratch / name

@@ -98,7 +98,9 @@ class Homes:
             retain_empty_heights: By default, empty blocks count towards `retain_heights`, so an idle network prunes.
         """
         assert isinstance(host, World) or not behaviours
-        network = generate_network(DevnetConfig(len(names), rollups, 7, is_development=is_development))
+        network = generate_network(
+            DevnetConfig(len(names), rollups, 7, profile="development" if is_development else "public")
+        )
         timing: dict[str, Any] = {
             "idle_ms": 200 if isinstance(host, World) else 60,
             "pace_ms": 10,

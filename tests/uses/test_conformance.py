@@ -11,3 +11,10 @@ from tests.support.terminal import Terminal
 @pytest.mark.guide("README", "Test conformance")
 def test_node_passes_the_conformance_run_of_the_readme(terminal: Terminal) -> None:
     terminal.follow()
+
+
+@pytest.mark.release
+@pytest.mark.usefixtures("no_engine")
+@pytest.mark.guide("conformance", "Start with the core")
+def test_node_passes_the_core_without_the_engine(terminal: Terminal) -> None:
+    terminal.follow()

@@ -95,6 +95,8 @@ export const HANDLERS: Record<string, Handler> = {
     };
   }),
 
+  extended_genesis: (input) => HANDLERS.genesis!(input),
+
   async bundle_signing(input) {
     const bundle = deserialize(bundleCodec, hexToBytes(input.bundle));
     const { id, item } = await signBundle(bundle, input.seeds.map(seedToAccount));

@@ -162,7 +162,12 @@ def _is_listed(member: Member, genesis: Genesis) -> bool:
 
     if isinstance(member, ValidatorMember):
         return member.to_genesis() in (replace(validator, power=1) for validator in genesis.validators)
-    return any(rollup.name == member.rollup and member.to_genesis() in rollup.executors for rollup in genesis.rollups)
+    # The genesis of an earlier release leaves out an account that equals the key.
+    entry = member.to_genesis()
+    executors = (
+        executor for rollup in genesis.rollups if rollup.name == member.rollup for executor in rollup.executors
+    )
+    return entry in (replace(executor, account=executor.account or executor.public_key) for executor in executors)
 
 
 def describe_genesis(genesis: Genesis) -> dict[str, object]:
@@ -180,6 +185,7 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
     defaults = asdict(Parameters())
     rules = genesis.registration
     optional = {
+        "extensions": sorted(map(str, genesis.extensions)),
         "allowed_validators": [to_hex(account) for account in genesis.allowed_validators or ()],
         "allowed_registrants": [to_hex(account) for account in rules.accounts or ()],
         "open_call_groups": list(rules.call_groups),

@@ -6,6 +6,7 @@ import secrets
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, redirect_stdout
+from difflib import get_close_matches
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
@@ -57,23 +58,64 @@ def _require_binding_cases(
             raise CommandError(f"{option}: these cases rely on choices of this node; add --regression to run them")
 
 
-def _write_junit(file: BinaryIO, outcomes: list[Result], error_type: object, *_: object) -> None:
+def _write_junit(file: BinaryIO, suite: list[Check], outcomes: list[Result], error_type: object, *_: object) -> None:
     """Write the results, unless they would make an incomplete run look like a pass."""
     from sequencer.testing.conformance import report
+    from sequencer.testing.conformance.scopes import judge_scopes
 
     if error_type is None or any(outcome.status == "failed" for outcome in outcomes):
-        file.write(report.format_junit(outcomes))
+        file.write(report.format_junit(outcomes, judge_scopes(suite, outcomes)))
 
 
 def _append_random_cases(
-    vectors: Iterable[Check], implementation: Implementation, outcomes: list[Result]
+    vectors: Iterable[Check], implementation: Implementation, outcomes: list[Result], required: set[str] | None
 ) -> Iterator[Check]:
-    """Yield the vectors, and then random cases for the handlers that `outcomes` has meanwhile shown to be supported."""
+    """Yield the vectors, and then the random cases that `outcomes` has not meanwhile shown to be unsupported."""
     yield from vectors
     from sequencer.testing.conformance.random_runner import bind_default_cases
 
-    supported = {outcome.handler for outcome in outcomes if outcome.status == "passed" or outcome.lacks_engine}
-    yield from bind_default_cases(implementation, supported)
+    skipped = {(outcome.handler, frozenset(outcome.extensions)) for outcome in outcomes if outcome.is_unsupported}
+    for check in _select_required(bind_default_cases(implementation), required):
+        if not any(handler == check.handler and needed.issubset(check.extensions) for handler, needed in skipped):
+            yield check
+
+
+def _parse_required(text: str) -> set[str]:
+    """Return the extensions that `--require` names, and those on which they build."""
+    from sequencer.testing.conformance.scopes import SCOPES
+    from sequencer_spec.generators.extensions import add_prerequisites
+    from sequencer_spec.types.extension import Extension
+
+    names = [name.strip() for name in text.split(",")]
+    for name in names:
+        if name not in SCOPES:
+            raise CommandError(f"--require: unknown extension {name!r}; choose from {', '.join(SCOPES)}")
+    return set(add_prerequisites(extension for extension in Extension if extension in names))
+
+
+def _select_required(checks: Iterable[Check], required: set[str] | None) -> list[Check]:
+    return [check for check in checks if required is None or required.issuperset(check.extensions)]
+
+
+def _apply_filters(checks: list[Check], handlers: list[str], rules: list[str], text: str) -> list[Check]:
+    """Return the checks that pass all filters. Refuse a filter that selects nothing, alone or with the others."""
+    from sequencer.testing.conformance.results import select_checks
+
+    for pattern in handlers:
+        if not select_checks(checks, [pattern], [], ""):
+            similar = get_close_matches(pattern, {check.handler for check in checks}, cutoff=0)
+            raise CommandError(f"--handler: no handler of this run matches {pattern!r}; try {', '.join(similar)}")
+    for name in rules:
+        if not select_checks(checks, [], [name], ""):
+            raise CommandError(f"--rule: no case has the rule {name!r}; a run with --json reports all ids")
+
+    selected = select_checks(checks, handlers, rules, text)
+    unused = [f"--handler {pattern}" for pattern in handlers if not select_checks(selected, [pattern], [], "")]
+    unused += [f"--rule {name}" for name in rules if not select_checks(selected, [], [name], "")]
+    if unused or not selected:
+        option = unused[0] if unused else f"--case {text}"
+        raise CommandError(f"{option}: no case matches this and the other filters; remove one of them")
+    return selected
 
 
 def _bind_client(command: str, samples: Path | None) -> list[Check]:
@@ -124,9 +166,21 @@ def conformance(
             rich_help_panel=_RANDOM_SECTION,
         ),
     ] = None,
+    require: Annotated[
+        str | None,
+        Option(
+            metavar="NAMES",
+            help="Run only the core and these extensions, and fail on any skip. For example: core or core,staking.",
+            rich_help_panel=_SELECTION_SECTION,
+        ),
+    ] = None,
     handler: Annotated[
         list[str] | None,
-        Option(metavar="NAME", help="Run only this handler. Repeatable.", rich_help_panel=_SELECTION_SECTION),
+        Option(
+            metavar="PATTERN",
+            help="Run only the handlers that match, such as 'merkle_*'. Repeatable.",
+            rich_help_panel=_SELECTION_SECTION,
+        ),
     ] = None,
     rule: Annotated[
         list[str] | None,
@@ -183,6 +237,7 @@ def conformance(
     Cases that need the EVM engine are skipped and counted until `sequencer build` has compiled it.
     """
     from sequencer.testing.conformance import adapter, report, results
+    from sequencer.testing.conformance.scopes import judge_scopes
     from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, read_vectors
 
     if client is None:
@@ -199,6 +254,10 @@ def conformance(
             regression=regression or None,
             serve=serve or None,
         )
+    required = None
+    if require is not None:
+        reject_options("cannot be used with --require", rpc=rpc, peer=peer, client=client, serve=serve or None)
+        required = _parse_required(require)
     if regression:
         reject_options("cannot be used with --regression", rpc=rpc, peer=peer, random=random, serve=serve or None)
     if random is None:
@@ -214,6 +273,7 @@ def conformance(
             adapter.serve(sys.stdin.buffer, output)
         return
     outcomes: list[Result] = []
+    suite: list[Check] = []  # Only the vectors can show that the core or an extension is complete.
     with _keep_failures(outcomes), ExitStack() as stack:
         run_selected = results.run_checks
         if client is not None:
@@ -239,6 +299,8 @@ def conformance(
             else:
                 process = adapter.CommandAdapter(command, timeout or DEFAULT_TIMEOUT_SECONDS)
                 implementation = stack.enter_context(closing(process))
+            if required is not None:
+                implementation = results.forbid_skips(implementation)
             if random is not None:
                 from sequencer.testing.conformance.random_runner import RandomRunner
 
@@ -249,7 +311,7 @@ def conformance(
                     directory=save or DEFAULT_SAVE_DIRECTORY,
                     report_progress=print_diagnostic,
                 )
-                checks = random_runner.checks
+                checks = _select_required(random_runner.checks, required)
                 run_selected = random_runner.run
             else:
                 files = read_vectors(vectors or DEFAULT_DIRECTORY)
@@ -258,32 +320,24 @@ def conformance(
                 checks = results.bind_files(files, implementation, is_regression=regression)
                 exact = results.bind_files(files, implementation, is_regression=True)
                 _require_binding_cases(checks, exact, handler or [], rule or [], case or "")
-        known = dict.fromkeys(check.handler for check in checks)
-        if unknown := [name for name in handler or () if name not in known]:
-            problem = "unknown name" if random is None else "--random draws no cases for"
-            raise CommandError(f"--handler: {problem} {unknown[0]!r}; choose from {', '.join(known)}")
-        if unknown := [name for name in rule or () if not results.select_checks(checks, [], [name], "")]:
-            raise CommandError(f"--rule: no case has the rule {unknown[0]!r}; a run with --json reports all ids")
-        selected = results.select_checks(checks, handler or [], rule or [], case or "")
-        unused = [f"--handler {name}" for name in handler or () if not results.select_checks(selected, [name], [], "")]
-        unused += [f"--rule {name}" for name in rule or () if not results.select_checks(selected, [], [name], "")]
-        if unused or not selected:
-            option = unused[0] if unused else f"--case {case}"
-            raise CommandError(f"{option}: no case matches this and the other filters; remove one of them")
+                checks = _select_required(checks, required)
+                suite = checks
+        selected = _apply_filters(checks, handler or [], rule or [], case or "")
         if junit is not None:
             junit_file = stack.enter_context(junit.open("wb"))
-            stack.push(partial(_write_junit, junit_file, outcomes))
+            stack.push(partial(_write_junit, junit_file, suite, outcomes))
         pending: Iterable[Check] = selected
-        if not any((client, peer, rpc, random, vectors, regression, handler, rule, case)):
-            pending = _append_random_cases(selected, implementation, outcomes)
+        if selected == suite and vectors is None and not regression:
+            pending = _append_random_cases(selected, implementation, outcomes, required)
         if fail_fast:
             pending = takewhile(lambda _: not outcomes or outcomes[-1].status != "failed", pending)
         run_selected(pending, outcomes.append)
         if all(outcome.lacks_engine for outcome in outcomes):
             raise MissingEngineError("every selected case")
+    scopes = judge_scopes(suite, outcomes)
     if as_json:
-        print_json(report.summarize(outcomes))
+        print_json(report.summarize(outcomes, scopes))
     else:
-        print_line("\n".join(report.format_text(outcomes)))
+        print_line("\n".join(report.format_text(outcomes, scopes)))
     if not report.is_success(outcomes):
         raise Exit(ExitCode.CHECK_FAILED)

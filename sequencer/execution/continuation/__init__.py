@@ -1,4 +1,4 @@
-"""Continue a network under a new genesis, for an upgrade or after the loss of its quorum (specs/extensions/upgrades.md).
+"""Continue a network under a new genesis, for an upgrade or after the loss of its quorum (U1 to U7).
 
 An *export* is a network's state after one block, with the proof that a quorum certified it. A *continuation* is a
 genesis whose validators resume from that state. Its *predecessor* is the genesis under which the export was made.

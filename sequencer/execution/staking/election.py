@@ -34,7 +34,6 @@ def elect(system: Journal, genesis: Genesis, closing: BlockHeader) -> tuple[Vali
     ended, sitting = (read_committee(system.get, genesis, closing.epoch + offset) for offset in (0, 1))
     validators = _Election(system, genesis, ended, sitting).run(closing)
     _record_service(system, validators, closing.epoch + 2)
-    system.set(ledger.EPOCH_KEY, closing.epoch + 1)
     return validators
 
 

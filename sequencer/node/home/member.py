@@ -80,8 +80,8 @@ class ExecutorMember(StrictStruct, frozen=True, tag="executor", tag_field="role"
     """The account that owns its seat and can replace its key. None stands for the account of that key."""
 
     def to_genesis(self) -> GenesisExecutor:
-        """Return the executor's entry in the genesis."""
-        return GenesisExecutor(self.name, self.public_key, self.stake_account)
+        """Return the executor's entry in the genesis. It names an account, so that its key can be replaced (N1)."""
+        return GenesisExecutor(self.name, self.public_key, self.stake_account or self.public_key)
 
     def check(self) -> None:
         """Raise `ValueError` if the network address is malformed."""

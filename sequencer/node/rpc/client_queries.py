@@ -1,4 +1,4 @@
-"""Pass users' queries to the client of the rollup that this node executes (specs/extensions/execution-clients/execution-protocol.md).
+"""Pass users' queries to the client of the rollup that this node executes (A59).
 
 A query is sent while the client is idle, and its answer counts only if the client has stayed idle. Otherwise it may
 have seen the writes of a trial or half of a block, so it is sent again. Commits wait for a query while no bundle of the

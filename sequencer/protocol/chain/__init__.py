@@ -6,4 +6,6 @@ and digest of one batch. A block's *cut* holds the last ordered tip of each lane
 
 A *commitment* holds the Merkle roots that result from executing a block. A *signed height* is a height whose commitment
 the validators sign. *Evidence* proves that a validator is faulty.
+
+An *extension* is an optional part of the protocol, and a *core network* has none.
 """

@@ -1,7 +1,7 @@
 """Canonical MessagePack encoding for everything that is hashed, signed, stored or sent to a peer.
 
 Every value has exactly one encoding: objects are arrays of their fields, integers and lengths use the shortest form,
-and maps, extensions and trailing bytes are forbidden (specs/core/objects.md). MessagePack itself allows alternatives, so
+and maps, extensions and trailing bytes are forbidden (G2). MessagePack itself allows alternatives, so
 the decoders re-encode their result and compare it with the input.
 
 A wire format is declared once, as a `WireStruct` whose annotations carry the bounds:

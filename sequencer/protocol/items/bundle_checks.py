@@ -46,9 +46,7 @@ def check_network(bundle: Bundle | BundleHeader, network_id: Digest) -> Rejectio
 
 
 def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
-    """Return a rejection if the bundle is invalid regardless of its position in the log (A3)."""
-    if rejection := check_network(bundle, rules.network_id):
-        return rejection
+    """Return a rejection if a bundle of this network is invalid regardless of its position in the log (A3)."""
     if bundle.is_encrypted:
         return _check_system_item(bundle) or _check_encrypted_bundle(bundle, rules.max_item_gas)
     if bundle.is_control:

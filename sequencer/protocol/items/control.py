@@ -183,9 +183,6 @@ def read_control(bundle: Bundle) -> Control | Part:
 
 def check_control(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     """Return a rejection unless the control is well-formed and the genesis admits it."""
-    path = "item.body.legs[0]"
-    if not rules.is_development:
-        return Rejection(Reason.UNKNOWN_KIND, path, "is a test control, which only a development network admits")
     try:
         control = read_control(bundle)
     except DecodeError as error:

@@ -1,4 +1,4 @@
-"""The formats with which validators hold the executors of a secured rollup to account (specs/extensions/secured-rollups.md).
+"""The formats with which validators hold the executors of a secured rollup to account (W1 to W16).
 
 A *secured rollup* is an external rollup whose security setting is `optimistic` or `validity`. Its executors certify
 verdicts like any others, but nothing leaves the rollup on their word alone.

@@ -10,7 +10,9 @@ from collections.abc import Iterable, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking.slashing import find_offender
-from sequencer.execution.staking.unbonding import StakingRules
+from sequencer.execution.staking.unbonding import get_staking_rules
+from sequencer.protocol.chain.extensions import Extension
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.items.accusation import Accusation, ConsensusOffence, Offence
 from sequencer.protocol.items.outcome import Rejection
@@ -25,15 +27,18 @@ class Accuser:
     """
 
     def __init__(
-        self, engine: ExecutionEngine, rules: StakingRules, committee: Committee, own_index: ValidatorIndex | None
+        self, engine: ExecutionEngine, genesis: Genesis, committee: Committee, own_index: ValidatorIndex | None
     ) -> None:
         self._engine = engine
-        self._rules = rules
+        self._rules = get_staking_rules(genesis)
+        self._has_staking = Extension.STAKING in genesis.extensions
         self._account = None if own_index is None else committee.validators[own_index].account
         self._offences: dict[bytes, ConsensusOffence] = {}
 
     def add(self, offences: Iterable[ConsensusOffence]) -> None:
         """Hold verified offences, so that this validator accuses their offenders when it leads."""
+        if not self._has_staking:
+            return  # An accusation would be inadmissible (N3).
         for offence in offences:
             self._offences.setdefault(offence.key, offence)
 

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import time
 import traceback
+from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import TextIO
@@ -50,6 +51,36 @@ class _ProtocolError(Exception):
     """The adapter exited or wrote something other than the response."""
 
 
+class _Support:
+    """Checks that an adapter skips either a whole handler, or exactly its cases that need certain extensions.
+
+    An adapter could otherwise pass by skipping the cases that it gets wrong.
+    """
+
+    def __init__(self) -> None:
+        self._supported: frozenset[str] | None = None
+        """The extensions of all answered cases, or None until there is such a case."""
+        self._skipped: list[frozenset[str]] = []
+
+    def record(self, extensions: frozenset[str], *, is_supported: bool) -> None:
+        """Note the answer to a case with these extensions, or raise `CaseFailed` if it contradicts earlier ones."""
+        supported = self._supported
+        skipped = self._skipped
+        if is_supported:
+            supported = extensions.union(supported or ())
+        elif extensions not in skipped:
+            skipped = [*skipped, extensions]
+
+        for needed in skipped:
+            if supported is not None and needed <= supported:
+                names = " and ".join(["the core", *sorted(needed)])
+                raise CaseFailed(
+                    f'the adapter answered "unsupported" to some of this handler\'s cases for {names}, but not to all'
+                )
+        self._supported = supported
+        self._skipped = skipped
+
+
 class CommandAdapter:
     """Runs a shell command as an `Implementation`. The caller must call `close`.
 
@@ -63,14 +94,15 @@ class CommandAdapter:
         self._process: _Process | None = None
         self._request_id = 0
         self._faults = 0
-        self._is_supported: dict[str, bool] = {}
+        self._support: defaultdict[str, _Support] = defaultdict(_Support)
 
-    def __call__(self, handler: str, value: Json) -> Json:
+    def __call__(self, handler: str, value: Json, extensions: tuple[str, ...]) -> Json:
         if self._faults >= MAX_CONSECUTIVE_FAULTS:
             raise CaseFailed("not run, because the adapter timed out or kept failing")
         process = self._process = self._process or _Process(self._command)
         self._request_id += 1
-        request = json.dumps({"id": self._request_id, "handler": handler, "input": value}).encode() + b"\n"
+        members = {"id": self._request_id, "handler": handler, "extensions": extensions, "input": value}
+        request = json.dumps(members).encode() + b"\n"
         try:
             response = self._parse(process.exchange(request, self._timeout_seconds))
         except (_ProtocolError, TimeoutError) as error:
@@ -80,9 +112,7 @@ class CommandAdapter:
             raise CaseFailed(f"the adapter {error}" + (f"\nits stderr ends with:\n{tail}" if tail else "")) from None
         self._faults = 0
         is_supported = "unsupported" not in response
-        # Otherwise an adapter could pass a handler by skipping the cases that it gets wrong.
-        if self._is_supported.setdefault(handler, is_supported) != is_supported:
-            raise CaseFailed('the adapter answered "unsupported" to some cases of this handler but not to all')
+        self._support[handler].record(frozenset(extensions), is_supported=is_supported)
         if not is_supported:
             raise CaseSkipped(UNSUPPORTED)
         if "error" in response:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 import time
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
@@ -57,7 +57,8 @@ class RandomRunner:
 
     def __post_init__(self) -> None:
         self._draws = {
-            Check(draw.handler, draw.name, draw.rules, partial(self._run_first, draw)): draw for draw in DRAWS
+            Check(draw.handler, draw.name, draw.rules, partial(self._run_first, draw), draw.extensions): draw
+            for draw in DRAWS
         }
 
     @property
@@ -85,7 +86,7 @@ class RandomRunner:
                 on_result(self._shrink_and_save(draw, number, trial))
                 return
             on_result(trial.result)
-            if trial.result.status == "skipped" and not trial.result.lacks_engine:
+            if trial.result.is_unsupported:
                 skipped.append(draw)
             else:
                 drawn += 1
@@ -130,11 +131,13 @@ class RandomRunner:
         cases = [Case(case.name, " ".join(case.rules), case.input)]
         handler = replace(_find_handlers()[draw.handler], list_cases=lambda: cases)
         directory.mkdir(parents=True, exist_ok=True)
-        (directory / f"{draw.handler}.json").write_text(render_vectors(handler))
+        (directory / f"{draw.handler}.json").write_text(
+            render_vectors(handler, lambda *_: {"extensions": draw.extensions})
+        )
 
 
-def bind_default_cases(implementation: Implementation, handlers: Container[str]) -> Iterator[Check]:
-    """Yield the random cases of the default run for these handlers. A failure names the options that shrink it."""
+def bind_default_cases(implementation: Implementation) -> Iterator[Check]:
+    """Yield the random cases of the default run. A failure names the options that shrink it."""
 
     def run(draw: Draw, number: int) -> None:
         case, _ = _make_case(draw, DEFAULT_SEED, number, frozenset())
@@ -146,10 +149,10 @@ def bind_default_cases(implementation: Implementation, handlers: Container[str])
             raise CaseFailed(f"{advice}\n{failure}", failure.difference) from None
 
     for draw in DRAWS:
-        if draw.is_default and draw.handler in handlers:
+        if draw.is_default:
             for number in range(draw.weight):
                 name = _name_case(draw, DEFAULT_SEED, number)
-                yield Check(draw.handler, name, draw.rules, partial(run, draw, number))
+                yield Check(draw.handler, name, draw.rules, partial(run, draw, number), draw.extensions)
 
 
 def _name_case(draw: Draw, seed: int, number: int) -> str:
@@ -165,7 +168,9 @@ def _make_case(draw: Draw, seed: int, number: int, omitted: frozenset[PartId]) -
     except Exception as error:
         problem = f'the executable specification raised {error!r} in {draw.handler}, "{name}"'
         raise LocalError(f"{problem}; report this bug, and choose another --seed") from error
-    case = VectorCase(name=name, rules=draw.rules, negative=False, input=given, expected=expected)
+    case = VectorCase(
+        name=name, rules=draw.rules, negative=False, input=given, expected=expected, extensions=draw.extensions
+    )
     return case, sampler.drawn_parts
 
 

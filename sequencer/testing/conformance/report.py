@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from textwrap import indent
 from xml.etree import ElementTree
 
 from sequencer.testing.conformance.results import Result
+from sequencer.testing.conformance.scopes import ScopeResult
 from sequencer.testing.conformance.vectors import Json
 
 STATUSES = ("passed", "failed", "skipped")
@@ -24,12 +25,13 @@ def is_success(results: list[Result]) -> bool:
     return counts["passed"] > 0 and counts["failed"] == 0
 
 
-def summarize(results: list[Result]) -> dict[str, Json]:
+def summarize(results: list[Result], scopes: Mapping[str, ScopeResult]) -> dict[str, Json]:
     """Return the output of `--json`."""
     return {
         "success": is_success(results),
         **_count(results),
         "missing_engine": _count_lacking_engine(results),
+        "scopes": {name: asdict(scope) for name, scope in scopes.items()},
         "handlers": {name: _count(group) for name, group in _group_by_handler(results).items()},
         "rules": {rule: _count(group) for rule, group in _group_by_rule(results).items()},
         "failures": [asdict(result) for result in results if result.status == "failed"],
@@ -37,8 +39,8 @@ def summarize(results: list[Result]) -> dict[str, Json]:
     }
 
 
-def format_text(results: list[Result]) -> Iterator[str]:
-    """Yield the first failures, one line for each reason for skips, and the totals."""
+def format_text(results: list[Result], scopes: Mapping[str, ScopeResult]) -> Iterator[str]:
+    """Yield the first failures, one line for each reason for skips and for each scope, and the totals."""
     failures: defaultdict[str, list[Result]] = defaultdict(list)
     for result in results:
         if result.status == "failed":
@@ -49,14 +51,28 @@ def format_text(results: list[Result]) -> Iterator[str]:
     if len(failures) > MAX_FAILURES_SHOWN:
         yield "Further failures are omitted. Use --json or --junit for all of them, or --handler, --rule or --case.\n"
     yield from _format_skips(results)
+    width = max(map(len, scopes), default=0)
+    for name, scope in scopes.items():
+        yield f"{name:<{width}}  {_describe_scope(scope)}"
     yield _format_totals(results)
+
+
+def _describe_scope(scope: ScopeResult) -> str:
+    if scope.status == "passed":
+        return f"passed all {scope.passed} cases"
+    if not scope.handlers:
+        return scope.status
+    names = ", ".join(scope.handlers[:MAX_HANDLERS_NAMED])
+    if len(scope.handlers) > MAX_HANDLERS_NAMED:
+        names += f" and {len(scope.handlers) - MAX_HANDLERS_NAMED} more"
+    return f"{scope.status} in {names}"
 
 
 def _format_skips(results: list[Result]) -> Iterator[str]:
     """Yield one line for each reason for skips. The totals explain those for lack of the EVM engine."""
     by_reason: defaultdict[str, list[Result]] = defaultdict(list)
     for result in results:
-        if result.status == "skipped" and not result.lacks_engine:
+        if result.is_unsupported:
             by_reason[result.message].append(result)
     for reason, skipped in by_reason.items():
         handlers = list(_group_by_handler(skipped))
@@ -74,9 +90,14 @@ def _format_totals(results: list[Result]) -> str:
     return line
 
 
-def format_junit(results: list[Result]) -> bytes:
-    """Return a JUnit XML report with one test suite per handler."""
+def format_junit(results: list[Result], scopes: Mapping[str, ScopeResult]) -> bytes:
+    """Return a JUnit XML report with one test suite per handler, and one whose properties describe the scopes."""
     root = ElementTree.Element("testsuites", _describe_suite("conformance", results))
+    if scopes:
+        summary = ElementTree.SubElement(root, "testsuite", _describe_suite("scopes", []))
+        properties = ElementTree.SubElement(summary, "properties")
+        for name, scope in scopes.items():
+            ElementTree.SubElement(properties, "property", name=name, value=_describe_scope(scope))
     for handler, group in _group_by_handler(results).items():
         suite = ElementTree.SubElement(root, "testsuite", _describe_suite(handler, group))
         for result in group:

@@ -7,6 +7,7 @@ import time
 import traceback
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from functools import cache
 from typing import Literal, TypeAlias
 
@@ -19,11 +20,11 @@ from sequencer.testing.conformance.state_changes import explain_changes
 from sequencer.testing.conformance.vectors import Json, VectorCase, VectorFile
 
 Status: TypeAlias = Literal["passed", "failed", "skipped"]
-Implementation: TypeAlias = Callable[[str, Json], Json]
-"""Computes the output of the named handler for an input. It may raise `CaseSkipped` or `CaseFailed`."""
+Implementation: TypeAlias = Callable[[str, Json, tuple[str, ...]], Json]
+"""Computes a handler's output for an input that needs some extensions. It may raise `CaseSkipped` or `CaseFailed`."""
 
 UNSUPPORTED = "not supported by the implementation"
-"""The reason for skipping the cases of a handler that an implementation lacks."""
+"""The reason for skipping the cases of a handler or an extension that an implementation lacks."""
 MISSING_ENGINE = "the EVM engine is missing"
 """The reason for skipping a case that this node can run only after `sequencer build`."""
 
@@ -48,6 +49,7 @@ class Check:
     name: str
     rules: tuple[str, ...]
     run: Callable[[], None]
+    extensions: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +64,12 @@ class Result:
     message: str = ""
     """The reason why the check failed or was skipped."""
     difference: Difference | None = None
+    extensions: tuple[str, ...] = ()
+
+    @property
+    def is_unsupported(self) -> bool:
+        """Whether the check was skipped because the implementation lacks its handler or one of its extensions."""
+        return self.status == "skipped" and not self.lacks_engine
 
     @property
     def lacks_engine(self) -> bool:
@@ -79,12 +87,12 @@ def bind_vector(handler: str, case: VectorCase, implementation: Implementation) 
     """Return the check that an implementation computes the expected output of a case."""
 
     def run() -> None:
-        output = implementation(handler, case.input)
+        output = implementation(handler, case.input, case.extensions)
         if difference := find_difference(case.expected, output):
             explanation = explain_changes(case, output, difference.path)
             raise CaseFailed(f"{explanation}\nwrong output" if explanation else "wrong output", difference)
 
-    return Check(handler, case.name, case.rules, run)
+    return Check(handler, case.name, case.rules, run, case.extensions)
 
 
 def bind_requirements(handler: str, case: VectorCase, implementation: Implementation) -> Check:
@@ -94,7 +102,7 @@ def bind_requirements(handler: str, case: VectorCase, implementation: Implementa
         return bind_vector(handler, case, implementation)
 
     def run() -> None:
-        output = implementation(handler, case.input)
+        output = implementation(handler, case.input, case.extensions)
         if unmet := find_unmet_obligation(case.obligations, output):
             obligation, difference = unmet
             raise CaseFailed(f"unmet obligation ({' '.join(obligation.rules)})", difference)
@@ -103,7 +111,7 @@ def bind_requirements(handler: str, case: VectorCase, implementation: Implementa
 
     rules = [] if binding is None else list(binding.rules)
     rules += [rule for obligation in case.obligations for rule in obligation.rules]
-    return Check(handler, case.name, tuple(dict.fromkeys(rules)), run)
+    return Check(handler, case.name, tuple(dict.fromkeys(rules)), run, case.extensions)
 
 
 def bind_files(files: Iterable[VectorFile], implementation: Implementation, *, is_regression: bool) -> list[Check]:
@@ -121,19 +129,36 @@ def bind_files(files: Iterable[VectorFile], implementation: Implementation, *, i
 _find_handlers = cache(find_handlers)
 
 
-def call_node_handler(handler: str, value: Json) -> Json:
+def call_node_handler(handler: str, value: Json, _extensions: tuple[str, ...] = ()) -> Json:
     """Compute an output with this node's code. Both values pass through JSON text, as they would for an adapter."""
     if handler not in _find_handlers():
         raise CaseSkipped(UNSUPPORTED)
     return json.loads(json.dumps(_find_handlers()[handler](json.loads(json.dumps(value)))))
 
 
+def forbid_skips(implementation: Implementation) -> Implementation:
+    """Return an implementation that fails each case that this one would skip."""
+
+    def call(handler: str, value: Json, extensions: tuple[str, ...]) -> Json:
+        try:
+            return implementation(handler, value, extensions)
+        except CaseSkipped:
+            raise CaseFailed(f"{UNSUPPORTED}, although --require includes the case") from None
+        except MissingEngineError:
+            raise CaseFailed(f"{MISSING_ENGINE}, although --require includes the case; run `sequencer build`") from None
+
+    return call
+
+
 def select_checks(checks: Iterable[Check], handlers: list[str], rules: list[str], text: str) -> list[Check]:
-    """Apply the filters that are not empty. A rule selects itself and, if it is a section, its requirements."""
+    """Apply the filters that are not empty.
+
+    `handlers` has glob patterns. A rule selects itself and, if it is a section, its requirements.
+    """
     return [
         check
         for check in checks
-        if (not handlers or check.handler in handlers)
+        if (not handlers or any(fnmatchcase(check.handler, pattern) for pattern in handlers))
         and (not rules or any(rule in rules or rule.split(".")[0] in rules for rule in check.rules))
         and text.lower() in check.name.lower()
     ]
@@ -173,4 +198,5 @@ def run_check(check: Check) -> Result:
         seconds=time.monotonic() - started,
         message=message,
         difference=difference,
+        extensions=check.extensions,
     )

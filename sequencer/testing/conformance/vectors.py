@@ -49,6 +49,8 @@ class VectorCase(msgspec.Struct, frozen=True, omit_defaults=True):
     negative: bool
     input: Json
     expected: Json
+    extensions: tuple[str, ...] = ()
+    """The extensions that an implementation needs for the case. A case of the core has none."""
     choice: str | None = None
     """For a regression case, the free choice on which it relies. Only its obligations bind other nodes."""
     binding: Binding | None = None

@@ -1,7 +1,8 @@
 """The development profile, with which a devnet serves one trusted user instead of the public.
 
 It raises the gas budgets and the RPC limits beyond what Ethereum tools use by default, and keeps all history. The
-other profile, *public*, leaves a devnet with the limits of a node from `sequencer init`.
+profile *public* leaves a devnet with the limits of a node from `sequencer init`. So does *core*, whose genesis has
+only the extensions that its rollups and its L1 need.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Any, Literal, TypeAlias
 from sequencer.node.http.limits import RpcLimits
 from sequencer.testing.devnet.accounts import FundedAccounts
 
-Profile: TypeAlias = Literal["development", "public"]
+Profile: TypeAlias = Literal["development", "public", "core"]
 
 DEVELOPMENT_PARAMETERS: dict[str, Any] = {
     "evm_gas_per_second": 10**9,

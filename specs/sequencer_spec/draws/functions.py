@@ -85,13 +85,19 @@ def draw_signed_height(rng: Sampler) -> Json:
     return {**headers, "has_outcomes": rng.chance(0.1), "commitment_interval_ms": interval_ms}
 
 
-def draw_lane_throttling(rng: Sampler) -> Json:
+def draw_lane_throttling(rng: Sampler, *, has_extensions: bool = False) -> Json:
     """Draw useful and useless items around the window in which they count."""
     lanes = rng.randint(1, 5)
     lag = rng.integer(1, 64)
     parent_height = lag + rng.randint(2, 150)
     end = parent_height - lag
-    rejections_by_kind = {
+    in_core = {
+        1: ("EXPIRED", "SEQUENCE_GAP", "SEQUENCE_USED", "UNFUNDED", "UNDERPRICED", "PENDING_FULL"),
+        2: ("STALE", "DUPLICATE", "RESERVE"),
+        4: ("STALE",),
+        6: ("SEQUENCE_GAP", "SEQUENCE_USED"),
+    }
+    with_extensions = {
         1: ("EXPIRED", "SEQUENCE_GAP", "SEQUENCE_USED", "UNFUNDED", "UNDERPRICED", "PENDING_FULL", "GAS_FULL"),
         2: ("STALE", "DUPLICATE", "UNBONDED"),
         4: ("STALE",),
@@ -101,6 +107,7 @@ def draw_lane_throttling(rng: Sampler) -> Json:
         9: ("STALE", "DUPLICATE"),
         10: ("STALE", "UNBONDED"),
     }
+    rejections_by_kind = with_extensions if has_extensions else in_core
     items: list[Json] = []
     for _ in rng.parts(rng.integer(1, 16)):
         kind = rng.choice(list(rejections_by_kind))

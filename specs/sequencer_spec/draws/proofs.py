@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import replace
 from typing import Any
 
@@ -25,6 +26,7 @@ from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.commitment import CommitmentCertificate
 from sequencer_spec.types.committee import make_committee
 from sequencer_spec.types.epoch_change import EpochChange
+from sequencer_spec.types.extension import Extension
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.vote import Certificate, VoteKind
@@ -67,7 +69,7 @@ def draw_commitment_certificate(rng: Sampler) -> Json:
 
 def draw_proof_file(query: str, file_type: type[Any], rng: Sampler) -> Json:
     """Draw a short log, and certify its answer to a query. The file is empty if the log has no such answer."""
-    log = draw_log(rng, Feature.QUERIES, Feature.EXTERNAL, max_blocks=4)
+    log = draw_log(rng, Feature.QUERIES | Feature.MINIMAL, Feature.EXTERNAL, max_blocks=4)
     for block in log.blocks:
         block["queries"] = [asked for asked in block["queries"] if asked[0] == query]
     if log.blocks and query == "list":
@@ -109,12 +111,15 @@ def draw_current_state(rng: Sampler) -> Json:
     return {"genesis": to_wire(genesis), "files": files, "now_ms": str(now_ms), "max_age_ms": max_age_ms}
 
 
-def _draw_history(rng: Sampler, first_epoch: int) -> tuple[Network, list[EpochChange]]:
-    """Return a network whose committees keep changing, and the ends of its first epochs."""
+def _draw_history(
+    rng: Sampler, first_epoch: int, extensions: Container[Extension]
+) -> tuple[Network, list[EpochChange]]:
+    """Return a network with at most these extensions, and the ends of its first epochs."""
     time_ms = DEVELOPMENT_TIME_MS + rng.integer(0, 2**40)
-    network = Network(L1 if rng.option(0.3) else None, time_ms, draw_powers(rng, rng.integer(1, 9)), first_epoch)
+    l1 = L1 if rng.option(0.3) and Extension.BRIDGE in extensions else None
+    network = Network(l1, time_ms, draw_powers(rng, rng.integer(1, 9)), first_epoch)
     parameters = Parameters(epoch_ms=rng.integer(500, 2**24), unbonding_ms=rng.integer(2**16, 2**40))
-    allowed = () if rng.option(0.2) else None
+    allowed = () if rng.option(0.2) or Extension.STAKING not in extensions else None
     network.genesis = replace(network.genesis, parameters=parameters, allowed_validators=allowed)
     network.committees = network.genesis.committees
     changes: list[EpochChange] = []
@@ -123,6 +128,8 @@ def _draw_history(rng: Sampler, first_epoch: int) -> tuple[Network, list[EpochCh
         powers = draw_powers(rng, rng.integer(1, 9))
         indices = sorted(rng.sample(range(12), len(powers)))
         members = [make_validator(index, power) for index, power in zip(indices, powers, strict=True)]
+        if Extension.STAKING not in extensions:
+            members = list(network.genesis.committee.validators)
         network.committees[epoch + 2] = make_committee(network.genesis.hash, epoch + 2, members)
         time_ms += parameters.epoch_ms + rng.integer(0, 2 * parameters.epoch_ms)
         signers = draw_signers(rng, network.committees[epoch], failure_rate=0.04)
@@ -134,15 +141,16 @@ def _draw_history(rng: Sampler, first_epoch: int) -> tuple[Network, list[EpochCh
     return network, changes
 
 
-def draw_epoch_change(rng: Sampler) -> Json:
+def draw_epoch_change(extensions: Container[Extension], rng: Sampler) -> Json:
     """Draw the ends of several epochs."""
-    network, changes = _draw_history(rng, first_epoch=0)
+    network, changes = _draw_history(rng, first_epoch=0, extensions=extensions)
     return {"genesis": to_wire(network.genesis), "changes": [_encode(rng, change, 0.1) for change in changes]}
 
 
-def draw_light_client(rng: Sampler) -> Json:
+def draw_light_client(extensions: Container[Extension], rng: Sampler) -> Json:
     """Draw a history and a receipt, at a height and a time that are close to the limits of some epoch."""
-    network, changes = _draw_history(rng, first_epoch=rng.choice((0, 0, 1, 7)))
+    first_epoch = rng.choice((0, 0, 1, 7)) if Extension.UPGRADES in extensions else 0
+    network, changes = _draw_history(rng, first_epoch, extensions)
     genesis = network.genesis
     trust = None
     if changes and rng.option(0.5):

@@ -373,11 +373,10 @@ class Staking:
         return has_elapsed and (is_anchored or self.amended_genesis.l1 is None or bool(system.get("bridge_frozen")))
 
     def elect(self, committee: Committee, next_committee: Committee, block: BlockPosition) -> Sequence[Validator]:
-        """Elect committee e + 2 in the closing block of epoch e, and enter epoch e + 1 (K1, E1).
+        """Elect committee e + 2 in the closing block of epoch e, once `epoch` is e + 1 (K1, E1).
 
         `committee` is committee e, and `next_committee` is committee e + 1.
         """
-        self.epoch = next_committee.epoch
         incumbents = {validator.account: validator for validator in next_committee.validators}
 
         # Step 1 assesses and jails the members, and finds the accounts that compete.

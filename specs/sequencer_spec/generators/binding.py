@@ -20,9 +20,10 @@ from collections.abc import Iterator
 from functools import cache
 
 from sequencer_spec.encoding import decode
-from sequencer_spec.generators.case import Case, Json, from_hex
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex
 from sequencer_spec.generators.consensus.steps import write_message
 from sequencer_spec.generators.coverage import Coverage, read_exclusions
+from sequencer_spec.generators.extensions import list_needed
 from sequencer_spec.generators.replication.scenario import NO_OFFER
 from sequencer_spec.generators.requirements import read_sections
 from sequencer_spec.peer_messages import MESSAGES, Batches, EpochChanges, SnapshotOffer, SyncResponse
@@ -104,7 +105,12 @@ _SNAPSHOT_CHECKS = {"E6.11", "E13.3", "R2.6", "R2.7", "R2.11", "messages#snapsho
 """These forbid the installation of a snapshot, which binds a node however it would download one."""
 
 
-def classify(handler: str, case: Case, expected: Json) -> dict[str, Json]:
+def classify(handler: Handler, case: Case, expected: Json) -> Json:
+    """Return the members of a case that say which implementations it binds, and with which part of its output."""
+    return {"extensions": list_needed(handler, case), **_describe_binding(handler.name, case, expected)}
+
+
+def _describe_binding(handler: str, case: Case, expected: Json) -> dict[str, Json]:
     """Return the member `choice` or `binding` of a case in its vector file, or nothing if the whole output binds."""
     cited = case.rules.split()
     if choice := _CHOICES_BY_HANDLER.get(handler) or CHOICES_BY_NAME.get(case.name):

@@ -22,6 +22,7 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, ExecutionEntry, list_namespace_entries
 from sequencer_spec.types.committee import make_committee
 from sequencer_spec.types.directory import DirectoryEntry
+from sequencer_spec.types.extension import Extension
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.item import list_leaves
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
@@ -275,7 +276,9 @@ def _list_cases() -> list[Case]:
         "A block", "rpc#block-stream", full, "BlockMessage.commitment", "BlockMessage.certificate"
     )
     examples.extend(invalid=tampered, convert=lambda block: _give([block]))
-    return examples.to_cases(_follow)
+    return examples.to_cases(
+        _follow, find_extensions=lambda given: [Extension.DIRECTORY] if "directory" in given else []
+    )
 
 
 HANDLERS = [
@@ -283,12 +286,13 @@ HANDLERS = [
         "block_stream",
         """Check the messages of a block stream in order (rpc.md, "Block stream" and "Verifying finality").
         Input: {genesis (encoded), namespace, from (the first height, decimal), messages (each encoded)}.
-        Some inputs also have an encoded `directory`, which the client has already verified (A50).
+        [directory] Some inputs also have an encoded `directory`, which the client has already verified (A50).
         The genesis defines the committees of epochs 0 and 1 (E1).
         Output: {valid: false} if any message is false, or else {valid: true, final}, which has one element for each
         block that a certificate covers: {height (decimal), leaves, published}. `published` is as in data_proof, and is
         empty unless the namespace is a data rollup.""",
         _follow,
         _list_cases,
+        extensions=[Extension.RPC],
     )
 ]

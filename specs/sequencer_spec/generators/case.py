@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias
+
+from sequencer_spec.types.extension import Extension
 
 Json: TypeAlias = Any
 """A JSON value. Bytes are 0x-prefixed hex, and integers that can exceed 2^53 - 1 are decimal strings."""
@@ -27,6 +29,8 @@ class Case:
     """Whether the case shows that something is refused, ignored or aborted."""
     obligations: Sequence[Json] = ()
     """The outcomes that every node owes, as `ObligationRecorder` collects them."""
+    extensions: Collection[Extension] = ()
+    """The extensions that the case needs, if neither a valid genesis in its input nor its rules show them."""
 
 
 @dataclass(frozen=True)
@@ -39,6 +43,8 @@ class Handler:
     run: Callable[[Json], Json]
     """The specification's implementation, which computes every expected output."""
     list_cases: Callable[[], Iterable[Case]]
+    extensions: Collection[Extension] = ()
+    """The extensions that every case needs."""
 
 
 def to_hex(data: bytes) -> str:
@@ -51,14 +57,14 @@ def from_hex(text: str) -> bytes:
     return bytes.fromhex(text.removeprefix("0x"))
 
 
-def render_vectors(handler: Handler, classify: Callable[[str, Case, Json], Json] = lambda *_: {}) -> str:
-    """Return the contents of the handler's vector file. `classify` gives the members that say what a case binds."""
+def render_vectors(handler: Handler, classify: Callable[[Handler, Case, Json], Json]) -> str:
+    """Return the contents of the handler's vector file. `classify` gives the members that say whom a case binds."""
     cases = []
     for case in handler.list_cases():
         # The round trip gives the specification exactly what a reader of the file gets.
         expected = handler.run(json.loads(json.dumps(case.input)))
         rendered: dict[str, Json] = {"name": case.name, "rules": case.rules.split(), "negative": case.is_negative}
-        rendered.update(classify(handler.name, case, expected))
+        rendered.update(classify(handler, case, expected))
         if case.obligations:
             rendered["obligations"] = case.obligations
         rendered["input"] = case.input

@@ -47,12 +47,12 @@ SYSTEM = 0
 """The namespace of the system state."""
 
 
-def _make_genesis(has_l1: bool = True) -> Genesis:
+def _make_genesis(*further: Rollup, has_l1: bool = False) -> Genesis:
     """Return a network with 100 usd, all on alpha. Only beta lacks a recovery address."""
     base = samples.GENESIS
-    plugin = Rollup(PLUGIN, "shop", "shop", RollupKind.EMBEDDED, (), plugin=Plugin(version="1", has_balances=True))
     rollups = [
-        replace(rollup, recovery_address=b"" if rollup.id == BETA else RECOVERY) for rollup in (*base.rollups, plugin)
+        replace(rollup, recovery_address=b"" if rollup.id == BETA else RECOVERY)
+        for rollup in (*base.rollups[: samples.DATA], *further)
     ]
     rollups[0] = replace(rollups[0], state=((ALICE_USD, 100),))
     validators = tuple(
@@ -62,6 +62,10 @@ def _make_genesis(has_l1: bool = True) -> Genesis:
 
 
 GENESIS = _make_genesis()
+_EVM_ROLLUP = samples.EVM_GENESIS.get_rollup(EVM)
+_PLUGIN_ROLLUP = Rollup(PLUGIN, "shop", "shop", RollupKind.EMBEDDED, (), plugin=Plugin(version="1", has_balances=True))
+_WITH_L1 = _make_genesis(has_l1=True)
+_WITH_L1_AND_EVM = _make_genesis(_EVM_ROLLUP, has_l1=True)
 
 
 def _assign(given: Json) -> Json:
@@ -86,7 +90,7 @@ def _case(
     rules: str,
     states: Mapping[int, State],
     deliveries: Sequence[Transfer] = (),
-    has_l1: bool = True,
+    genesis: Genesis = GENESIS,
     is_solvent: bool = True,
 ) -> Case:
     """Return a case of `claims`. `states` are changes to the states at height 0, in which zero deletes a key."""
@@ -97,7 +101,7 @@ def _case(
         rendered[str(namespace)] = {
             key: to_hex(value) if isinstance(value, bytes) else str(value) for key, value in state.items() if value
         }
-    given = {"genesis": to_wire(_make_genesis(has_l1)), "states": rendered, "deliveries": [*map(to_wire, deliveries)]}
+    given = {"genesis": to_wire(genesis), "states": rendered, "deliveries": [*map(to_wire, deliveries)]}
     assert _assign(given)["solvent"] == is_solvent, name
     return Case(name, rules, given, is_negative=not is_solvent)
 
@@ -121,12 +125,18 @@ def _make_evm_state() -> State:
 
 
 def _list_assignments() -> Iterator[Case]:
-    yield _case("With an L1, ether has an empty tree before any deposit", rules="S1.1 S1.2 S4.5 S5.1 S5.2", states={})
+    yield _case("A balance of the genesis is a claim", rules="S1.1 S1.2 S2.1 S5.1 S5.2 S11.1", states={})
+    yield _case(
+        "With an L1, ether has an empty tree before any deposit",
+        rules="S1.1 S1.2 S4.5 S5.1 S5.2",
+        states={},
+        genesis=_WITH_L1,
+    )
     yield _case(
         "Without an L1, only the assets of the genesis have trees",
         rules="S2.2 S5.2",
         states={EVM: _make_evm_state()},
-        has_l1=False,
+        genesis=_make_genesis(_EVM_ROLLUP),
     )
     yield from _list_payee_cases()
     yield from _list_transit_cases()
@@ -141,11 +151,13 @@ def _list_payee_cases() -> Iterator[Case]:
         "Ether is payable to the exit address, or else to the recovery address",
         rules="S2.1 S2.3 S4.7 S11.1",
         states={SYSTEM: BOB_EXIT | _deposit(ALPHA, gwei=24), ALPHA: {BOB_ETHER: 4, **holders}},
+        genesis=_WITH_L1,
     )
     yield _case(
         "An exit address does not apply to other assets",
         rules="S2.1 S2.3 S4.1",
         states={SYSTEM: BOB_EXIT, ALPHA: {ALICE_USD: 60, BOB_USD: 40}},
+        genesis=_WITH_L1,
     )
     yield _case(
         "Without a recovery address, a pool and an unregistered balance have the zero payee",
@@ -161,7 +173,7 @@ def _list_payee_cases() -> Iterator[Case]:
 def _list_transit_cases() -> Iterator[Case]:
     """Yield cases with amounts that are on their way to a rollup or to the L1."""
     sent: State = {ALICE_USD: 95}
-    admitted: State = BOB_EXIT | {"reserve/1/usd": 95, "in_transit/usd": 5}
+    admitted: State = {"reserve/1/usd": 95, "in_transit/usd": 5}
     queued: State = admitted | {f"transfer/{BETA}/0": encode(TRANSFER), f"transfer/{BETA}/tail": 1}
     yield _case("A queued transfer belongs to its recipient", rules="S2.1 S2.3", states={SYSTEM: queued, ALPHA: sent})
     yield _case(
@@ -178,6 +190,7 @@ def _list_transit_cases() -> Iterator[Case]:
         rules="S2.1 S2.3 S11.1",
         states={SYSTEM: BOB_EXIT | {"ether_deposited": 9}},
         deliveries=[deposit],
+        genesis=_WITH_L1,
     )
     withdrawn = f"withdrawn/{PAYEE.hex()}"
     yield _case(
@@ -187,6 +200,7 @@ def _list_transit_cases() -> Iterator[Case]:
             SYSTEM: {"ether_deposited": 12, "reserve/1/eth": 10, withdrawn: 2},
             ALPHA: {withdrawn: 6, BOB_ETHER: 4},
         },
+        genesis=_WITH_L1,
     )
 
 
@@ -196,6 +210,7 @@ def _list_vm_cases() -> Iterator[Case]:
         "An EVM rollup leaves contracts, dust, burned fees and the zero address to the remainder",
         rules="S2.1 S2.2 S3.1",
         states={SYSTEM: _deposit(EVM, gwei=20), EVM: _make_evm_state()},
+        genesis=_WITH_L1_AND_EVM,
     )
     delegation = DELEGATION_PREFIX + PAYEE
     delegated: State = {
@@ -206,36 +221,49 @@ def _list_vm_cases() -> Iterator[Case]:
         "An EVM account that delegates to a contract keeps its claim",
         rules="S2.1",
         states={SYSTEM: _deposit(EVM, gwei=7), EVM: delegated},
+        genesis=_WITH_L1_AND_EVM,
     )
     messages: State = {make_message_key(index, bytes(20), bytes(32)): b"\x01" for index in range(2)}
     yield _case(
         "Each L1 message is a claim without an amount",
         rules="S2.1 B11.3",
         states={SYSTEM: _deposit(EVM, gwei=2), EVM: messages},
+        genesis=_WITH_L1_AND_EVM,
     )
     yield _case(
         "The state of an external rollup is ignored",
         rules="S3.1",
-        states={SYSTEM: _deposit(EXTERNAL, gwei=8), EXTERNAL: {BOB_ETHER: 8}},
+        states={
+            SYSTEM: {"reserve/1/usd": 92, f"reserve/{EXTERNAL}/usd": 8},
+            ALPHA: {ALICE_USD: 92},
+            EXTERNAL: {BOB_USD: 8},
+        },
     )
     yield _case(
         "The state of a plug-in rollup is ignored",
         rules="S3.1",
-        states={SYSTEM: _deposit(PLUGIN, gwei=8), PLUGIN: {BOB_ETHER: 900}},
+        states={
+            SYSTEM: {"reserve/1/usd": 92, f"reserve/{PLUGIN}/usd": 8},
+            ALPHA: {ALICE_USD: 92},
+            PLUGIN: {BOB_USD: 900},
+        },
+        genesis=_make_genesis(_PLUGIN_ROLLUP),
     )
 
 
 def _list_insolvent_cases() -> Iterator[Case]:
     """Yield cases in which the system state disagrees with the balances or the supply."""
 
-    def case(name: str, *, system: State) -> Case:
-        return _case(name, rules="S6.1", states={SYSTEM: system}, is_solvent=False)
+    def case(name: str, *, system: State, genesis: Genesis = GENESIS) -> Case:
+        return _case(name, rules="S6.1", states={SYSTEM: system}, genesis=genesis, is_solvent=False)
 
     yield case(
         "Balances above a rollup's reserve are insolvent although the total is right", system={"reserve/1/usd": 99}
     )
     yield case("A total above the supply is insolvent", system={"reserve/3/usd": 1})
-    yield case("A total below the deposits is insolvent", system={"ether_deposited": 1})
+    yield case("A total below the deposits is insolvent", system={"ether_deposited": 1}, genesis=_WITH_L1)
+    less: dict[int, State] = {SYSTEM: {"reserve/1/usd": 99}, ALPHA: {ALICE_USD: 99}}
+    yield _case("A total below the supply is insolvent", rules="S6.1", states=less, is_solvent=False)
     yield case("An asset without a supply is insolvent", system={"reserve/3/gold": 1})
 
 
@@ -344,7 +372,7 @@ def prove_sample() -> SolvencyProof:
 
 def _prove_ether(claims: Sequence[Claim] = ETHER_CLAIMS, **options: Any) -> SolvencyProof:
     """Show the first claim as the ether of the EVM account `WALLET`. The options are those of `_prove`."""
-    return _prove(claims, shown={EVM: 0}, asset="eth", account=WALLET, **options)
+    return _prove(claims, shown={EVM: 0}, asset="eth", account=WALLET, genesis=_WITH_L1_AND_EVM, **options)
 
 
 def _add_leaf_examples(examples: Examples) -> None:
@@ -393,12 +421,17 @@ def _add_ether_examples(examples: Examples) -> None:
     examples.accept("A total of 2^64 - 1", largest, rules="S4.6")
     examples.accept("A proof of an EVM account, whose total equals the deposits", good)
     examples.reject("A certified total above the deposits", _prove_ether([*ETHER_CLAIMS, ALICE_ON_ALPHA]))
-    examples.reject("Deposits that are read from another key", _prove_ether(deposits_key="burned"))
-    uncommitted = replace(good.deposits, resolved_height=4)
-    examples.reject("Deposits that are not under the exec root", replace(good, deposits=uncommitted))
-    wallet_usd = _prove([replace(wallet, amount=100)], shown={EVM: 0}, account=WALLET)
+    examples.reject(
+        "Deposits that are read from another key", _prove(USD_CLAIMS, shown={ALPHA: 0}, deposits_key="burned")
+    )
+    usd = prove_sample()
+    uncommitted = replace(usd.deposits, resolved_height=4)
+    examples.reject("Deposits that are not under the exec root", replace(usd, deposits=uncommitted))
+    wallet_usd = _prove([replace(wallet, amount=100)], shown={EVM: 0}, account=WALLET, genesis=_WITH_L1_AND_EVM)
     examples.reject("An EVM account with an asset other than ether", wallet_usd)
-    examples.reject("Deposits that are read from a rollup", _prove_ether(deposits_namespace=ALPHA))
+    examples.reject(
+        "Deposits that are read from a rollup", _prove(USD_CLAIMS, shown={ALPHA: 0}, deposits_namespace=ALPHA)
+    )
     examples.reject("Deposits that are bytes", _prove(USD_CLAIMS, shown={ALPHA: 0}, deposited=b"1"))
 
 
@@ -409,7 +442,7 @@ def _add_position_examples(examples: Examples) -> None:
     claims = alices + (replace(BOB_ON_ALPHA, amount=35),) * 2
     good = _prove(claims, shown=shown)
     examples.accept("A proof of balances on three rollups", good)
-    add_longer_chains(examples, _prove_ether(), GENESIS)
+    add_longer_chains(examples, prove_sample(), GENESIS)
     # A file need not list every rollup, so it stays valid without one of its balances.
     tampered = list_tamperings("A proof", "S8.1", good, "SolvencyProof.chain")
     examples.extend(invalid=[example for example in tampered if len(example.value.balances) >= len(shown)])
@@ -439,7 +472,7 @@ def _list_solvency_proofs() -> list[Case]:
     continued = samples.make_continuation(pooled)
     examples.accept("A supply from a balance and a pool", _prove(USD_CLAIMS, shown={ALPHA: 0}, genesis=pooled))
     examples.accept("A supply in a continuation", _prove(USD_CLAIMS, shown={ALPHA: 0}, genesis=continued))
-    networks = {genesis.hash: genesis for genesis in (GENESIS, pooled, continued)}
+    networks = {genesis.hash: genesis for genesis in (GENESIS, _WITH_L1_AND_EVM, pooled, continued)}
 
     def make_input(file: SolvencyProof) -> Json:
         genesis = networks[file.chain.commitments[-1].genesis_hash]

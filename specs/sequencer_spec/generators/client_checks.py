@@ -16,10 +16,11 @@ from sequencer_spec.generators.proofs import (
     FIRST,
     get_sample_file,
     make_certificate_file,
+    move_to_evm_network,
     prove_layout,
     prove_outcome,
 )
-from sequencer_spec.generators.samples import ALICE, ALPHA, BOB, GENESIS, SMALL_GENESIS, fill, to_wire
+from sequencer_spec.generators.samples import ALICE, ALPHA, BOB, EVM_GENESIS, GENESIS, SMALL_GENESIS, fill, to_wire
 from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.light_client import LightClient
@@ -90,13 +91,17 @@ class _Exchange(NamedTuple):
     kind: str
     request: Json
     file: Any
+    genesis: Genesis = GENESIS
 
     def with_request(self, **changes: Json) -> "_Exchange":
         return self._replace(request=self.request | changes)
 
     def to_input(self) -> Json:
-        genesis = claims.GENESIS if isinstance(self.file, proofs.SolvencyProof) else GENESIS
-        return {"genesis": to_wire(genesis), "request": {"kind": self.kind, **self.request}, "file": to_wire(self.file)}
+        return {
+            "genesis": to_wire(self.genesis),
+            "request": {"kind": self.kind, **self.request},
+            "file": to_wire(self.file),
+        }
 
 
 def _make_honest_exchanges() -> dict[str, _Exchange]:
@@ -122,7 +127,10 @@ def _make_honest_exchanges() -> dict[str, _Exchange]:
         "outcome": _Exchange(kind="outcome", request={"id": to_hex(receipt.outcome.bundle_id)}, file=receipt),
         "inclusion": _Exchange(kind="inclusion", request={"id": to_hex(inclusion.item_id)}, file=inclusion),
         "effects": _Exchange(
-            kind="effects", request={"id": to_hex(effects.list_transactions(GENESIS)[-1])}, file=effects
+            kind="effects",
+            request={"id": to_hex(effects.list_transactions(EVM_GENESIS)[-1])},
+            file=effects,
+            genesis=EVM_GENESIS,
         ),
         "list": _Exchange(
             kind="list", request={"rollup": "alpha", "height": 5}, file=get_sample_file(proofs.ListProof)
@@ -134,7 +142,10 @@ def _make_honest_exchanges() -> dict[str, _Exchange]:
             kind="verdict", request={"rollup": "gamma", "id": to_hex(verdict.bundle_id)}, file=certificate
         ),
         "solvency": _Exchange(
-            kind="solvency", request={"address": alice, "asset": "usd", "epoch": 0}, file=claims.prove_sample()
+            kind="solvency",
+            request={"address": alice, "asset": "usd", "epoch": 0},
+            file=claims.prove_sample(),
+            genesis=claims.GENESIS,
         ),
     }
 
@@ -160,19 +171,21 @@ def _add_substituted_answers(examples: Examples, honest: dict[str, _Exchange]) -
 
 def _add_requests_by_leg(examples: Examples) -> None:
     """Add requests that name a bundle by the digest of a leg, which only bundles on EVM rollups allow."""
-    receipt = prove_outcome(EVM_BUNDLE)
+    receipt = move_to_evm_network(prove_outcome(EVM_BUNDLE))
     for kind, file in {"outcome": receipt, "inclusion": receipt.inclusion}.items():
         for index, (digest, _) in enumerate(receipt.legs):
             examples.accept(
                 f"An answer to a request of kind {kind} for the hash of the bundle's transaction {index}",
-                _Exchange(kind=kind, request={"id": to_hex(digest)}, file=file),
+                _Exchange(kind=kind, request={"id": to_hex(digest)}, file=file, genesis=EVM_GENESIS),
             )
     for index, position in name_positions(3).items():
         mixed = prove_layout(leg_namespaces=put((samples.EVM,) * 3, [index], ALPHA))
         digest, _ = mixed.legs[index]
         examples.reject(
             f"An answer to a request for a leg's digest in a bundle whose {position} leg is not on an EVM rollup",
-            _Exchange(kind="inclusion", request={"id": to_hex(digest)}, file=mixed),
+            _Exchange(
+                kind="inclusion", request={"id": to_hex(digest)}, file=move_to_evm_network(mixed), genesis=EVM_GENESIS
+            ),
         )
 
 
@@ -339,7 +352,7 @@ def _choose_committees(given: Json) -> Json:
 
 
 def _list_committee_cases() -> list[Case]:
-    history = History(START_MS)
+    history = History(START_MS, has_open_staking=True)
     now_ms = START_MS + 2 * EPOCH_MS + 5_000
     following = history.committees[2]
     recent = history.commit(epoch=1, height=15, time_ms=now_ms, next_validators_hash=following.digest)
@@ -380,7 +393,11 @@ HANDLERS = [
     Handler(
         "proof_request",
         """Verify a proof file of any format, and compare it with the request for it (objects.md, "Proof files").
-        Input: {genesis (encoded), request (the named parameters of seq_getProof), file (encoded)}. Output: {valid}.""",
+        Input: {genesis (encoded), request, file (encoded)}. Output: {valid}.
+        The request has a `kind`, an optional `height`, and these members for each kind: state {rollup (its name), key},
+        sequence {address, nonce_key}, fee_balance {address}, outcome {id}, inclusion {id}, list {rollup},
+        verdict {rollup, id} and solvency {address, asset, epoch}.
+        [ethereum] A request can also be effects {id}.""",
         _compare,
         _list_request_cases,
     ),

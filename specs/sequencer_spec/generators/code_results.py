@@ -12,6 +12,7 @@ from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.types.primitives import Digest
 
 CODE_DESCRIPTION = """
+    [ethereum] Only an EVM rollup runs code.
     If a transaction runs code, the input `code_results` has the result under the transaction's hash. A node ignores it
     and runs the code, whereas an implementation without an EVM may take it as given. It has the `status` (SUCCESS,
     REVERT or HALT), the `gas` that the code spends beyond the intrinsic gas, its `refund`, its `logs` (`address`,

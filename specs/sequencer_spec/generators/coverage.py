@@ -13,7 +13,9 @@ import tomllib
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from sequencer_spec.generators.requirements import SPECS, Section, read_sections
+from sequencer_spec.generators.extensions import list_for_rule
+from sequencer_spec.generators.requirements import CORE, SPECS, Section, read_sections
+from sequencer_spec.types.extension import Extension
 
 KINDS = ("vector", "regression", "simulator", "rpc", "test", "uncovered")
 """The ways in which a requirement can be checked, from the most to the least portable."""
@@ -40,6 +42,8 @@ class Coverage:
     regressions: dict[str, Counter[str]] = field(default_factory=dict)
     """The same for the cases that test it only in a node that makes this node's choices."""
     checks: dict[str, str] = field(default_factory=dict)
+    tested_alone: set[str] = field(default_factory=set)
+    """The ids with a binding case that needs no extension beyond their own and those on which that builds."""
 
     def list_excluded(self, exclusion: Exclusion) -> list[str]:
         """Return the ids of the requirements in a group."""
@@ -64,12 +68,18 @@ class Coverage:
             excluded.update(self.list_excluded(exclusion))
         return [requirement for requirement in self._list_all() if requirement not in excluded]
 
-    def list_weakly_checked(self) -> list[str]:
+    def _list_weakly_checked(self) -> list[str]:
         """Return the ids of the protocol's requirements that have no vector, regression case or simulator check."""
         return [
             requirement
             for requirement in self.list_protocol()
             if self.get_kind(requirement) in ("rpc", "test", "uncovered")
+        ]
+
+    def list_in_scope(self, scope: str) -> list[str]:
+        """Return the ids of the requirements of the core or of one extension."""
+        return [
+            requirement for section in self.sections if section.scope == scope for requirement in section.requirements
         ]
 
     def get_kind(self, requirement: str) -> str:
@@ -95,7 +105,7 @@ class Coverage:
     def render(self) -> str:
         """Return the contents of `specs/coverage.md`."""
         protocol = set(self.list_protocol())
-        weak = len(self.list_weakly_checked())
+        weak = len(self._list_weakly_checked())
         lines = [
             "# Coverage",
             "",
@@ -106,6 +116,8 @@ class Coverage:
             f"The protocol has {len(protocol):,} requirements, "
             f"of which {len(protocol & self.vectors.keys())} have a vector. "
             f"Another {weak} ({weak / len(protocol):.1%}) have no vector, regression case or simulator check.",
+            "",
+            *self._render_scopes(),
             "",
             f"| Document | {' | '.join(KINDS)} |",
             "|---|" + "--:|" * len(KINDS),
@@ -137,6 +149,18 @@ class Coverage:
                 mark = "" if requirement in protocol else " †"
                 lines.append(f"| {requirement}{mark} | {text} | {self._describe(requirement)} |")
         return "\n".join(lines) + "\n"
+
+    def _render_scopes(self) -> list[str]:
+        lines = [
+            "| Scope | Requirements | With a vector | With a vector that needs no further extension |",
+            "|---|--:|--:|--:|",
+        ]
+        for scope in (CORE, *Extension):
+            ids = set(self.list_in_scope(scope))
+            lines.append(
+                f"| {scope} | {len(ids)} | {len(ids & self.vectors.keys())} | {len(ids & self.tested_alone)} |"
+            )
+        return lines
 
     def _render_index(self) -> list[str]:
         lines = ["", "## Index of rules", "", "| Id | Rule |", "|---|---|"]
@@ -170,6 +194,9 @@ def read_coverage() -> Coverage:
             for rule in {*case["rules"], *binding, *owed}:
                 counts = coverage.vectors if rule in (*binding, *owed) else coverage.regressions
                 counts.setdefault(rule, Counter())[path.stem] += 1
+            for rule in (*binding, *owed):
+                if set(case["extensions"]).issubset(list_for_rule(rule)):
+                    coverage.tested_alone.add(rule)
     for path in sorted(SPECS.glob("coverage/*.toml")):
         coverage.checks.update(tomllib.loads(path.read_text()))
     return coverage

@@ -10,6 +10,7 @@ from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.examples import Examples
+from sequencer_spec.generators.extensions import find_in_object
 from sequencer_spec.generators.samples import ALPHA, BETA, EVM, EXTERNAL, GENESIS, GETH, fill, make_leg, to_wire
 from sequencer_spec.generators.variants import Constraints
 from sequencer_spec.merkle import MerklePath
@@ -33,6 +34,7 @@ from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, C
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
+from sequencer_spec.types.extension import Extension
 from sequencer_spec.types.genesis import Genesis, Plugin, RegistrationRules, RollupKind, Security
 from sequencer_spec.types.inbox import InboxBody, RangeVote
 from sequencer_spec.types.l1 import BridgeState, L1Config, L1Vote
@@ -147,21 +149,21 @@ def _add_block_constraints(constraints: Constraints) -> None:
     constraints.add("A list", "objects#verdictlist", samples.make_list(no, replace(no, bundle_id=fill(3))))
     root = RootAttestation(EXTERNAL, height=5, resolved_height=4, state_root=fill(1), receipt_root=fill(2))
     constraints.add("A root", "objects#rootattestation", root)
-    constraints.add("An assertion", "objects#assertion", ASSERTION)
+    constraints.add("An assertion", "objects#assertion W10", ASSERTION)
     constraints.add("A transfer", "objects#transfer", samples.TRANSFER)
 
 
 def _add_upload_constraints(constraints: Constraints) -> None:
     """Add samples of what challengers and provers upload."""
     step = Step(bundle=None, transfer=samples.TRANSFER, height=5, time_ms=6, inputs=((0, "a", 1),))
-    constraints.add("A step", "objects#step", step)
+    constraints.add("A step", "objects#step W6", step)
     challenge = Challenge(ASSERTION, step_digests=(fill(1),), index=0, step=step, witness=(b"a",))
-    constraints.add("A challenge", "objects#challenge", challenge)
+    constraints.add("A challenge", "objects#challenge W8", challenge)
     segments = tuple(
         ProvenSegments(rollup, first_segment=0, end_segment=1, root=fill(1), size=2, void_steps=(0, 1, 2, 3))
         for rollup in range(1, 5)
     )
-    constraints.add("A validity proof", "objects#validityproof", ValidityProof(segments, b"proof"))
+    constraints.add("A validity proof", "objects#validityproof W8", ValidityProof(segments, b"proof"))
 
 
 def _add_system_constraints(constraints: Constraints) -> None:
@@ -276,9 +278,9 @@ def _add_node_object_examples(examples: Examples) -> None:
     examples.accept("A nullify and a finalize vote for the zero digest", offence, rules="K3")
     examples.reject("A range with 17 forced items", replace(RANGE, entries=(b"\2",) * 17), rules="B4")
     assertion = replace(ASSERTION, results=(Applied(fill(2), samples.TRANSFER), Void(fill(3))))
-    examples.accept("An assertion", assertion, rules="objects#assertion")
+    examples.accept("An assertion", assertion, rules="objects#assertion W10")
     long_assertion = replace(ASSERTION, results=(Void(fill(3)),) * 257)
-    examples.reject("An assertion with 257 results", long_assertion, rules="objects#assertion")
+    examples.reject("An assertion with 257 results", long_assertion, rules="objects#assertion W10")
 
 
 @cache
@@ -294,7 +296,7 @@ def _list_object_cases() -> list[Case]:
     _add_upload_constraints(constraints)
     _add_system_constraints(constraints)
     examples.extend(constraints.valid, constraints.invalid)
-    return examples.to_cases(_decode_object, _make_object_input)
+    return examples.to_cases(_decode_object, _make_object_input, find_in_object)
 
 
 def _read_payload(given: Json) -> Json:
@@ -349,7 +351,9 @@ SMALL_ORDER_KEY = (1).to_bytes(32, "little")
 
 
 def _with_rollup(rollup_id: int, **changes: Any) -> Genesis:
-    rollups = tuple(replace(rollup, **changes) if rollup.id == rollup_id else rollup for rollup in GENESIS.rollups)
+    """Return the core genesis in which a changed rollup of `GETH_GENESIS` replaces the one with its id."""
+    changed = replace(samples.GETH_GENESIS.get_rollup(rollup_id), **changes)
+    rollups = tuple(changed if rollup.id == rollup_id else rollup for rollup in GENESIS.rollups)
     return replace(GENESIS, rollups=rollups)
 
 
@@ -407,7 +411,7 @@ def _add_valid_features(examples: Examples) -> None:
     smallest = replace(samples.SMALL_GENESIS, validators=samples.list_validators(1))
     examples.accept("A genesis with one validator and one rollup", smallest)
     examples.accept(
-        "A genesis with every kind of rollup",
+        "A genesis with every kind of rollup of the core",
         GENESIS,
         rules="objects#genesis.1 objects#genesis.3 objects#genesis.5 objects#genesis.6 objects#genesis.7",
     )
@@ -416,7 +420,9 @@ def _add_valid_features(examples: Examples) -> None:
         _make_upgrade(second_committee_size=63),
         rules="objects#genesis.15 objects#genesis.23 objects#genesis.24 U3",
     )
-    examples.accept("A continuation within an epoch", _continue(_with_l1()), rules="objects#genesis.19 U3")
+    examples.accept("A genesis with EVM rollups and a geth rollup", samples.GETH_GENESIS)
+    examples.accept("A genesis with encryption keys", samples.add_encryption(GENESIS))
+    examples.accept("A continuation within an epoch", _continue(GENESIS), rules="objects#genesis.19 U3")
     examples.accept(
         "A continuation after a closing block",
         _continue(_with_security(), is_closing=True),
@@ -503,6 +509,8 @@ def _add_invalid_lists(examples: Examples) -> None:
         replace(GENESIS, allowed_validators=(fill(1), fill(1))),
         rules="objects#genesis.17",
     )
+    repeated_group = replace(GENESIS, registration=RegistrationRules(call_groups=(1, 1)))
+    examples.reject("A repeated open call group", repeated_group, rules="objects#genesis.17")
     examples.reject("A repeated rollup id", _with_rollup(BETA, id=ALPHA), rules="objects#genesis.1")
     examples.reject("A repeated state key", _with_rollup(ALPHA, state=(("a", 1), ("a", 2))), rules="objects#genesis.2")
     examples.reject(
@@ -543,7 +551,9 @@ def _add_invalid_identities(examples: Examples) -> None:
     examples.reject("A key of small order", _with_validator(public_key=SMALL_ORDER_KEY), rules="objects#genesis.8 G3.3")
     examples.reject("A repeated validator name", _with_validator(name="v0"), rules="objects#genesis.9")
     examples.reject("A repeated rollup name", _with_rollup(BETA, name="alpha"), rules="objects#genesis.9")
-    examples.reject("A repeated Ethereum chain id", _with_rollup(GETH, chain_id=901), rules="objects#genesis.9")
+    evm = samples.EVM_GENESIS.get_rollup(EVM)
+    twins = replace(GENESIS, rollups=(evm, replace(evm, id=99, name="twin")))
+    examples.reject("A repeated Ethereum chain id", twins, rules="objects#genesis.9")
     examples.reject("A rollup with id 0", _with_rollup(ALPHA, id=0), rules="objects#genesis.10")
     examples.reject("A rollup called system", _with_rollup(ALPHA, name="system"), rules="objects#genesis.10")
 
@@ -627,7 +637,7 @@ def _add_invalid_network_settings(examples: Examples) -> None:
     examples.reject("Another signature scheme", replace(GENESIS, scheme="ed25519-zip215"), rules="objects#genesis.13")
     examples.reject("A state quota above 1 TiB", _with_rollup(ALPHA, state_quota=2**40 + 1), rules="objects#genesis.18")
 
-    too_early = replace(_continue(_with_l1()), time_ms=GENESIS.time_ms - 1)
+    too_early = replace(_continue(GENESIS), time_ms=GENESIS.time_ms - 1)
     examples.reject("A continuation that precedes its predecessor", too_early, rules="objects#genesis.19")
     examples.reject(
         "An upgrade within an epoch",
@@ -673,7 +683,10 @@ def _make_genesis_of_longer_lists() -> Genesis:
     genesis = _with_l1()
     accounts = tuple(map(fill, range(1, 5)))
     validators = [replace(validator, account=accounts[index]) for index, validator in enumerate(genesis.validators)]
-    embedded = [replace(GENESIS.get_rollup(EVM), id=number, name=f"r{number}", chain_id=number) for number in (1, 2, 3)]
+    embedded = [
+        replace(samples.EVM_GENESIS.get_rollup(EVM), id=number, name=f"r{number}", chain_id=number)
+        for number in (1, 2, 3)
+    ]
     external = replace(
         GENESIS.get_rollup(EXTERNAL), id=4, executors=samples.list_executors("x", 4), state=make_state("kv")
     )
@@ -689,33 +702,73 @@ def _make_genesis_of_longer_lists() -> Genesis:
 
 
 def _derive_genesis_constraints() -> Constraints:
-    """Return the variants of three samples that use the optional fields of a genesis."""
-    with_l1 = _with_l1()
-    founder = replace(with_l1.validators[0], account=fill(7))
-    shop = replace(
-        GENESIS.get_rollup(EXTERNAL),
-        vm="shop",
-        plugin=PLUGIN,
-        executors=(replace(EXECUTORS[0], account=fill(8)),),
-        state=(("a", 1), ("b", b"a")),
-    )
+    """Return the variants of a core genesis, and then those of samples that use the fields of the extensions."""
     account = fill(1)
-    small = replace(
+    rollup = replace(GENESIS.get_rollup(EXTERNAL), executors=EXECUTORS[:1], state=(("a", 1), ("b", b"a")))
+    core = replace(GENESIS, validators=GENESIS.validators[:1], rollups=(rollup,), fee_balances=((account, 5),))
+    longer = _make_genesis_of_longer_lists()
+    longer_core = replace(
         GENESIS,
-        validators=(founder,),
-        rollups=(shop,),
-        fee_balances=((account, 5),),
-        allowed_validators=(account,),
-        registration=RegistrationRules((account,), call_groups=(1,)),
+        rollups=(*GENESIS.rollups[:2], longer.rollups[-1], GENESIS.rollups[4]),
+        fee_balances=longer.fee_balances,
     )
-    continuation = samples.make_continuation(replace(with_l1, validators=(founder,), rollups=GENESIS.rollups[:1]))
-    constraints = Constraints()
-    constraints.add("A genesis", "objects#genesis", small)
-    constraints.add("A continuation", "objects#genesis", continuation)
-    constraints.add_rules("A genesis of longer lists", "objects#genesis", _make_genesis_of_longer_lists())
+    staking = replace(core, validators=(replace(core.validators[0], account=fill(7)),), allowed_validators=(account,))
+    with_seat = replace(rollup, executors=(replace(EXECUTORS[0], account=fill(8)),))
+    with_l1 = _with_l1()
+    subjects = {
+        "A genesis with staking": staking,
+        "A genesis with a seat account": replace(core, rollups=(with_seat,)),
+        "A genesis with a plug-in": replace(core, rollups=(replace(rollup, vm="shop", plugin=PLUGIN),)),
+        "A genesis with an L1": replace(core, validators=with_l1.validators[:1], l1=with_l1.l1),
+        "A genesis with registration": replace(core, registration=RegistrationRules((account,), call_groups=(1,))),
+        "A continuation": samples.make_continuation(core),
+    }
+
+    # The longest encryption key would make the one case with all upper limits need that extension.
+    constraints = Constraints(is_valid=lambda genesis: Extension.ENCRYPTION not in genesis.extensions)
+    constraints.add("A genesis", "objects#genesis", core)
+    constraints.add_rules("A core genesis of longer lists", "objects#genesis", longer_core)
+    for subject, genesis in subjects.items():
+        constraints.add(subject, "objects#genesis", genesis)
+    constraints.add_rules("A genesis of longer lists", "objects#genesis", longer)
     return constraints
 
 
+def _name_extensions(given: Json) -> Json:
+    return {"extensions": sorted(decode(from_hex(given["bytes"]), Genesis).extensions)}
+
+
+def _list_extension_cases() -> list[Case]:
+    """Return a case for each condition of N1, and for related fields that enable no extension."""
+    subjects = {
+        "built-in rollups and executors": GENESIS,
+        "L1 addresses but no L1": replace(_with_l1(), l1=None),
+        "open call groups but no registrants": replace(GENESIS, registration=RegistrationRules(call_groups=(1,))),
+        "one stake account": _with_validator(account=fill(7)),
+        "nil as its allowed validators": replace(GENESIS, allowed_validators=None),
+        "an allowed validator": replace(GENESIS, allowed_validators=(fill(1),)),
+        "one seat account": _with_rollup(EXTERNAL, executors=(SEAT_OF_VALIDATOR, *EXECUTORS[1:])),
+        "nil as its allowed registrants": replace(GENESIS, registration=RegistrationRules(accounts=None)),
+        "an allowed registrant": replace(GENESIS, registration=RegistrationRules(accounts=(fill(1),))),
+        "a predecessor": _continue(GENESIS),
+        "one encryption key": _with_validator(encryption_key=samples.get_encryption_key(3)),
+        "an L1": _with_l1(),
+        "a plug-in": _with_rollup(BETA, vm="counter", plugin=PLUGIN),
+        "an evm rollup": _with_rollup(EVM),
+        "a geth rollup": _with_rollup(GETH),
+        "a client rollup": _with_client_rollup(),
+        "the development flag": replace(GENESIS, is_development=True),
+        "an optimistic rollup": _with_security(),
+        "a validity rollup": _with_security(security=Security.VALIDITY),
+    }
+    cases = []
+    for subject, genesis in subjects.items():
+        names = ", ".join(sorted(genesis.extensions)) or "no extension"
+        cases.append(Case(f"A genesis with {subject} has {names}", "N1.1", {"bytes": to_wire(genesis)}))
+    return cases
+
+
+@cache
 def _list_genesis_cases() -> list[Case]:
     examples = Examples(rules="objects#genesis")
     _add_valid_features(examples)
@@ -727,7 +780,9 @@ def _list_genesis_cases() -> list[Case]:
     _add_invalid_network_settings(examples)
     constraints = _derive_genesis_constraints()
     examples.extend(constraints.valid, constraints.invalid)
-    return examples.to_cases(_describe_genesis, lambda genesis: {"genesis": to_wire(genesis)})
+    return examples.to_cases(
+        _describe_genesis, lambda genesis: {"genesis": to_wire(genesis)}, lambda genesis: genesis.extensions
+    )
 
 
 @samples.report_validity
@@ -758,7 +813,7 @@ SIGNED_DIGEST = SignedDigest(
 )
 BRIDGE = BridgeState(ether_root=fill(1), ether_total=2, inbox_count=3, inbox_hash=fill(4))
 L1_CERTIFICATE = L1Certificate(BRIDGE, signer_bitmap=b"\1", signatures=(bytes(65),))
-EPOCH_CHANGE = EpochChange(COMMITMENT, CHAIN.certificate, GENESIS.committee.validators, L1_CERTIFICATE)
+EPOCH_CHANGE = EpochChange(COMMITMENT, CHAIN.certificate, GENESIS.committee.validators)
 GET_BATCHES = messages.GetBatches(lane=1, tip_digest=BATCH.digest, low=1, high=16)
 EMPTY_RESPONSE = messages.SyncResponse(blocks=(), commitment=None, oldest=1, newest=9)
 UNSIGNED_REPORT = messages.LinkReport(
@@ -835,10 +890,9 @@ def _add_message_variants(examples: Examples) -> None:
     examples.accept(
         "A sync response with only the shares of a block",
         replace(EMPTY_RESPONSE, first_shares=first_shares),
-        rules="H10",
     )
     examples.accept("A sync response with a head proof", with_head(FINALIZATION))
-    examples.accept("A block with shares of validator 127", with_shares(ValidatorShares(127, bytes(97))), rules="H10")
+    examples.accept("A block with shares of validator 127", with_shares(ValidatorShares(127, bytes(97))))
     examples.accept("A request for one batch", replace(GET_BATCHES, low=1, high=1))
     examples.accept("A signed nullify vote", signed_nullify)
 
@@ -906,8 +960,11 @@ def _list_message_cases() -> list[Case]:
     constraints = Constraints(is_valid=lambda body: _decode_message(_make_message_input(body))["valid"])
     for body in sorted(bodies, key=lambda candidate: len(encode(candidate))):
         constraints.add(f"The message {type(body).__name__}", rule, body)
+    with_l1 = messages.EpochChanges((replace(EPOCH_CHANGE, l1_certificate=L1_CERTIFICATE),))
+    examples.accept("An epoch change with an L1 certificate", with_l1)
+    constraints.add("The message EpochChanges with an L1", rule, with_l1)
     examples.extend(constraints.valid, constraints.invalid)
-    return examples.to_cases(_decode_message, _make_message_input)
+    return examples.to_cases(_decode_message, _make_message_input, find_in_object)
 
 
 HANDLERS = [
@@ -921,10 +978,12 @@ HANDLERS = [
     Handler(
         "node_object_decoding",
         """Like object_decoding, for objects that a client may never decode. Input: {type, bytes}, where type is
-        Attestation, UploadContent (W8) or Offence (K3), each with its kind,
-        or BatchHeader, BlockHeader, Bundle, Transfer, Step, ListProof (a List file), InboxBody (B4),
-        Registration (K2), RollupRequest (the argument of A51) or ExecutorKey (that of A52).
-        Output: {valid: false}, or {valid: true} with the digest of an attestation or header.""",
+        Attestation (with its kind), BatchHeader, BlockHeader, Bundle, Transfer or ListProof (a List file).
+        Output: {valid: false}, or {valid: true} with the digest of an attestation or header.
+        [staking] The type can also be Registration (K2), or Offence with its kind (K3).
+        [directory] It can be RollupRequest (the argument of A51) or ExecutorKey (that of A52).
+        [bridge] It can be InboxBody (B4).
+        [secured-rollups] It can be Step, or UploadContent with its kind (W8).""",
         _decode_object,
         lambda: [case for case in _list_object_cases() if case.input["type"] not in CLIENT_TYPES],
     ),
@@ -941,7 +1000,20 @@ HANDLERS = [
         {valid: true, genesis_hash, network_id, validators_hash, block_digest (of the genesis block),
         min_decide_within (A21)}.""",
         _describe_genesis,
-        _list_genesis_cases,
+        lambda: [case for case in _list_genesis_cases() if not case.extensions],
+    ),
+    Handler(
+        "extended_genesis",
+        "The function of the handler genesis, for a genesis that has an extension (N1).",
+        _describe_genesis,
+        lambda: [case for case in _list_genesis_cases() if case.extensions],
+    ),
+    Handler(
+        "genesis_extensions",
+        """List the extensions of a valid genesis, whether or not the node implements them (N1).
+        Input: {bytes (the encoded genesis)}. Output: {extensions (their names in alphabetical order)}.""",
+        _name_extensions,
+        _list_extension_cases,
     ),
     Handler(
         "peer_message",

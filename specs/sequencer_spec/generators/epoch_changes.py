@@ -142,7 +142,7 @@ def _list_changes() -> list[Case]:
     examples.accept(
         "A change that a new committee signs by its own powers",
         [first, second, network.end(2, signers=(0, 1, 2))],
-        rules="E5.4 E5.5 E5.6 E5.7 E5.8 E5.13",
+        rules="E5.4 E5.5 E5.6 E5.7 E5.13",
     )
 
     examples.reject("A skipped epoch", [second], rules="E5.4")
@@ -167,7 +167,7 @@ def _list_changes() -> list[Case]:
     examples.reject("A next committee in another order", [change], rules="E5.7")
     change = network.end(0, next_validators_hash=committees[0].digest)
     examples.reject("A next validators hash for the wrong epoch", [change], rules="E5.7")
-    examples.reject("An L1 certificate in a network without an L1", [network.sign_for_l1(first)], rules="E5.8")
+    examples.reject("An L1 certificate in a network without an L1", [network.sign_for_l1(first)], rules="E5")
     return examples.to_cases(_follow, lambda changes: network.give(*changes))
 
 
@@ -239,7 +239,9 @@ def _sign_checkpoint(draft: Draft) -> Json:
 
 def _add_faulty_histories(examples: Examples) -> None:
     """Put each fault in the first, the middle and the last of three changes, and tamper with a single change."""
-    network = Network(L1)
+    network = Network(l1=None)
+    with_l1 = Network(L1)
+    checkpoints = tuple(with_l1.end(epoch) for epoch in range(3))
     history = tuple(network.end(epoch) for epoch in range(3))
 
     def substitute(change: EpochChange) -> Json:
@@ -251,14 +253,18 @@ def _add_faulty_histories(examples: Examples) -> None:
         examples.reject(f"{subject} belongs to another network", substitute(change), rules="E5.4")
         change = network.end(epoch, claims_root=ZERO_DIGEST)
         examples.reject(f"{subject} does not close its epoch", substitute(change), rules="E5.5")
-        change = network.sign_for_l1(network.end(epoch, signers=(0, 1)))
+        change = network.end(epoch, signers=(0, 1))
         examples.reject(f"{subject} lacks a quorum", substitute(change), rules="E5.6")
         change = network.end(epoch, next_validators_hash=fill(9))
         examples.reject(f"{subject} names other next validators", substitute(change), rules="E5.7")
-        change = network.sign_for_l1(history[epoch], signers=(0, 1))
-        examples.reject(f"{subject} lacks a quorum for the L1", substitute(change), rules="E5.9")
-    tampered = list_tamperings("A change", "E5", history[0], "EpochChange.commitment", "EpochChange.certificate")
-    examples.extend(invalid=tampered, convert=network.give)
+        change = with_l1.sign_for_l1(checkpoints[epoch], signers=(0, 1))
+        examples.reject(
+            f"{subject} lacks a quorum for the L1", with_l1.give(*put(checkpoints, [epoch], change)), rules="E5.9"
+        )
+    signed = ("EpochChange.commitment", "EpochChange.certificate")
+    examples.extend(invalid=list_tamperings("A change", "E5", history[0], *signed), convert=network.give)
+    tampered = list_tamperings("A change", "E5", checkpoints[0], *signed, "EpochChange.next_validators")
+    examples.extend(invalid=tampered, convert=with_l1.give)
 
 
 def _add_elections(examples: Examples) -> None:

@@ -107,7 +107,7 @@ def _make_genesis(
     state |= {f"c/{keccak(code).hex()}/0": code, f"s/{CAROL.hex()}/{fill(1).hex()}": b"\7"}
     for address, code in PROGRAMS.items() if groups else ():
         state |= {f"a/{address.hex()}": Account(1, 0, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
-    templates = (rollup for rollup in samples.GENESIS.rollups if rollup.vm == EVM_VM)
+    templates = (rollup for rollup in samples.EVM_GENESIS.rollups if rollup.vm == EVM_VM)
     rollups = [
         replace(template, state=tuple(sorted(state.items())), call_group=group, fee_recipient=fee_recipient)
         for template, group in zip(templates, groups or (0, 0), strict=True)

@@ -1,9 +1,10 @@
 """Collect the valid and the invalid inputs of a handler that verifies something."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
 from sequencer_spec.generators.case import Case, Json
+from sequencer_spec.types.extension import Extension
 
 
 class Example(NamedTuple):
@@ -53,16 +54,28 @@ class Examples:
         for example in invalid:
             self.reject(example.subject, convert(example.value), rules=example.rules)
 
-    def to_cases(self, run: Callable[[Json], Json], make_input: Callable[[Any], Json] = _unchanged) -> list[Case]:
+    def to_cases(
+        self,
+        run: Callable[[Json], Json],
+        make_input: Callable[[Any], Json] = _unchanged,
+        find_extensions: Callable[[Any], Collection[Extension]] = lambda _: (),
+    ) -> list[Case]:
         """Return the valid and then the invalid cases. Raise `AssertionError` if the handler `run` contradicts one.
 
         A derived example can have the same input as an earlier one, and is then left out.
+        `find_extensions` returns the extensions that the case of a value states.
         """
         by_input: dict[str, Case] = {}
         for outcome, examples in {"valid": self.valid, "invalid": self.invalid}.items():
             for example in examples:
                 given = make_input(example.value)
-                case = Case(f"{example.subject} is {outcome}", example.rules, given, is_negative=outcome == "invalid")
+                case = Case(
+                    name=f"{example.subject} is {outcome}",
+                    rules=example.rules,
+                    input=given,
+                    is_negative=outcome == "invalid",
+                    extensions=find_extensions(example.value),
+                )
                 if run(given)["valid"] == case.is_negative:
                     raise AssertionError(f"the specification contradicts the case: {case.name}")
                 by_input.setdefault(repr(given), case)

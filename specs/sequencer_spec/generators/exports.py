@@ -19,6 +19,7 @@ from sequencer_spec.signatures import SignatureKind, encode_signers
 from sequencer_spec.snapshots import Baseline, PendingRecord, Snapshot, list_in_tree_order, split_chunks
 from sequencer_spec.state_tree import TreeProof
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
+from sequencer_spec.types.extension import Extension
 from sequencer_spec.types.genesis import Genesis, GenesisValidator, Plugin, Security
 from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.outcome import Status
@@ -112,7 +113,7 @@ def make_pending_record(**changes: Any) -> PendingRecord:
 
 def _list_proofs() -> Iterator[Case]:
     """Yield true and false exports of a network whose epochs have two blocks."""
-    network = Network(epoch_ms=2_000)
+    network = Network(epoch_ms=2_000, has_stake_accounts=True)
     case = partial(_make_case, network)
     network.grow(1)
     early = _export(network)
@@ -248,7 +249,7 @@ def _list_fixed_fields() -> Iterator[Case]:
         security=Security.OPTIMISTIC,
         gas_per_second=4_000_000,
     )
-    network = Network(rollups=(attested, secured))
+    network = Network(rollups=(attested, secured), has_stake_accounts=True)
     network.grow(1)
     export = _export(network)
     alpha = network.genesis.rollups[0]
@@ -296,7 +297,7 @@ def _list_fixed_fields() -> Iterator[Case]:
 
 def _list_checkpoint_checks() -> Iterator[Case]:
     """Yield recoveries from a closing block, whose checkpoint a network with an L1 needs."""
-    network = Network(has_l1=True, epoch_ms=1_000)
+    network = Network(has_l1=True, epoch_ms=1_000, has_stake_accounts=True)
     network.grow(1)
     signatures = tuple(network.make_l1_vote(peer).signature for peer in PEERS)
     certificate = L1Certificate(network.ledger.bridge, encode_signers(PEERS), signatures)
@@ -306,14 +307,14 @@ def _list_checkpoint_checks() -> Iterator[Case]:
         network, _export(network), "an L1 but without the last checkpoint", rules="U3.3", refused="checkpoint"
     )
 
-    network = Network(epoch_ms=1_000)
+    network = Network(epoch_ms=1_000, has_stake_accounts=True)
     network.grow(1)
     yield _make_genesis_case(network, _export(network), "neither an L1 nor the last checkpoint", rules="U3.3")
 
 
 def _list_state_checks() -> Iterator[Case]:
     """Yield recoveries whose founder or parameters must suit the exported system state."""
-    network = Network(has_l1=True)
+    network = Network(has_l1=True, has_stake_accounts=True)
     network.grow(1)
     genesis = network.genesis
 
@@ -363,7 +364,7 @@ def _list_state_checks() -> Iterator[Case]:
 
 def _list_upgrades() -> Iterator[Case]:
     """Yield planned upgrades, which keep the elected committees."""
-    network = Network(epoch_ms=1_000)
+    network = Network(epoch_ms=1_000, has_stake_accounts=True)
     network.grow(1)
     export = _export(network, snapshot=certify_with(network, {0: {"rollup_budgets": 2, "upload_deposits": 5}}))
     predecessor = name_predecessor(verify_export(network.genesis, export, None), is_recovery=False)
@@ -401,4 +402,4 @@ def _list_cases() -> list[Case]:
     ]
 
 
-HANDLERS = [Handler("export", DESCRIPTION, _run, _list_cases)]
+HANDLERS = [Handler("export", DESCRIPTION, _run, _list_cases, extensions=[Extension.UPGRADES])]

@@ -39,7 +39,7 @@ def _verify(given: Json) -> Json:
 class History(Network):
     """Three epochs of ten heights each, which end a second after their closing times."""
 
-    def __init__(self, time_ms: int, first_epoch: int = 0, has_open_staking: bool = True) -> None:
+    def __init__(self, time_ms: int, first_epoch: int = 0, has_open_staking: bool = False) -> None:
         super().__init__(None, time_ms, first_epoch=first_epoch, has_open_staking=has_open_staking)
         self.changes = [
             self.end(first_epoch + offset, time_ms=time_ms + (offset + 1) * (EPOCH_MS + 1_000)) for offset in range(3)
@@ -80,21 +80,17 @@ def _add_valid_receipts(examples: Examples, history: History) -> None:
         "A receipt whose chain starts in the previous epoch", history.ask(changes, parent, child), rules="E8.2"
     )
 
-    given = history.ask(changes, new, now_ms=GENESIS_EXPIRY_MS - 1)
-    examples.accept("A history just before the genesis expires", given, rules="E9.1")
-    given = history.ask([third], new, trust=third, now_ms=third.commitment.time_ms + EPOCH_MS + PERIOD_MS - 1)
-    examples.accept("A receipt just before its committee expires", given, rules="E9.1")
     closing = history.end(
         1, time_ms=second.commitment.time_ms, batch_root=FIRST.batch_root, outcome_root=FIRST.outcome_root
     )
     examples.accept("A receipt of a closing block", history.ask([first, closing], closing.commitment), rules="E8.3")
 
-    without_expiry = {
-        "An old network with closed staking": History(START_MS - 2 * PERIOD_MS, has_open_staking=False),
-        "An old development network": History(DEVELOPMENT_TIME_MS),
-    }
-    for subject, network in without_expiry.items():
-        examples.accept(subject, network.ask(network.changes, network.commit(epoch=3, height=35)), rules="E9.1")
+    without_expiry = [
+        ("An old network with closed staking", "E8.2", History(START_MS - 2 * PERIOD_MS)),
+        ("An old development network", "E9.1", History(DEVELOPMENT_TIME_MS, has_open_staking=True)),
+    ]
+    for subject, rules, network in without_expiry:
+        examples.accept(subject, network.ask(network.changes, network.commit(epoch=3, height=35)), rules=rules)
     examples.accept(
         "A history after a trusted epoch", history.ask([second, third], new, trust=second), rules="E10.1 E10.2"
     )
@@ -137,21 +133,11 @@ def _add_inconsistent_receipts(examples: Examples, history: History) -> None:
 
 
 def _add_untrusted_receipts(examples: Examples, history: History) -> None:
-    """Add receipts of expired committees, and histories that do not start from what the client trusts."""
-    first, second, third = history.changes
+    """Add histories that do not start from what the client trusts."""
+    first, _, third = history.changes
     old = history.commit(epoch=1, height=15)
     new = history.commit(epoch=3, height=35)
-    expiry_ms = third.commitment.time_ms + EPOCH_MS + PERIOD_MS
     late_end = history.end(2, time_ms=START_MS + 2 * PERIOD_MS)
-    given = history.ask(history.changes, new, now_ms=GENESIS_EXPIRY_MS)
-    examples.reject("A history once the genesis has expired", given, rules="E9.1")
-    given = history.ask([third], new, trust=third, now_ms=expiry_ms)
-    examples.reject("A receipt once its committee has expired", given, rules="E9.1")
-    given = history.ask([second, late_end], new, trust=second, now_ms=late_end.commitment.time_ms)
-    examples.reject("A history in which unbonded keys claim a recent time", given, rules="E9.1")
-    given = history.ask([third], old, trust=third, now_ms=expiry_ms - 1)
-    examples.reject("A receipt by unbonded keys", given, rules="E9.1")
-
     examples.reject("Another end of the trusted epoch", history.ask([late_end], new, trust=third), rules="E10.1")
     forged = replace(third, next_validators=first.next_validators)
     examples.reject(
@@ -166,6 +152,28 @@ def _add_untrusted_receipts(examples: Examples, history: History) -> None:
     unclosed = history.end(2, claims_root=fill(0))
     given = history.ask([unclosed], new, trust=unclosed)
     examples.reject("A trusted commitment that does not close its epoch", given, rules="E10.1")
+
+
+def _add_expired_receipts(examples: Examples, history: History) -> None:
+    """Add receipts of committees that have expired or are about to."""
+    _, second, third = history.changes
+    old = history.commit(epoch=1, height=15)
+    new = history.commit(epoch=3, height=35)
+    expiry_ms = third.commitment.time_ms + EPOCH_MS + PERIOD_MS
+    late_end = history.end(2, time_ms=START_MS + 2 * PERIOD_MS)
+    given = history.ask(history.changes, new, now_ms=GENESIS_EXPIRY_MS - 1)
+    examples.accept("A history just before the genesis expires", given, rules="E9.1")
+    given = history.ask([third], new, trust=third, now_ms=third.commitment.time_ms + EPOCH_MS + PERIOD_MS - 1)
+    examples.accept("A receipt just before its committee expires", given, rules="E9.1")
+
+    given = history.ask(history.changes, new, now_ms=GENESIS_EXPIRY_MS)
+    examples.reject("A history once the genesis has expired", given, rules="E9.1")
+    given = history.ask([third], new, trust=third, now_ms=expiry_ms)
+    examples.reject("A receipt once its committee has expired", given, rules="E9.1")
+    given = history.ask([second, late_end], new, trust=second, now_ms=late_end.commitment.time_ms)
+    examples.reject("A history in which unbonded keys claim a recent time", given, rules="E9.1")
+    given = history.ask([third], old, trust=third, now_ms=expiry_ms - 1)
+    examples.reject("A receipt by unbonded keys", given, rules="E9.1")
 
 
 def _add_expiry_examples(examples: Examples, history: History) -> None:
@@ -186,7 +194,7 @@ def _add_expiry_examples(examples: Examples, history: History) -> None:
 
 def _add_continuation_examples(examples: Examples, predecessor: History) -> None:
     """Add receipts for the client of a network that continues another from epoch 1."""
-    continuation = History(START_MS, first_epoch=1)
+    continuation = History(START_MS, first_epoch=1, has_open_staking=True)
     commitment = continuation.commit(epoch=1, height=15)
     given = continuation.ask([], continuation.commit(epoch=2, height=25))
     examples.accept("A receipt of a continuation's second epoch without any change", given, rules="E8.2 U3")
@@ -213,8 +221,10 @@ def _list_cases() -> list[Case]:
     _add_valid_receipts(examples, history)
     _add_inconsistent_receipts(examples, history)
     _add_untrusted_receipts(examples, history)
-    _add_expiry_examples(examples, history)
-    _add_continuation_examples(examples, history)
+    expiring = History(START_MS, has_open_staking=True)
+    _add_expired_receipts(examples, expiring)
+    _add_expiry_examples(examples, expiring)
+    _add_continuation_examples(examples, expiring)
     for epoch, position in name_positions(3).items():
         changes = list(history.changes)
         changes[epoch] = history.end(epoch, signers=(0, 1), time_ms=changes[epoch].commitment.time_ms)
@@ -239,7 +249,8 @@ def _list_ends() -> Iterator[Case]:
     first = history.changes[0]
     rival = history.end(0, time_ms=START_MS + EPOCH_MS)
 
-    def case(name: str, *, second: EpochChange, now_ms: int = START_MS) -> Case:
+    def case(name: str, *, second: EpochChange, now_ms: int = START_MS, history: History = history) -> Case:
+        first = history.changes[0]
         ends = [[to_wire(first), START_MS], [to_wire(second), now_ms]]
         return Case(name, "E12.1", {"genesis": to_wire(history.genesis), "ends": ends}, is_negative=second != first)
 
@@ -248,8 +259,12 @@ def _list_ends() -> Iterator[Case]:
     yield Case("A single end is no fork", "E12.1", {"genesis": genesis, "ends": [[to_wire(first), START_MS]]})
     yield case("The same end twice is no fork", second=first)
     yield case("Two different ends are a fork", second=rival)
+    expiring = History(START_MS, has_open_staking=True)
     yield case(
-        "An end that unbonded keys have signed is invalid and no fork", second=rival, now_ms=START_MS + 2 * PERIOD_MS
+        "An end that unbonded keys have signed is invalid and no fork",
+        history=expiring,
+        second=expiring.end(0, time_ms=START_MS + EPOCH_MS),
+        now_ms=START_MS + 2 * PERIOD_MS,
     )
 
 

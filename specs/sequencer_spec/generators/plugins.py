@@ -8,6 +8,7 @@ from sequencer_spec.types.bundle import AccessMode
 from sequencer_spec.types.primitives import StateValue
 
 PLUGIN_DESCRIPTION = """
+    [plugins] The cases with a plug-in assume the following.
     The node has version 1 of the plug-in `probe`, and no other plug-in. It is a table with the operations of the VM
     `transfer` and these, whose arguments are always well-formed:
     - `crash()` raises an unexpected error, and `refuse(code)` fails with that code.

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import fields, replace
 from functools import partial
 from itertools import count, islice
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 import rlp
 from eth_hash.auto import keccak
@@ -17,7 +17,19 @@ from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows
 from sequencer_spec.generators.examples import Examples
-from sequencer_spec.generators.samples import ALPHA, BETA, DATA, EXTERNAL, GENESIS, TRANSFER, fill, make_leg, to_wire
+from sequencer_spec.generators.extensions import find_in_object
+from sequencer_spec.generators.samples import (
+    ALPHA,
+    BETA,
+    DATA,
+    EVM_GENESIS,
+    EXTERNAL,
+    GENESIS,
+    TRANSFER,
+    fill,
+    make_leg,
+    to_wire,
+)
 from sequencer_spec.generators.variants import Constraints, list_tamperings, name_positions, put
 from sequencer_spec.generators.verdict_lists import list_certificates
 from sequencer_spec.item_checks import check_item
@@ -78,6 +90,7 @@ from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.steps import Applied, Void
 
 Leaves: TypeAlias = Mapping[int, Sequence[bytes]]
+FileT = TypeVar("FileT", Receipt, InclusionProof, EffectsProof)
 
 EMPTY_ROOT = compute_root([])
 SINGLE_PATH = MerklePath(index=0, count=1, siblings=())
@@ -96,6 +109,8 @@ ITEMS = [
 ]
 """The block at height 5. The rollups 4 and 7 have no legs in it."""
 CHECKED = [(item, TRANSFER if item == ITEMS[DELIVERY] else check_item(item, GENESIS)) for item in ITEMS]
+# Only `move_to_evm_network` shows this item. To the other proofs, its leaves are mere hashes.
+CHECKED[EVM_BUNDLE] = (ITEMS[EVM_BUNDLE], check_item(ITEMS[EVM_BUNDLE], EVM_GENESIS))
 IDS = [compute_item_id(*checked) for checked in CHECKED]
 LEAVES = list_leaves(CHECKED)
 COMMITS = sorted(OutcomeLeaf(IDS[index], Status.COMMIT, "", 1_000) for index in (SWAP, SYSTEM, DELIVERY, EVM_BUNDLE))
@@ -264,6 +279,12 @@ def prove_outcome(index: int, decided_after: int = 0) -> Receipt:
     )
 
 
+def move_to_evm_network(file: FileT) -> FileT:
+    """Return a file of one commitment as the network with EVM rollups certifies it."""
+    (commitment,) = file.chain.commitments
+    return replace(file, chain=_certify([replace(commitment, genesis_hash=EVM_GENESIS.hash)], genesis=EVM_GENESIS))
+
+
 def _make_input(file: object, genesis: Genesis = GENESIS) -> Json:
     return {"genesis": to_wire(genesis), "file": to_wire(file)}
 
@@ -334,7 +355,7 @@ def _add_valid_receipts(examples: Examples, good: Receipt, late: Receipt) -> Non
     )
     examples.accept(
         "A receipt of an Ethereum bundle",
-        prove_outcome(EVM_BUNDLE),
+        _make_input(move_to_evm_network(prove_outcome(EVM_BUNDLE)), EVM_GENESIS),
         rules="objects#proof-files.9 objects#proof-files.11",
     )
 
@@ -447,7 +468,7 @@ def _add_false_commits(examples: Examples, good: Receipt, late: Receipt) -> None
 def _list_inclusions() -> Examples:
     """Return proofs that an item and all its legs are in a block."""
     good = _prove_inclusion(SWAP)
-    ethereum = _prove_inclusion(EVM_BUNDLE)
+    ethereum = move_to_evm_network(_prove_inclusion(EVM_BUNDLE))
     garbage = _prove_inclusion(GARBAGE)
     examples = Examples()
     examples.accept(
@@ -456,7 +477,9 @@ def _list_inclusions() -> Examples:
         rules="objects#proof-files.8 objects#proof-files.9 objects#proof-files.11",
     )
     examples.accept(
-        "The inclusion of an Ethereum bundle", ethereum, rules="objects#proof-files.9 objects#proof-files.11"
+        "The inclusion of an Ethereum bundle",
+        _make_input(ethereum, EVM_GENESIS),
+        rules="objects#proof-files.9 objects#proof-files.11",
     )
     examples.accept(
         "The inclusion of a malformed item with kind 0", garbage, rules="objects#proof-files.8 objects#proof-files.10"
@@ -479,7 +502,11 @@ def _list_inclusions() -> Examples:
     examples.reject(
         "A delivery without legs", replace(_prove_inclusion(DELIVERY), legs=()), rules="objects#proof-files.9"
     )
-    examples.reject("An Ethereum bundle without legs", replace(ethereum, legs=()), rules="objects#proof-files.9")
+    examples.reject(
+        "An Ethereum bundle without legs",
+        _make_input(replace(ethereum, legs=()), EVM_GENESIS),
+        rules="objects#proof-files.9",
+    )
     examples.reject(
         "An executor certificate with a leg",
         prove_layout(kind=VerdictList.KIND, leg_namespaces=[ALPHA]),
@@ -665,13 +692,13 @@ def _prove_effects(*blocks: CommittedEvmBlock) -> EffectsProof:
     for rollup, block in zip((samples.EVM, samples.OTHER_EVM), blocks, strict=False):
         entries[rollup] = entries[rollup]._replace(receipt_root=keccak(block.header))
     chain = _certify([_make_commitment(exec_root=_compute_root(entries))])
-    return EffectsProof(chain, TRANSACTIONS[0].hash, tuple(entries), blocks)
+    return move_to_evm_network(EffectsProof(chain, TRANSACTIONS[0].hash, tuple(entries), blocks))
 
 
 def _make_input_with_external_evm(proof: EffectsProof) -> Json:
     """Move the proof to a network whose last rollup is an external EVM rollup that has sealed a block."""
-    external = replace(GENESIS.rollups[-1], vm="evm")
-    genesis = replace(GENESIS, rollups=(*GENESIS.rollups[:-1], external))
+    external = replace(samples.GETH_GENESIS.rollups[-1], vm="evm")
+    genesis = replace(GENESIS, rollups=(*EVM_GENESIS.rollups[:-1], external))
     entries = (*proof.entries[:-1], proof.entries[-1]._replace(receipt_root=fill(3)))
     commitment = _make_commitment(genesis_hash=genesis.hash, exec_root=_compute_root(entries))
     chain = _certify([commitment], genesis=genesis)
@@ -889,6 +916,7 @@ def _make_handler(
     facts: str,
     describe: Callable[[Any, Genesis], Json],
     list_examples: Callable[[], Examples],
+    network: Genesis = GENESIS,
 ) -> Handler:
     """Return the handler of one file format. `describe` returns what a valid file proves, and `facts` documents that.
 
@@ -909,8 +937,10 @@ def _make_handler(
         good = next(value for value in candidates if isinstance(value, layout))
         examples.extend(invalid=list_tamperings("A file", "objects#proof-files", good, f"{layout.__name__}.chain"))
         if layout is not CertificateFile:
-            add_longer_chains(examples, good, is_complete=layout is Receipt)
-        return examples.to_cases(run, lambda value: value if isinstance(value, dict) else _make_input(value))
+            add_longer_chains(examples, good, network, is_complete=layout is Receipt)
+        return examples.to_cases(
+            run, lambda value: value if isinstance(value, dict) else _make_input(value, network), find_in_object
+        )
 
     description = f"""Verify a file of the format {layout.KIND} (objects.md, "Proof files").
         {"" if layout is CertificateFile else samples.KNOWN_EPOCHS}
@@ -967,10 +997,12 @@ def _list_data_cases() -> list[Case]:
     examples.accept(
         "A proof of one aborted and one committed bundle",
         prove(aborted, committed),
-        rules=f"{entry_rule} {id_rule} {root_rule}",
+        rules=f"{entry_rule} {id_rule} {root_rule} A23.3",
     )
     examples.reject("A proof for another rollup", prove(aborted, committed, rollup=ALPHA), rules=entry_rule)
-    examples.reject("A proof with a forged empty receipt root", prove(receipt_root=EMPTY_ROOT), rules=entry_rule)
+    examples.reject(
+        "A proof with a forged empty receipt root", prove(receipt_root=EMPTY_ROOT), rules=f"{entry_rule} A23.2"
+    )
     shortened = replace(committed, legs=(transfer.digest, replace(post, entries=(b"first",))))
     examples.reject("A proof that drops an entry", prove(aborted, shortened), rules=id_rule)
     examples.reject("A proof with another payer", prove(aborted, replace(committed, payer=samples.BOB)), rules=id_rule)
@@ -1044,6 +1076,7 @@ HANDLERS = [
             "transactions": [to_hex(transaction) for transaction in proof.list_transactions(genesis)]
         },
         _list_effects,
+        EVM_GENESIS,
     ),
     _make_handler(
         "executor_certificate",

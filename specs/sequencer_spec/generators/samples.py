@@ -95,8 +95,28 @@ GENESIS = Genesis(
         Rollup(BETA, "beta", "amm", RollupKind.EMBEDDED, ()),
         Rollup(EXTERNAL, "gamma", "transfer", RollupKind.EXTERNAL, (), list_executors("gamma-", 3)),
         Rollup(DATA, "blobs", "data", RollupKind.EMBEDDED, ()),
+        Rollup(5, "delta", "key_value", RollupKind.EMBEDDED, ()),
+        Rollup(6, "epsilon", "key_value", RollupKind.EMBEDDED, ()),
+        Rollup(7, "zeta", "key_value", RollupKind.EXTERNAL, (), list_executors("zeta-", 1)),
+    ),
+    fee_balances=(),
+    parameters=Parameters(),
+)
+"""A core network."""
+EVM_GENESIS = replace(
+    GENESIS,
+    rollups=(
+        *GENESIS.rollups[:DATA],
         Rollup(EVM, "one", "evm", RollupKind.EMBEDDED, (), chain_id=901),
         Rollup(OTHER_EVM, "two", "evm", RollupKind.EMBEDDED, (), chain_id=902),
+        GENESIS.rollups[-1],
+    ),
+)
+"""The same network with EVM rollups in place of delta and epsilon."""
+GETH_GENESIS = replace(
+    GENESIS,
+    rollups=(
+        *EVM_GENESIS.rollups[:-1],
         Rollup(
             id=GETH,
             name="geth",
@@ -108,9 +128,8 @@ GENESIS = Genesis(
             gas_per_second=10**7,
         ),
     ),
-    fee_balances=(),
-    parameters=Parameters(),
 )
+"""The network with EVM rollups, and with a geth rollup in place of zeta."""
 SMALL_GENESIS = replace(GENESIS, rollups=GENESIS.rollups[:1])
 TRANSFER = Transfer(
     source=ALPHA,
@@ -159,6 +178,15 @@ def make_continuation(genesis: Genesis, epoch: int = 0, height: int = 2, is_clos
         is_recovery=True,
     )
     return replace(genesis, predecessor=predecessor)
+
+
+def add_encryption(genesis: Genesis) -> Genesis:
+    """Return the genesis with an encryption key for each validator."""
+    validators = tuple(
+        replace(validator, encryption_key=get_encryption_key(index))
+        for index, validator in enumerate(genesis.validators)
+    )
+    return replace(genesis, validators=validators)
 
 
 def make_leg(rollup: int = ALPHA, *operations: Operation, **changes: Any) -> Leg:
@@ -237,7 +265,7 @@ def sign_as_sender(transaction: Transaction) -> Transaction:
     return sign_transaction(transaction, seeds[transaction.sender])
 
 
-def bind(terms: EvmTerms, *legs: Transaction, network_id: bytes = GENESIS.network_id) -> list[Transaction]:
+def bind(terms: EvmTerms, *legs: Transaction, network_id: bytes = EVM_GENESIS.network_id) -> list[Transaction]:
     """Add the marker to each leg and sign it (A30)."""
     marker = (MARKER_ADDRESS, (compute_binding(network_id, terms, legs),))
     return [sign_as_sender(replace(leg, access_list=(*leg.access_list, marker))) for leg in legs]

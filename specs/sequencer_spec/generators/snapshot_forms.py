@@ -50,7 +50,13 @@ def _run(given: Json) -> Json:
 
 
 def _make_case(
-    network: Network, subject: str, snapshot: Snapshot, *, is_valid: bool, obtainable: Sequence[Any] = ()
+    network: Network,
+    subject: str,
+    snapshot: Snapshot,
+    *,
+    is_valid: bool,
+    rules: str = _RULES,
+    obtainable: Sequence[Any] = (),
 ) -> Case:
     """Return a case of the newest block. `obtainable` has the chunks of each state that the node can download."""
     fields = {
@@ -63,7 +69,7 @@ def _make_case(
     given["states"] = [to_wire(join_chunks(state)) for state in obtainable]
     assert _run(given)["valid"] == is_valid, subject
     return Case(
-        f"A snapshot with {subject} is {'valid' if is_valid else 'invalid'}", _RULES, given, is_negative=not is_valid
+        f"A snapshot with {subject} is {'valid' if is_valid else 'invalid'}", rules, given, is_negative=not is_valid
     )
 
 
@@ -129,6 +135,18 @@ def _list_forms(network: Network, size: int) -> Iterator[Case]:
     yield case(f"the root of a claim index of {size} bytes", with_claim_index(root), is_valid=is_large)
 
 
+def _list_false_baselines(network: Network) -> Iterator[Case]:
+    """Yield snapshots whose baseline differs from the one that their system state names."""
+    snapshot = network.ledger.take_snapshot()
+    (namespace, size, state), *others = snapshot.baseline.states
+    baselines = {
+        "no baseline": Baseline(None, ()),
+        "another size in its baseline": replace(snapshot.baseline, states=((namespace, size + 1, state), *others)),
+    }
+    for subject, baseline in baselines.items():
+        yield _make_case(network, subject, replace(snapshot, baseline=baseline), is_valid=False, rules="S12.2")
+
+
 def _list_cases() -> Iterator[Case]:
     network = Network(rollups=(samples.GENESIS.get_rollup(EXTERNAL),), epoch_ms=2_000)
     yield _make_case(network, "only height 0", network.ledger.take_snapshot(), is_valid=True)
@@ -136,6 +154,7 @@ def _list_cases() -> Iterator[Case]:
     yield from _list_records(network)
     yield from _list_malformed(network)
     network.grow(1)
+    yield from _list_false_baselines(network)
     yield from _list_forms(network, size=MAX_INLINE_STATE_BYTES)
     yield from _list_forms(network, size=MAX_INLINE_STATE_BYTES + 1)
 

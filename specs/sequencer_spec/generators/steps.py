@@ -519,7 +519,7 @@ def _list_plugin_cases() -> Iterator[Case]:
 HANDLERS = [
     Handler(
         "step_replay",
-        """Run one step of a secured rollup from a witness (secured-rollups.md, W9). Input: {genesis, rollup (its id), root,
+        """Run one step of a secured rollup from a witness (W9). Input: {genesis, rollup (its id), root,
         step (encoded), witness (preimages), filler}. The witness also has filler.count preimages of filler.length zero
         bytes. Output: {valid: false} if the witness is invalid, or {valid: true, result (encoded), reason (empty unless
         the step is void), load, loaded (the distinct digests of the loaded nodes, sorted)}."""

@@ -85,7 +85,7 @@ class _Upgrades:
     """A network that halts after epoch 1 to be upgraded, and is upgraded again after epoch 2."""
 
     def __init__(self) -> None:
-        self.old = History(START_MS)
+        self.old = History(START_MS, has_open_staking=True)
         self.until_halt = self.old.changes[:2]
         self.halt = self.until_halt[-1]
         self.new = _upgrade(self.old, self.halt)

@@ -35,6 +35,14 @@ def put(value: Any, path: Sequence[int], new: Any) -> Any:
     return tuple(parts) if type(value) is tuple else type(value)(*parts)
 
 
+def list_nested(value: Any) -> Iterator[Any]:
+    """Yield a value, and every value in its nested objects and tuples."""
+    yield value
+    if isinstance(value, tuple) or dataclasses.is_dataclass(value):
+        for inner in _list_parts(value):
+            yield from list_nested(inner)
+
+
 def _list_parts(value: Any) -> list[Any]:
     if isinstance(value, tuple):
         return list(value)

@@ -12,6 +12,7 @@ from sequencer_spec.replication import inbox
 from sequencer_spec.replication.node import Node
 from sequencer_spec.types.attestation import ExecutorCertificate
 from sequencer_spec.types.block import BlockHeader
+from sequencer_spec.types.extension import Extension
 from sequencer_spec.types.item import CertifiedRange, EvmBundle, read_item_kind
 from sequencer_spec.types.primitives import Address
 from sequencer_spec.types.staking import Accusation, ConsensusOffence
@@ -36,6 +37,9 @@ def list_certificates(node: Node) -> Iterator[bytes]:
 def list_accusations(node: Node, accuser: Address) -> Iterator[bytes]:
     """Yield an accusation against each other account that a held equivocation would slash (K3)."""
     state = node.ledger.state
+    if Extension.STAKING not in state.amended_genesis.extensions:
+        return
+
     accused = {accuser}
     for evidence in node.evidence:
         if not isinstance(evidence, Equivocation):

@@ -225,21 +225,22 @@ class Bundle:
     @property
     def is_encrypted(self) -> bool:
         """Whether this is an encrypted bundle (H4)."""
-        return self._starts_with_system_operation("decrypt")
+        return self.system_operation == "decrypt"
 
     @property
     def is_control(self) -> bool:
         """Whether this is a test control (A44)."""
-        return self._starts_with_system_operation("control")
+        return self.system_operation == "control"
 
     @property
     def is_upload(self) -> bool:
         """Whether this is a part of an upload (W8)."""
-        return self._starts_with_system_operation("upload")
+        return self.system_operation == "upload"
 
-    def _starts_with_system_operation(self, name: str) -> bool:
-        """Return whether the first leg is on namespace 0 and has this name as its first operation (A27)."""
+    @property
+    def system_operation(self) -> str | None:
+        """The name of the first leg's first operation, if that leg is on namespace 0 (A27)."""
         leg = self.legs[0]
         if leg.rollup != SYSTEM_NAMESPACE or not leg.operations:
-            return False
-        return leg.operations[0].name == name
+            return None
+        return leg.operations[0].name

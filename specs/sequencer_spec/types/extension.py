@@ -37,3 +37,27 @@ ROLLUP_EXTENSIONS = (
     Extension.VALIDITY_PROOFS,
 )
 """The extensions that add a kind of rollup."""
+
+EXTENSIONS_BY_KIND = {
+    7: Extension.ETHEREUM,
+    8: Extension.BRIDGE,
+    9: Extension.STAKING,
+    10: Extension.SECURED_ROLLUPS,
+}
+"""The kinds of item that the extensions add (N3)."""
+
+EXTENSIONS_BY_OPERATION = {
+    "bond": Extension.STAKING,
+    "unbond": Extension.STAKING,
+    "set_keys": Extension.STAKING,
+    "unjail": Extension.STAKING,
+    "accuse": Extension.STAKING,
+    "register": Extension.DIRECTORY,
+    "set_executor": Extension.DIRECTORY,
+    "transfer_seat": Extension.DIRECTORY,
+    "decrypt": Extension.ENCRYPTION,
+    "set_exit": Extension.BRIDGE,
+    "control": Extension.DEVELOPMENT,
+    "upload": Extension.SECURED_ROLLUPS,
+}
+"""The system operations that the extensions add (N3)."""

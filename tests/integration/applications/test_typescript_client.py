@@ -27,7 +27,15 @@ pytestmark = [needs_node, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
 ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm,outer:evm:executors=1"
 CLIENT_ROLLUP = "book:client:executors=1"
 HANDLERS = {
-    *("bundle_signing", "commitment_certificate", "evm_binding", "genesis", "merkle_path", "protocol_signing"),
+    *(
+        "bundle_signing",
+        "commitment_certificate",
+        "evm_binding",
+        "genesis",
+        "extended_genesis",
+        "merkle_path",
+        "protocol_signing",
+    ),
     *("object_decoding", "receipt_proof", "signature_verification", "state_proof", "tree_proof", "light_client"),
     *("inclusion_proof", "list_proof", "absence_proof", "effects_proof", "solvency_proof", "evidence"),
     *("executor_certificate", "data_proof", "directory_proof", "proof_request", "block_stream", "epoch_change"),

@@ -21,7 +21,9 @@ MAX_CALLS_PER_ROLLUP = 20
 
 
 def start(kind: str, count: int, is_development: bool = False) -> LogHarness:
-    config = DevnetConfig(1, add_idle_rollups("alpha", count, kind), seed=1, is_development=is_development)
+    config = DevnetConfig(
+        1, add_idle_rollups("alpha", count, kind), seed=1, profile="development" if is_development else "public"
+    )
     genesis = generate_network(config).genesis
     return LogHarness(ExecutionEngine(genesis), genesis=genesis)
 

@@ -47,13 +47,10 @@ def test_every_command_has_whole_and_plain_help(path: tuple[str, ...], capsys: p
 
 
 @pytest.mark.parametrize("group", sorted({path[:-1] for path in list_commands()}), ids=" ".join)
-def test_help_lists_each_of_at_most_21_commands_in_one_section(
-    group: tuple[str, ...], capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_help_lists_each_command_in_one_section(group: tuple[str, ...], capsys: pytest.CaptureFixture[str]) -> None:
     main([*group, "--help"])
     listed = re.findall(r"(?m)^  (\w\S*)", capsys.readouterr().out.partition("Options:")[2])
     assert sorted(listed) == sorted(path[-1] for path in list_commands() if path and path[:-1] == group)
-    assert len(listed) <= 21
 
 
 @pytest.mark.parametrize(

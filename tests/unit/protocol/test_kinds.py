@@ -61,7 +61,7 @@ class Network:
 
     def __init__(self, example: str, has_l1: bool = False) -> None:
         entry = example.replace("NAME", "tried").replace(PLUGIN, "counter").replace("=N", "=1")
-        config = DevnetConfig(1, f"{entry},peer:evm", 1, is_development=True, l1="anvil" if has_l1 else None)
+        config = DevnetConfig(1, f"{entry},peer:evm", 1, profile="development", l1="anvil" if has_l1 else None)
         network = generate_network(config)
         self.genesis = genesis = replace(network.genesis, l1=L1 if has_l1 else None)
         self.rollup, self.peer = genesis.rollups

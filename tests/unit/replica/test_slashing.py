@@ -7,11 +7,13 @@ from dataclasses import replace
 import pytest
 
 from sequencer.execution.staking.slashing import read_slashings
+from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.evidence import Equivocation, SignedDigest, find_equivocation
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import Committee, make_committee
 from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.host import events
+from sequencer.protocol.host.effects import Broadcast, Send
 from sequencer.protocol.host.peer_messages import EvidenceMessage
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.replica.certification import evidence_pool
@@ -19,7 +21,8 @@ from sequencer.replica.certification.evidence_pool import MAX_EVIDENCE_PER_KIND,
 from tests.support.core.committee import PARAMETERS, VERIFY, make_genesis, make_signer
 from tests.support.core.replicas import ReplicaCluster
 
-GENESIS = make_genesis((1,) * 5, replace(PARAMETERS, epoch_ms=1_000))
+CORE_GENESIS = make_genesis((1,) * 5, replace(PARAMETERS, epoch_ms=1_000))
+GENESIS = replace(CORE_GENESIS, allowed_validators=None)
 OFFENDER = 4
 
 
@@ -51,6 +54,19 @@ def test_K3_validators_slash_and_remove_an_equivocator_even_if_one_of_them_is_do
     assert witness.engine.get_fee_balance(slashing.accuser) == GENESIS.parameters.stake_unit // 20
     cluster.run(120_000, lambda: witness.committee.size == 4)
     assert [each.account for each in witness.committee.validators] == accounts[:OFFENDER]
+
+
+def test_N3_validators_without_staking_do_not_accuse_an_equivocator() -> None:
+    cluster = ReplicaCluster(CORE_GENESIS)
+    cluster.run(300)
+    message = EvidenceMessage(equivocate(CORE_GENESIS, 0, 500))
+    cluster.handle(0, events.MessageReceived(OFFENDER, message))
+    cluster.run(60_000, lambda: cluster.replicas[0].committee.epoch == 4)
+
+    effects = [effect for step in cluster.steps for effect in step.effects]
+    sent = {type(effect.message) for effect in effects if isinstance(effect, Broadcast | Send)}
+    assert EvidenceMessage in sent
+    assert Batch not in sent
 
 
 class RecentCommittees:

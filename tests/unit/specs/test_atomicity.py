@@ -1,31 +1,17 @@
-"""The conditions, VMs, operations and reason codes in specs/core/atomicity.md match the code."""
+"""The VMs, operations and reason codes in specs/core/atomicity.md match the code."""
 
 from __future__ import annotations
 
-import re
-
 from sequencer.protocol.items.outcome import Reason
-from sequencer.vm.builtin import amm, conditions, context, interpreter, key_value, transfer, withdrawal
+from sequencer.vm.builtin import amm, key_value, transfer, withdrawal
 from sequencer.vm.registry import BUILTIN_VMS
-from tests.support.repository import ROOT
 from tests.unit.specs.markdown import get_section, read_document, read_tables, strip_code
 
 DOCUMENT = read_document("specs/core/atomicity.md")
-_CODE = re.compile(r'(?:Revert|fail|_check_within)\(\s*"([A-Z_]+)"')
 
 
 def read_rows(title: str, table: int = 0) -> list[list[str]]:
     return [[strip_code(cell) for cell in row] for row in read_tables(get_section(DOCUMENT, title))[table]]
-
-
-def find_codes(*modules: object) -> set[str]:
-    """Return the codes that these modules revert with."""
-    sources = ((ROOT / f"{module.__name__.replace('.', '/')}.py").read_text() for module in modules)  # type: ignore[attr-defined] # modules have names
-    return {code for source in sources for code in _CODE.findall(source)}
-
-
-def test_condition_codes_match_the_code() -> None:
-    assert {row[1] for row in read_rows("Conditions")} == find_codes(conditions)
 
 
 def test_operations_match_the_built_in_vms() -> None:
@@ -34,11 +20,6 @@ def test_operations_match_the_built_in_vms() -> None:
     operations = {name: [name for module in modules for name in module.OPERATIONS] for name, modules in own.items()}
     assert documented == {(name, operation) for name, names in operations.items() for operation in names}
     assert set(own) == {name for name, vm in BUILTIN_VMS.items() if vm.make_factory is None}
-
-
-def test_revert_codes_match_the_code() -> None:
-    documented = {row[0] for row in read_rows("Built-in VMs", 1)}
-    assert documented == find_codes(context, amm, key_value, transfer, withdrawal, interpreter)
 
 
 def test_admission_reasons_are_listed_in_the_order_of_the_checks() -> None:

@@ -97,6 +97,7 @@ HANDLERS = {
     "item_check": _check_item,
     "evm_item_check": _check_item,
     "item_limits": _check_limits,
+    "inbox_item_check": _check_limits,
     "bundle_costs": _measure,
     "state_price": _price_state,
 }

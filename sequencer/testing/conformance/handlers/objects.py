@@ -227,6 +227,10 @@ def _describe_genesis(given: Json) -> Json:
     }
 
 
+def _list_extensions(given: Json) -> Json:
+    return {"extensions": sorted(Genesis.from_bytes(from_hex(given["bytes"])).extensions)}
+
+
 def _decode_message(given: Json) -> Json:
     message = decode_message(data := from_hex(given["bytes"]), StreamKind(given["stream"]))
     assert encode_message(message) == data
@@ -301,6 +305,7 @@ _VERIFIERS: dict[str, Callable[[Json], Json]] = {
     "node_object_decoding": _decode_object,
     "object_decoding": _decode_object,
     "genesis": _describe_genesis,
+    "extended_genesis": _describe_genesis,
     "message_epoch": _route_message,
     "snapshot_manifest": _verify_manifest,
     "executor_vote": _verify_vote,
@@ -309,6 +314,7 @@ _VERIFIERS: dict[str, Callable[[Json], Json]] = {
 """The handlers that raise an error for invalid input."""
 
 HANDLERS: dict[str, Callable[[Json], Json]] = {
+    "genesis_extensions": _list_extensions,
     "bundle_signing": _sign_bundle,
     "evm_binding": _compute_binding,
     "protocol_signing": _sign_digest,

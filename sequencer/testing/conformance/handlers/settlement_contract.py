@@ -1,4 +1,4 @@
-"""The handler for specs/extensions/bridge/l1-contract.md, which runs the compiled settlement contract on this node's EVM."""
+"""The handler that runs the compiled settlement contract on this node's EVM."""
 
 from __future__ import annotations
 

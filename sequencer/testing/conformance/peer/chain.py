@@ -25,6 +25,7 @@ from sequencer.protocol.items.item import check_item
 from sequencer.protocol.primitives import Digest, Signature, Tip, ValidatorIndex
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer.sdk.builder import Account
+from sequencer.testing.devnet.network import remove_extensions
 from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 
 POWERS = (8, 24, *(1,) * 16)
@@ -51,7 +52,7 @@ STEP_WORK = 1_000
 
 
 def make_network(view_timeout_ms: int) -> NetworkSpec:
-    """Return a new network in which the node has the highest peer ids, so that the scripted validators dial it."""
+    """Return a new core network in which the node has the highest peer ids, so that the other validators dial it."""
     parameters = PARAMETERS | dict.fromkeys(("view_timeout_base_ms", "max_view_timeout_ms"), view_timeout_ms)
     entries = [f"{name}={value}" for name, value in parameters.items()]
     config = GenesisOptions("conformance", parse_rollups("alpha"), parameters=entries)
@@ -64,7 +65,8 @@ def make_network(view_timeout_ms: int) -> NetworkSpec:
         votes, data, public = map(compute_peer_id, hosts)
         keys.append(replace(own, votes=hosts[0], data=hosts[1], open=hosts[2]))
         validators.append(replace(validator, power=power, votes=votes, data=data, open=public))
-    return replace(network, keys=tuple(keys), genesis=replace(network.genesis, validators=tuple(validators)))
+    genesis = remove_extensions(replace(network.genesis, validators=tuple(validators)))
+    return replace(network, keys=tuple(keys), genesis=genesis)
 
 
 class ScriptedChain:

@@ -22,8 +22,10 @@ from sequencer_spec.generators.evm_programs import PROGRAMS, WITHDRAWAL_PROGRAM
 from sequencer_spec.generators.execution.devnet import BATCH, BATCH_PROGRAM
 from sequencer_spec.generators.execution.network import balance
 from sequencer_spec.generators.execution.staking import L1
+from sequencer_spec.generators.extensions import add_prerequisites
 from sequencer_spec.generators.samples import get_key, get_seed
 from sequencer_spec.signatures import SCHEME
+from sequencer_spec.types.extension import ROLLUP_EXTENSIONS, Extension
 from sequencer_spec.types.genesis import (
     PROTOCOL_VERSION,
     Genesis,
@@ -72,6 +74,35 @@ class Feature(enum.Flag):
     """Executors certify only what `VerdictOracle` computes, which covers the attested rollups with built-in VMs."""
     REPETITION = enum.auto()
     """Accounts repeat their earlier system operations, which then meet the state that those have left."""
+    MINIMAL = enum.auto()
+    """The genesis has only the extensions that the other features need, and some items belong to absent ones.
+
+    Every other genesis allows staking and registration.
+    """
+    CLIENTS = enum.auto()
+    """A rollup has an execution client. Any external rollup may have one unless the log is `MINIMAL`."""
+
+
+_EXTENSIONS_BY_FEATURE = {
+    Feature.STAKING: Extension.STAKING,
+    Feature.DIRECTORY: Extension.DIRECTORY,
+    Feature.UPGRADES: Extension.UPGRADES,
+    Feature.ENCRYPTION: Extension.ENCRYPTION,
+    Feature.INBOX: Extension.BRIDGE,
+    Feature.EVM: Extension.ETHEREUM,
+    Feature.CONTROLS: Extension.DEVELOPMENT,
+    Feature.CLIENTS: Extension.EXECUTION_CLIENTS,
+    Feature.OPTIMISTIC: Extension.SECURED_ROLLUPS,
+    Feature.VALIDITY: Extension.VALIDITY_PROOFS,
+}
+
+
+def list_extensions(features: Feature) -> tuple[Extension, ...]:
+    """Return the extensions that a log with these features may have."""
+    extensions = [extension for feature, extension in _EXTENSIONS_BY_FEATURE.items() if feature in features]
+    if Feature.MINIMAL not in features:
+        extensions += [Extension.STAKING, Extension.DIRECTORY, *ROLLUP_EXTENSIONS]
+    return add_prerequisites(extensions)
 
 
 PARAMETER_RANGES = {
@@ -144,6 +175,8 @@ def list_kinds(features: Feature) -> list[tuple[str, Security | None]]:
         kinds += [("evm", Security.ATTESTED), ("geth", Security.ATTESTED)] * 3
     if Feature.EVM | Feature.OPTIMISTIC in features:
         kinds += [("evm", Security.OPTIMISTIC)] * 3
+    if Extension.EXECUTION_CLIENTS not in list_extensions(features):
+        return [(vm, security) for vm, security in kinds if vm not in ("client", "geth")]
     return kinds
 
 
@@ -162,11 +195,11 @@ def draw_genesis(rng: Sampler, features: Feature) -> Genesis:
         rollups=rollups,
         parameters=draw_parameters(rng, features, Parameters(), probability=0.95),
         l1=L1 if Feature.INBOX in features else None,
-        allowed_validators=draw_allowed(rng),
+        allowed_validators=draw_allowed(rng) if Extension.STAKING in list_extensions(features) else (),
         is_development=Feature.CONTROLS in features,
         ethereum_state=tuple(sorted(_deploy(_CONTRACTS).items())) if Feature.EVM in features else (),
         registration=RegistrationRules(
-            accounts=draw_allowed(rng),
+            accounts=() if Feature.MINIMAL in features else draw_allowed(rng),
             call_groups=(1,),
             gas_per_second=rng.integer(10**6, 10**9),
             state_bytes=rng.integer(1 << 28, 1 << 38),
@@ -189,6 +222,7 @@ def _draw_fee_balance(rng: Sampler) -> int:
 
 
 def _draw_rollups(rng: Sampler, features: Feature) -> tuple[Rollup, ...]:
+    external_vms = ("evm", "geth") if Extension.EXECUTION_CLIENTS in list_extensions(features) else ("evm",)
     required = {
         Feature.NONE: (rng.choice(BALANCE_VMS), None),
         Feature.EXTERNAL: (rng.choice(BALANCE_VMS), Security.ATTESTED),
@@ -196,7 +230,8 @@ def _draw_rollups(rng: Sampler, features: Feature) -> tuple[Rollup, ...]:
         Feature.VALIDITY: ("transfer", Security.VALIDITY),
         Feature.EVM: ("evm", None),
         Feature.EVM | Feature.OPTIMISTIC: ("evm", Security.OPTIMISTIC),
-        Feature.EVM | Feature.EXTERNAL: (rng.choice(("evm", "geth")), Security.ATTESTED),
+        Feature.EVM | Feature.EXTERNAL: (rng.choice(external_vms), Security.ATTESTED),
+        Feature.CLIENTS: ("client", Security.ATTESTED),
     }
     kinds = [kind for feature, kind in required.items() if feature in features]
     kinds.append(kinds[-1])  # Two rollups of one kind show whether a node treats each of them, and in which order.
@@ -239,11 +274,12 @@ def _draw_rollup(rng: Sampler, features: Feature, rollup_id: int, vm: str, secur
         rollup = replace(rollup, fee_recipient=rollup.recovery_address)
     if security is None:
         return replace(rollup, call_group=rng.choice((0, 1, 1, 1, 1, 1, 2)) if vm == "evm" else 0)
+    owners = (None, *USERS) if Extension.DIRECTORY in list_extensions(features) else (None,)
     seat_names = [f"{name}-{seat:x}" for seat in range(rng.choice((1, 1, 2, 3, 3, 4, 5, 9)))]
     return replace(
         rollup,
         kind=RollupKind.EXTERNAL,
-        executors=tuple(GenesisExecutor(seat, get_key(seat), rng.choice((None, *USERS))) for seat in seat_names),
+        executors=tuple(GenesisExecutor(seat, get_key(seat), rng.choice(owners)) for seat in seat_names),
         gas_per_second=draw_gas_rate(rng, vm, security),
         security=security,
     )

@@ -14,6 +14,7 @@ from sequencer_spec.generators.samples import fill, to_wire
 from sequencer_spec.types.attestation import RootAttestation, VerdictList
 from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.committee import Committee, Validator
+from sequencer_spec.types.extension import Extension
 from sequencer_spec.types.inbox import InboxItem
 from sequencer_spec.types.item import SYSTEM_ITEM_KIND, SignedBundle
 from sequencer_spec.types.staking import ACCUSATION_KIND
@@ -191,9 +192,9 @@ def _list_throttling() -> Iterator[Case]:
     ) -> Json:
         return {"height": height, "lane": lane, "kind": kind, "rejection": rejection, "count": count}
 
-    def case(name: str, *ordered: Json, **changes: int) -> Case:
+    def case(name: str, *ordered: Json, extensions: tuple[Extension, ...] = (), **changes: int) -> Case:
         given = {**chain, **changes, "items": ordered}
-        return Case(name, "L9.1", given, is_negative=bool(_run_throttling(given)["throttled"]))
+        return Case(name, "L9.1", given, is_negative=bool(_run_throttling(given)["throttled"]), extensions=extensions)
 
     def snapshot_case(name: str, *, epoch_start: int = 0, snapshot_height: int) -> Case:
         given = {
@@ -229,6 +230,7 @@ def _list_throttling() -> Iterator[Case]:
         items(1, kind=ACCUSATION_KIND, lane=0),
         items(1, "STALE", kind=InboxItem.KIND),
         items(1, "DUPLICATE", kind=ACCUSATION_KIND),
+        extensions=(Extension.STAKING, Extension.BRIDGE),
     )
     yield case("Redundancy beyond the allowance throttles a lane", effective, items(3, "STALE", kind=VerdictList.KIND))
     yield case(
@@ -242,11 +244,18 @@ def _list_throttling() -> Iterator[Case]:
         items(1, "DECRYPTION_FULL", kind=SYSTEM_ITEM_KIND),
         items(1, "GAS_FULL", kind=SYSTEM_ITEM_KIND),
         items(1, "SEQUENCE_GAP", kind=SYSTEM_ITEM_KIND),
+        extensions=(Extension.ENCRYPTION,),
     )
     yield case(
         "Displacement beyond the allowance throttles a lane",
         effective,
         items(3, "DECRYPTION_FULL", kind=SYSTEM_ITEM_KIND),
+        extensions=(Extension.ENCRYPTION,),
+    )
+    yield case(
+        "A sequence gap of a system item does not throttle a lane",
+        effective,
+        items(1, "SEQUENCE_GAP", kind=SYSTEM_ITEM_KIND),
     )
     yield case("A sequence gap of a plain bundle throttles a lane", effective, items(1, "SEQUENCE_GAP"))
 

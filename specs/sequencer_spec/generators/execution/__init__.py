@@ -45,7 +45,7 @@ _GENESIS = """
     Output: `valid` says whether a node may start from it. If so, `system` is the system state, with amounts as decimal
     strings. `roots` has the `state_root` and `receipt_root` of each namespace under the exec root, by
     name. `commitment` has the five roots, `next_validators_hash` and the `digest` of the commitment of height 0.
-    The node has the plug-ins that `execution_plugins` describes.
+    [plugins] The node has the plug-ins that `execution_plugins` describes.
     """
 
 
@@ -70,7 +70,7 @@ HANDLERS = [
     _make_handler("execution_fees", "Fees, state growth and system items.", accounting.FEES),
     _make_handler("execution_prices", "The prices of state, slots and keys.", prices.PRICES),
     _make_handler("execution_staking", "Stakes, registrations, elections, slashing and unbonding.", staking.STAKING),
-    _make_handler("execution_claims", "Exit addresses, withdrawals and the claims of closing blocks.", claims.CLAIMS),
+    _make_handler("execution_claims", "The claims of closing blocks.", claims.CLAIMS),
     _make_handler("execution_transfers", "Transfers and reserves.", accounting.TRANSFERS),
     _make_handler("execution_inbox", "Ranges of the L1 inbox, deposits and forced items.", inbox.INBOX),
     _make_handler("execution_directory", "The registration of rollups and the keys of executors.", directory.DIRECTORY),

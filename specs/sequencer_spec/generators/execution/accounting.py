@@ -413,3 +413,49 @@ def _(scenario: Scenario) -> None:
     overdraft = scenario.bundle(*move(DELTA, ALPHA, 1001), deps=[dep], expect="DEP:*")
     scenario.yes(overdraft, is_false=True)
     scenario.no(dep, EPSILON)
+
+
+@TRANSFERS.case(
+    "a commit and a delivery in either direction change a rollup, but an abort does not", "A49.1", has_executors=True
+)
+def _(scenario: Scenario) -> None:
+    sending = scenario.bundle(
+        leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", EPSILON, "usd", BOB, 6))
+    )
+    scenario.advance()
+    scenario.yes(sending)
+    scenario.advance()
+    failing = scenario.bundle(fail(DELTA), put(EPSILON), expect="NO:delta:*")
+    scenario.no(failing)
+    scenario.roots(of_height=2)
+    scenario.advance()
+    scenario.expected_credits = {2: [5, 6]}
+
+
+@TRANSFERS.case("bundles cannot take the room of deliveries", "A19", has_executors=True, max_pending_items_per_rollup=4)
+def _(scenario: Scenario) -> None:
+    for _ in range(4):
+        scenario.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)), expect="PENDING")
+    recipients = (BOB, CAROL, BOB, CAROL)
+    sends = [op("send", DELTA, "usd", recipient, amount) for amount, recipient in enumerate(recipients, start=1)]
+    scenario.bundle(leg(ALPHA, *sends))
+    scenario.expected_credits = {1: [2]}
+
+
+@FEES.case("the stored sizes follow a state that grows and shrinks", "A28.7")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(ALPHA, value=bytes(100)))
+    scenario.advance(restart=True)
+    scenario.bundle(put(ALPHA))
+
+
+@FEES.case(
+    "the name of an exit opens nonce key 0 of a funded payer without room", "A28.6", room=0, fee_base=0, **FLAT_FEES
+)
+def _(scenario: Scenario) -> None:
+    withdraw = op("withdraw", BOB[:20], 1)
+    scenario.bundle(leg(ALPHA, withdraw, signer=CAROL), payer=CAROL, expect="STATE_FULL")
+    scenario.bundle(leg(ALPHA, withdraw, op("send", BETA, "usd", BOB, 1)), expect="STATE_FULL")
+    scenario.bundle(leg(ALPHA, withdraw), nonce_key=1, expect="STATE_FULL")
+    scenario.bundle(leg(ALPHA, withdraw), expect="NO:alpha:NO_BRIDGE@*")
+    scenario.bundle(leg(ALPHA, op("unbond"), signer=BOB), payer=BOB, expect="NO:alpha:*")

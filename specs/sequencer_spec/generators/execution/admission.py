@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from sequencer_spec.encoding import encode
 from sequencer_spec.execution.fees import NONCE_KEY_BYTES, count_excess_bytes
 from sequencer_spec.generators.execution.network import (
     ALICE,
@@ -15,8 +16,20 @@ from sequencer_spec.generators.execution.network import (
     FLAT_FEES,
     ZETA,
 )
-from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.generators.execution.scenario import (
+    READ,
+    WRITE,
+    Scenario,
+    Suite,
+    fail,
+    leg,
+    op,
+    put,
+    ref,
+    system_leg,
+)
 from sequencer_spec.types.bundle import Leg
+from sequencer_spec.types.extension import EXTENSIONS_BY_KIND, EXTENSIONS_BY_OPERATION
 from sequencer_spec.types.primitives import SYSTEM_NAMESPACE, Digest
 
 ADMISSION = Suite()
@@ -211,6 +224,17 @@ def _add_reader(scenario: Scenario, key: int, ancestors: int, expect: str = "PEN
     """Add a bundle that writes one numbered key, and reads those whose numbers are below `ancestors`."""
     access = {str(ancestor): READ for ancestor in range(ancestors)} | {str(key): WRITE}
     return scenario.bundle(leg(DELTA, access=access), expect=expect)
+
+
+@ADMISSION.case("on a core network, the items of extensions pay no fee and use no sequence number", "N3.1")
+def _(scenario: Scenario) -> None:
+    for kind in EXTENSIONS_BY_KIND:
+        scenario.add(encode((kind, (), ())), f"an item of kind {kind}", expect="UNKNOWN_KIND")
+    for name in EXTENSIONS_BY_OPERATION:
+        scenario.bundle(system_leg(name, 1), expect="UNKNOWN_KIND")
+    scenario.bundle(system_leg("decrypt", 0, entries=[b"?"]), expect="UNKNOWN_KIND")
+    scenario.bundle(system_leg("bond", 1), sequence=5, expect="UNKNOWN_KIND")
+    scenario.bundle(put(ALPHA), sequence=0)
 
 
 @LIMITS.case("empty blocks take no slot", "A3")

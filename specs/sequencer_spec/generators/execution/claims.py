@@ -29,12 +29,12 @@ def _(scenario: Scenario) -> None:
     scenario.advance(2)
 
 
-@CLAIMS.case("an account sets its exit address", "S7.1")
+@CLAIMS.case("an account sets its exit address", "S7.1", has_l1=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("set_exit", PAYEE))
 
 
-@CLAIMS.case("an exit address changes only its owner's claims and can be replaced", "S7.1 S2.3 S5.1")
+@CLAIMS.case("an exit address changes only its owner's claims and can be replaced", "S7.1 S2.3 S5.1", has_l1=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("set_exit", PAYEE))
     scenario.advance(2)
@@ -43,7 +43,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(2)
 
 
-@CLAIMS.case("an exit address must have 20 bytes and must not be zero", "S7.2")
+@CLAIMS.case("an exit address must have 20 bytes and must not be zero", "S7.2", has_l1=True)
 def _(scenario: Scenario) -> None:
     for invalid in (
         system_leg("set_exit", bytes(20)),
@@ -55,7 +55,7 @@ def _(scenario: Scenario) -> None:
         scenario.bundle(invalid, expect="NO:system:BAD_ARGUMENT@*")
 
 
-@CLAIMS.case("an account cannot set the exit address of another", "S7.1")
+@CLAIMS.case("an account cannot set the exit address of another", "S7.1", has_l1=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("set_exit", PAYEE, signer=BOB), payer=ALICE, expect="MALFORMED")
 
@@ -93,13 +93,15 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(_withdraw(1, OTHER_PAYEE), expect="STATE_FULL")
 
 
-@CLAIMS.case("a full system state admits an exit address and the first nonce key for it", "A28.5 A28.6", room=0)
+@CLAIMS.case(
+    "a full system state admits an exit address and the first nonce key for it", "A28.5 A28.6", room=0, has_l1=True
+)
 def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("set_exit", PAYEE))
     scenario.bundle(system_leg("set_exit", PAYEE), nonce_key=1, expect="STATE_FULL")
 
 
-@CLAIMS.case("a withdrawal reverts in a network without an L1", "S10.2")
+@CLAIMS.case("a withdrawal reverts in a network without an L1", "A5")
 def _(scenario: Scenario) -> None:
     buy_ether = op("swap", "usd", "eth", 100, 1)
     scenario.bundle(leg(BETA, buy_ether, op("withdraw", PAYEE, 1)), expect="NO:beta:NO_BRIDGE@*")
@@ -125,13 +127,16 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {7: [5]}
 
 
-@CLAIMS.case("an exit address redirects ether, whether or not the balance changes in its epoch", "S2.3 S7.1 S12.1")
+@CLAIMS.case(
+    "an exit address redirects ether, whether or not the balance changes in its epoch", "S2.3 S7.1 S12.1", has_l1=True
+)
 def _(scenario: Scenario) -> None:
-    scenario.bundle(leg(BETA, op("swap", "usd", "eth", 500, 1), op("transfer", "eth", BOB, 5)))
+    _fund_alice(scenario, gwei=100)
+    scenario.bundle(leg(ALPHA, op("transfer", "eth", BOB, 5)))
     scenario.advance(3)
     for account in (ALICE, BOB):
         scenario.bundle(system_leg("set_exit", PAYEE, signer=account), payer=account)
-    scenario.bundle(leg(BETA, op("swap", "usd", "eth", 100, 1)))
+    scenario.bundle(leg(ALPHA, op("transfer", "eth", CAROL, 1)))
     scenario.advance(2)
 
 
@@ -172,6 +177,7 @@ def _(scenario: Scenario) -> None:
 @CLAIMS.case(
     "a first exit needs room if its payer has no fee balance or if it also sends",
     "A28.6",
+    has_l1=True,
     room=0,
     fee_base=0,
     **FLAT_FEES,

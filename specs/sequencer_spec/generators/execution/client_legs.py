@@ -8,7 +8,7 @@ from typing import Any
 
 from sequencer_spec.encoding import decode
 from sequencer_spec.execution.client_blocks import Cursor
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, FEED
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, FEED, make_genesis
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
 from sequencer_spec.generators.execution.wrappers import (
     DECLARED_PUT,
@@ -42,8 +42,10 @@ def execute(
     return leg(rollup, op("execute", gas), signer=signer, entries=entries)
 
 
-def _make_genesis(**options: Any) -> Genesis:
-    genesis = make_ethereum_genesis(**options)
+def _make_genesis(has_geth: bool = False, **options: Any) -> Genesis:
+    genesis = (
+        make_ethereum_genesis(has_geth=True, **options) if has_geth else make_genesis(has_executors=True, **options)
+    )
     added = make_client_rollup(LEDGER, "ledger"), make_client_rollup(OTHER_LEDGER, "other")
     return replace(genesis, rollups=(*genesis.rollups, *added))
 
@@ -91,7 +93,9 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(execute(gas=4_000_000), execute(gas=4_000_000, rollup=OTHER_LEDGER), within=20, expect="PENDING")
 
 
-@CLIENT_LEGS.case("other rollups take no client legs, and the first invalid leg gives the reason", "A58.1")
+@CLIENT_LEGS.case(
+    "other rollups take no client legs, and the first invalid leg gives the reason", "A58.1", has_geth=True
+)
 def _(scenario: Scenario) -> None:
     for rollup in (ALPHA, FEED, ONE, GETH, SYSTEM_NAMESPACE):
         scenario.bundle(execute(rollup=rollup), expect="UNKNOWN_ROLLUP")
@@ -108,7 +112,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("send", LEDGER, "usd", BOB, 5)), expect="NO:alpha:*")
 
 
-@CLIENT_LEGS.case("only a single client leg of the payer without dependencies is plain", "A58.4")
+@CLIENT_LEGS.case("only a single client leg of the payer without dependencies is plain", "A58.4", has_geth=True)
 def _(scenario: Scenario) -> None:
     plain = scenario.bundle(execute(), at=1)
     scenario.bundle(execute(signer=BOB), expect="BAD_DECIDE_WITHIN")
@@ -146,7 +150,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(execute(gas=800_000), replace(fail(ALPHA), access=()), within=20, expect="NO:alpha:*")
 
 
-@CLIENT_LEGS.case("a wrapper may have client legs, whose gas has a separate limit", "A58.1 A58.2")
+@CLIENT_LEGS.case("a wrapper may have client legs, whose gas has a separate limit", "A58.1 A58.2", has_geth=True)
 def _(scenario: Scenario) -> None:
     mixed = wrap(scenario, pay(ONE), execute(rollup=OTHER_LEDGER), within=20)
     scenario.yes(mixed, OTHER_LEDGER)

@@ -22,7 +22,7 @@ from sequencer_spec.execution.vm import State
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, count_words
 from sequencer_spec.generators.execution.devnet import THREE, bind, make_devnet_genesis, mark, transact
 from sequencer_spec.generators.execution.network import ALPHA, BOB, change_rollup
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, op, put, system_leg
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, system_leg
 from sequencer_spec.generators.execution.wrappers import ALICE_ADDRESS, ONE, TWO, encode_plain, get_chain_id, pay, wrap
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill, sign_as_sender
@@ -558,7 +558,8 @@ def _(scenario: Scenario) -> None:
 
 @DEVELOPMENT.case("snapshots may take exactly half of the system's quota", "A44.7", system_state_quota=126)
 def _(scenario: Scenario) -> None:
-    scenario.bundle(system_leg("set_exit", ADDRESS))
+    # A withdrawal opens the nonce key although the system state is full (A28).
+    scenario.bundle(leg(ALPHA, op("withdraw", ADDRESS, 1)), expect="NO:alpha:NO_BRIDGE@*")
     _apply(scenario, TakeSnapshot(1))
     assert get_log(scenario.state).size == 63
 

@@ -40,6 +40,8 @@ from sequencer_spec.types.transfer import Transfer
 NEW = ZETA + 1
 """The id of the first rollup that a case registers."""
 OPEN = RegistrationRules(accounts=None, call_groups=(1,), gas_per_second=20_000_000, state_bytes=16 << 30)
+CLOSED = RegistrationRules()
+"""Nobody can register, so a node needs none of the extensions that add a kind of rollup (N1)."""
 OPTIMISTIC: dict[str, Any] = {"seats": (BOB,), "gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
 VALIDITY = OPTIMISTIC | {"security": Security.VALIDITY}
 SECURED: dict[str, Any] = {"executor_bond": 1_000_000, "challenge_ms": 1_000}
@@ -92,7 +94,7 @@ def _assert_segment(scenario: Scenario, segment: int, expect: str = "COMMIT") ->
     scenario.certify(make_true_assertion(scenario.state, NEW, segment), "assertion", expect=expect)
 
 
-@DIRECTORY.case("an epoch without items adds no rollup", "A50")
+@DIRECTORY.case("an epoch without items adds no rollup", "A50", registration=CLOSED)
 def _(scenario: Scenario) -> None:
     scenario.advance(2)
 
@@ -284,7 +286,7 @@ def _(scenario: Scenario) -> None:
     register(scenario, "two", vm="data", expect="NO:system:DIRECTORY_FULL@*")
 
 
-@DIRECTORY.case("a certificate under a replaced key fails from the next epoch on", "A50.1 A52.3")
+@DIRECTORY.case("a certificate under a replaced key fails from the next epoch on", "A50.1 A52.3", registration=CLOSED)
 def _(scenario: Scenario) -> None:
     with_key_b = {0: 1}
     with_key_c = {0: 2}
@@ -312,7 +314,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, DELTA)
 
 
-@DIRECTORY.case("only a seat's account sets its key, and no key serves twice", "A52.1 A52.2")
+@DIRECTORY.case("only a seat's account sets its key, and no key serves twice", "A52.1 A52.2", registration=CLOSED)
 def _(scenario: Scenario) -> None:
     set_executor(scenario, DELTA, seat=0, key="fresh", owner=ALICE, expect="BAD_SIGNATURE")
     zero_key = ExecutorKey(DELTA, 0, bytes(32), bytes(64))
@@ -333,6 +335,26 @@ def _(scenario: Scenario) -> None:
     register(scenario, "news", vm="data", payer=BOB, expect="STATE_FULL")
     scenario.advance(3)
     set_executor(scenario, DELTA, seat=0, key="second")
+
+
+@DIRECTORY.case(
+    "without registration, a key changes in a full state and its verdicts stay",
+    "A52.4 A52.5",
+    registration=CLOSED,
+    room=0,
+)
+def _(scenario: Scenario) -> None:
+    set_executor(scenario, EPSILON, seat=0, key="epsilon-b")
+    set_executor(scenario, EPSILON, seat=0, key="epsilon-c", expect="STATE_FULL")
+    bundle = scenario.bundle(leg(DELTA), leg(EPSILON), payer=BOB, at=4)
+    scenario.yes(bundle, EPSILON)
+    scenario.advance(3)
+    scenario.yes(bundle, DELTA)
+
+
+@DIRECTORY.case("nobody can register if the allowed registrants are empty", "A51.2", registration=CLOSED)
+def _(scenario: Scenario) -> None:
+    register(scenario, "news", vm="data", expect=REFUSED)
 
 
 def _pay_ether(scenario: Scenario, nonce: int) -> None:
@@ -417,7 +439,7 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {4: [5, 6], 11: [5]}
 
 
-@DIRECTORY.case("a seat passes to the account that has accepted it", "A52.6 A52.7")
+@DIRECTORY.case("a seat passes to the account that has accepted it", "A52.6 A52.7", registration=CLOSED)
 def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "transfer_seat", EPSILON, 0, ALICE, fails="NOT_ALLOWED")
     run(scenario, BOB, "transfer_seat", EPSILON, 1, ALICE, fails="UNKNOWN_SEAT")
@@ -474,16 +496,6 @@ def _(scenario: Scenario) -> None:
     scenario.certify(HeartbeatAttestation(NEW, 1), "heartbeat", signers={0: 2, 2: 3}, expect="BAD_SIGNATURE")
     bundle = scenario.bundle(put(other))
     scenario.yes(bundle, other, signers={0: 2, 2: 3})
-
-
-@DIRECTORY.case("bundles cannot take the room of deliveries", "A19", max_pending_items_per_rollup=4)
-def _(scenario: Scenario) -> None:
-    for _ in range(4):
-        scenario.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)), expect="PENDING")
-    recipients = (BOB, CAROL, BOB, CAROL)
-    sends = [op("send", DELTA, "usd", recipient, amount) for amount, recipient in enumerate(recipients, start=1)]
-    scenario.bundle(leg(ALPHA, *sends))
-    scenario.expected_credits = {1: [2]}
 
 
 @DIRECTORY.case(

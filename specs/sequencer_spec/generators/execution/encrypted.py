@@ -296,7 +296,7 @@ def _(blocks: Blocks) -> None:
 
 
 def _make_geth_genesis() -> Genesis:
-    geth = replace(samples.GENESIS.get_rollup(samples.GETH), gas_per_second=4_000_000)
+    geth = replace(samples.GETH_GENESIS.get_rollup(samples.GETH), gas_per_second=4_000_000)
     return replace(_make_genesis(), rollups=(geth,))
 
 
@@ -366,7 +366,17 @@ _add_share_case(
 )
 
 
-@_case("a block admits 64 encrypted bundles, even without recipients", "H3.1 H6.1 H6.2 H9.2", make_genesis)
+def _make_genesis_without_recipients() -> Genesis:
+    """Return a network with encryption in which the second validator has no encryption key."""
+    genesis = add_encryption_keys(make_genesis())
+    return replace(genesis, validators=(*genesis.validators, list_validators(1, 1)[1]))
+
+
+@_case(
+    "a block admits 64 encrypted bundles, even without recipients",
+    "H3.1 H6.1 H6.2 H9.2",
+    _make_genesis_without_recipients,
+)
 def _(blocks: Blocks) -> None:
     for sequence in range(64):
         blocks.add("", blocks.outer(sequence=sequence), expect="WRONG_RECIPIENTS")

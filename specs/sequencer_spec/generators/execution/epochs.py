@@ -2,11 +2,21 @@
 
 from __future__ import annotations
 
-from sequencer_spec.generators.execution.network import ALPHA
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.generators.execution.network import ALPHA, make_genesis
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, put
+from sequencer_spec.generators.samples import list_validators
+from sequencer_spec.types.genesis import Genesis
 
 EPOCHS = Suite(epoch_ms=3_000)
 """Every third block is a closing one."""
+_POWERS = (4, 9, 1, 6)
+
+
+def _make_unequal_network(**options: Any) -> Genesis:
+    return replace(make_genesis(**options), validators=list_validators(*_POWERS))
 
 
 @EPOCHS.case("an epoch without items closes", "E1.4")
@@ -54,3 +64,18 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     scenario.hold(within=6, expect="TIMEOUT:delta", at=7)
     scenario.advance(6)
+
+
+@EPOCHS.case("a core network keeps the order and the powers of its validators", "N4.1", make=_make_unequal_network)
+def _(scenario: Scenario) -> None:
+    scenario.advance(2)
+    scenario.advance(3, restart=True)
+    assert list(scenario.list_elected().values()) == list(_POWERS)
+
+
+@EPOCHS.case(
+    "a core network keeps a validator that misses all its views", "N4.1", make=_make_unequal_network, jail_min_views=1
+)
+def _(scenario: Scenario) -> None:
+    scenario.advance_without("v0", blocks=17)
+    assert list(scenario.list_elected().values()) == list(_POWERS)

@@ -121,3 +121,9 @@ def _(scenario: Scenario) -> None:
     directory.certify_first_roots(scenario, directory.NEW)
     bundle = scenario.bundle(put(directory.NEW))
     scenario.yes(bundle, directory.NEW)
+
+
+@EXECUTOR.case("a withdrawal from an attested rollup reverts", "S10.2", has_l1=True)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(leg(DELTA, op("withdraw", BOB[:20], 1)), expect="NO:delta:NO_BRIDGE@*")
+    scenario.no(bundle, reason="NO_BRIDGE@legs[0].operations[0]")

@@ -61,7 +61,7 @@ def _list_account_cases() -> Iterator[Case]:
     )
     yield _refuse(
         "fee balances and stakes above 2^64 - 1 in total are invalid",
-        rules="A19.6 K1.2",
+        rules="A19.6",
         genesis=make_genesis(fee_balances={ALICE: U64_MAX - _STAKE, BOB: 1}),
     )
     owned_by_alice = tuple(replace(validator, account=ALICE) for validator in list_validators(1, 1))

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer_spec.generators.execution.network import ALPHA, BOB, DELTA, EPSILON
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
+from sequencer_spec.generators.execution.network import DELTA
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail
 from sequencer_spec.generators.execution.wrappers import GETH, REMOTE, make_ethereum_genesis, make_plain_leg, pay, wrap
 from sequencer_spec.generators.samples import fill
 
-GETH_BLOCKS = Suite(make_ethereum_genesis, executes=GETH)
+GETH_BLOCKS = Suite(make_ethereum_genesis, executes=GETH, has_geth=True)
 
 
 def _publish(scenario: Scenario, nonce: int, gas: int = 50_000) -> None:
@@ -76,21 +76,6 @@ def _(scenario: Scenario) -> None:
         roots = replace(scenario.own_roots[GETH, height], receipt_root=fill(height))
         scenario.certify(roots, f"roots of height {height}")
         scenario.advance(restart=True)
-
-
-@GETH_BLOCKS.case("a commit and a delivery in either direction change a rollup, but an abort does not", "A49.1")
-def _(scenario: Scenario) -> None:
-    sending = scenario.bundle(
-        leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", EPSILON, "usd", BOB, 6))
-    )
-    scenario.advance()
-    scenario.yes(sending)
-    scenario.advance()
-    failing = scenario.bundle(fail(DELTA), put(EPSILON), expect="NO:delta:*")
-    scenario.no(failing)
-    scenario.roots(of_height=2)
-    scenario.advance()
-    scenario.expected_credits = {2: [5, 6]}
 
 
 @GETH_BLOCKS.case("a false state root is disputed without the client", "A12.6", is_negative=True)

@@ -71,20 +71,23 @@ _add_operation_case("read outputs 0 for an absent key outside kv/", legs=[leg(GA
 _add_operation_case("read of bytes reverts", legs=[leg(ALPHA, op("read", "kv/text"))], reverts="NOT_AN_AMOUNT")
 _add_operation_case(
     "the bare key kv/ is not writable",
-    rules="atomicity#built-in-vms rpc#operations.1",
     legs=[leg(GAMMA, op("set", "kv/", 1))],
     reverts="BAD_KEY",
 )
 _add_operation_case(
     "the bare key kv/ cannot be deleted",
-    rules="rpc#operations.1",
     legs=[leg(GAMMA, op("delete", "kv/"))],
     reverts="BAD_KEY",
 )
 _add_operation_case(
     "add cannot write outside kv/",
-    rules="rpc#operations.1",
     legs=[leg(GAMMA, op("add", "other", 1))],
+    reverts="BAD_KEY",
+)
+_add_operation_case(
+    "delete cannot write outside kv/",
+    legs=[leg(GAMMA, op("delete", "other"))],
+    rules="rpc#operations.1",
     reverts="BAD_KEY",
 )
 _add_operation_case(

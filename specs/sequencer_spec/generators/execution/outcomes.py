@@ -382,6 +382,17 @@ def _(scenario: Scenario) -> None:
 # Certificates
 
 
+@EXTERNAL.case("a resolved bundle without an access set is no ancestor of a later one", "A7")
+def _(scenario: Scenario) -> None:
+    first = scenario.bundle(put(DELTA), undeclared=[DELTA])
+    second = scenario.bundle(put(DELTA, "kv/b"))
+    scenario.yes(first)
+    scenario.advance()
+    third = scenario.bundle(put(DELTA, "kv/c"))
+    scenario.yes(third)
+    scenario.yes(second)
+
+
 @CERTIFICATES.case("one certified YES commits a bundle of one leg", "A9")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(put(DELTA))

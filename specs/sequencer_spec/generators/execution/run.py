@@ -46,9 +46,10 @@ DESCRIPTION = """
     `restart` asks a node to restart from its stored state just before the block, which must change no result.
     Fields named `text` are comments.
     Output: `blocks` has one element for each listed block. "Since" below means since the previous listed block, or
-    since the genesis. Fees and amounts are decimal strings, and namespaces are named as in the directory or `system`.
+    since the genesis. Fees and amounts are decimal strings, and a namespace has the name of its rollup or `system`.
     - `results`: each item's `id`, `status`, `reason` and `fee` just after the item was applied (A4, A17).
-    The entries of an admitted INBOX item follow it in this list (B4), and the block's deliveries come last (A19).
+    The block's deliveries come last (A19).
+    [bridge] The entries of an admitted INBOX item follow it in this list (B4).
     - `decisions`: the `height`, `id`, `status`, `reason` and `fee` of the decisions since, in their order (A8).
     - `pending`: the `id` and `deadline` of the elements under the pending root, in log order.
     - `published`: the `rollup`, `signer` and `entry` of the data entries since, by rollup id and then in order (A23).

@@ -13,7 +13,7 @@ from sequencer_spec.execution.security.execution import make_true_assertion
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, EPSILON, GAMMA, ZETA, balance
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, ref
-from sequencer_spec.generators.execution.security.network import make_secured_genesis, upload
+from sequencer_spec.generators.execution.security.network import FAULTY, make_secured_genesis, upload
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill, list_executors
 from sequencer_spec.hashing import Tag, hash_tagged
@@ -177,7 +177,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(restart=True)
     scenario.expected_credits = {4: [7]}
     upload(scenario, proof, expect="UPLOAD_STALE")
-    assert all(scenario.state.staking.stakes[account].is_slashed for account in (BOB, CAROL))
+    assert all(scenario.state.staking.stakes[account].is_slashed for account in FAULTY)
 
 
 @VALIDITY.case("a proof with a false statement or invalid bytes loses its deposit", "Z6.2 Z6.4", is_negative=True)

@@ -94,7 +94,7 @@ def _make_external_rollup(rollup: RollupId, name: str, vm: str, state: State) ->
 
 
 def make_ethereum_genesis(
-    is_full: bool = False, has_l1: bool = False, has_vault: bool = False, **parameters: Any
+    is_full: bool = False, has_l1: bool = False, has_vault: bool = False, has_geth: bool = False, **parameters: Any
 ) -> Genesis:
     """Add the Ethereum rollups, on which Alice is rich and Carol has code. With `is_full`, they have no room."""
     state: State = {f"a/{ALICE_ADDRESS.hex()}": Account(balance=10**18).to_bytes()}
@@ -106,12 +106,13 @@ def make_ethereum_genesis(
         state[f"a/{VAULT_ADDRESS.hex()}"] = vault.to_bytes()
     quota = measure(state) + (0 if is_full else 10**6)
     embedded_state = {} if has_l1 else state
-    rollups = (
+    rollups = [
         make_embedded_evm(ONE, "one", embedded_state, quota),
         make_embedded_evm(TWO, "two", embedded_state, quota),
         _make_external_rollup(REMOTE, "remote", vm="evm", state=state),
-        _make_external_rollup(GETH, "geth", vm="geth", state=state),
-    )
+    ]
+    if has_geth:
+        rollups.append(_make_external_rollup(GETH, "geth", vm="geth", state=state))
     genesis = make_genesis(has_executors=True, has_l1=has_l1, **parameters)
     return replace(genesis, rollups=(*genesis.rollups, *rollups))
 
@@ -310,7 +311,9 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(make_opaque_leg(REMOTE, 21_000, b"\2"))
 
 
-@WRAPPERS.case("the leg of a bundle does not run in an opaque wrapper, and its bundle still commits", "A36.9")
+@WRAPPERS.case(
+    "the leg of a bundle does not run in an opaque wrapper, and its bundle still commits", "A36.9", has_geth=True
+)
 def _(scenario: Scenario) -> None:
     legs = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH))
     scenario.bundle(replace(legs[0], conditions=()))
@@ -379,7 +382,7 @@ def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), put(ALPHA, value=ref(0, "value")), expect="BAD_REFERENCE")
 
 
-@WRAPPERS.case("declared messages are distinct, few, takeable, and paid for on a geth rollup", "A36.2")
+@WRAPPERS.case("declared messages are distinct, few, takeable, and paid for on a geth rollup", "A36.2", has_geth=True)
 def _(scenario: Scenario) -> None:
     genesis = scenario.genesis
     to_geth = make_message(GETH, payload=bytes(33))
@@ -404,7 +407,7 @@ def _(scenario: Scenario) -> None:
     _refuse(scenario, [_declare_gas(unpaid_sender, 100_000), remote_receiver], "UNTAKEN_MESSAGE@legs[0]")
 
 
-@WRAPPERS.case("every node checks the form of an opaque wrapper that needs verdicts", "A36.2")
+@WRAPPERS.case("every node checks the form of an opaque wrapper that needs verdicts", "A36.2", has_geth=True)
 def _(scenario: Scenario) -> None:
     remote, geth = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH))
     for malformed in (
@@ -418,7 +421,7 @@ def _(scenario: Scenario) -> None:
     _refuse(scenario, [remote, replace(geth, entries=(bytes(12_500),))])
 
 
-@WRAPPERS.case("an invalid wrapper gets NO, and the bundle whose leg it has still commits", "A36.11")
+@WRAPPERS.case("an invalid wrapper gets NO, and the bundle whose leg it has still commits", "A36.11", has_geth=True)
 def _(scenario: Scenario) -> None:
     remote, geth = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH))
     _refuse(scenario, [remote])
@@ -431,14 +434,16 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, REMOTE)
 
 
-@WRAPPERS.case("a timeout suspends a geth rollup that has had its assumption for the grace period", "A13.1")
+@WRAPPERS.case(
+    "a timeout suspends a geth rollup that has had its assumption for the grace period", "A13.1", has_geth=True
+)
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(GETH), within=6, expect="TIMEOUT:geth")
     scenario.advance(7)
     wrap(scenario, pay(GETH), expect="SUSPENDED:geth")
 
 
-@WRAPPERS.case("declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5")
+@WRAPPERS.case("declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5", has_geth=True)
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(REMOTE, gas=7_000_000), deps=[fill(1)], expect="DEP:*")
     # The budget started at 2^23 gas, of which an eighth is reserved: 2^23 - 2^20 - 7,000,000 remains.
@@ -484,7 +489,9 @@ def _(scenario: Scenario) -> None:
     )
 
 
-@WRAPPERS.case("a committed wrapper is one block, and its transactions cannot commit again", "A47.1 A47.2")
+@WRAPPERS.case(
+    "a committed wrapper is one block, and its transactions cannot commit again", "A47.1 A47.2", has_geth=True
+)
 def _(scenario: Scenario) -> None:
     legs = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH), pay(REMOTE, nonce=1))
     original = _add_legs(scenario, legs)
@@ -495,7 +502,7 @@ def _(scenario: Scenario) -> None:
     scenario.no(replay, REMOTE, "NONCE@legs[0]")
 
 
-@WRAPPERS.case("the failures of a leg on an external EVM rollup", "A47.1")
+@WRAPPERS.case("the failures of a leg on an external EVM rollup", "A47.1", has_geth=True)
 def _(scenario: Scenario) -> None:
     transactions_by_code = {
         "NOT_EOA": pay(REMOTE, nonce=5, sender="carol"),

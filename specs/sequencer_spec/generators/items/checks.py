@@ -27,9 +27,11 @@ from sequencer_spec.generators.samples import (
     BOB,
     DATA,
     EVM,
+    EVM_GENESIS,
     EXTERNAL,
     GENESIS,
     GETH,
+    GETH_GENESIS,
     TRANSFER,
     bind,
     certify,
@@ -47,6 +49,8 @@ from sequencer_spec.item_checks import check_item
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import BundleVerdict, HeartbeatAttestation, RootAttestation, Verdict
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, Operation, OutputReference
+from sequencer_spec.types.extension import EXTENSIONS_BY_KIND, EXTENSIONS_BY_OPERATION
+from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.item import EvmBundle, SignedBundle, compute_item_id, get_item_kind, list_legs
 from sequencer_spec.types.outcome import Rejection
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES
@@ -67,10 +71,10 @@ def _check(given: Json) -> Json:
     }
 
 
-def _case(subject: str, item: object, *, rules: str, reason: str | None) -> Case:
+def _case(subject: str, item: object, *, rules: str, reason: str | None, genesis: Genesis = GENESIS) -> Case:
     """Return a case, after checking that the item is rejected for this reason, or accepted if that is None."""
     name = f"{subject} is rejected as {reason}" if reason else f"{subject} is accepted"
-    given = {"genesis": to_wire(GENESIS), "item": to_wire(item)}
+    given = {"genesis": to_wire(genesis), "item": to_wire(item)}
     if _check(given)["reason"] != reason:
         raise AssertionError(f"the specification contradicts the case: {name}")
     return Case(name, rules, given, is_negative=bool(reason))
@@ -120,6 +124,8 @@ def _list_item_cases() -> Iterator[Case]:
     yield from _list_false_signatures()
     yield from _list_position_cases()
     yield from _list_certificate_cases()
+    yield from _list_items_of_absent_extensions()
+    yield from _list_encrypted_bundles()
 
 
 def _list_accepted_items() -> Iterator[Case]:
@@ -150,7 +156,6 @@ def _list_accepted_items() -> Iterator[Case]:
         rules="A20",
     )
     yield case("A system item with a window", _sign(replace(SYSTEM_LEG, conditions=(HeightWindow(1, 9),))), rules="A27")
-    yield case("An encrypted bundle with the most gas", _sign(_decrypt(2**24, entries=(b"a", b"b"))), rules="H4.1")
     yield case(
         "A verdict by two of three executors",
         certify(samples.make_list(VERDICT)).item_bytes,
@@ -187,19 +192,9 @@ def _list_undecodable_items() -> Iterator[Case]:
 
 
 def _list_malformed_system_items() -> Iterator[Case]:
-    """Yield system items, encrypted bundles and a certificate that lack the form of their kind."""
-    case = partial(_case, reason="MALFORMED", rules="H4.1")
-    yield case("A system item with a second leg", _sign(make_leg(), SYSTEM_LEG), rules="A27")
-    yield case("An encrypted bundle without entries", _sign(_decrypt(0, entries=())))
-    yield case("An encrypted bundle with three entries", _sign(_decrypt(0, entries=(b"?",) * 3)))
-    yield case("An encrypted bundle with too much gas", _sign(_decrypt(2**24 + 1)))
-    yield case("An encrypted bundle without an argument", _sign(_decrypt()))
-    yield case("An encrypted bundle with two arguments", _sign(_decrypt(0, 0)))
-    yield case("An encrypted bundle whose gas is a reference", _sign(_decrypt(FIRST_OUTPUT)))
-    yield case("An encrypted bundle with a window", _sign(_decrypt(0, conditions=(HeightWindow(1, 9),))))
-    yield case("An encrypted bundle with a leg on an EVM rollup", _sign(_decrypt(0), make_leg(EVM)))
-
+    """Yield system items and a certificate that lack the form of their kind."""
     case = partial(_case, reason="MALFORMED", rules="A27")
+    yield case("A system item with a second leg", _sign(make_leg(), SYSTEM_LEG))
     yield case("A system item with a dep", _sign(SYSTEM_LEG, deps=(fill(1),)))
     yield case("A system item with a timeout", _sign(SYSTEM_LEG, decide_within=6))
     yield case("A system item whose signer is not the payer", _sign(replace(SYSTEM_LEG, signer=BOB)))
@@ -214,6 +209,50 @@ def _list_malformed_system_items() -> Iterator[Case]:
     )
 
 
+def _list_items_of_absent_extensions() -> Iterator[Case]:
+    """Yield the kinds and operations of the extensions on a core network, alone and together with other faults."""
+    case = partial(_case, reason="UNKNOWN_KIND", rules="N3.1")
+    for kind in EXTENSIONS_BY_KIND:
+        yield case(f"On a core network, an undecodable item of kind {kind}", bytes([0x93, kind, 0xC1]))
+    yield case("On a core network, an Ethereum transaction", _send())
+    yield case("On a core network, an oversized item of kind 7", (7, bytes(MAX_ITEM_BYTES), ()), reason="OVERSIZE")
+    for name in EXTENSIONS_BY_OPERATION:
+        yield case(f"On a core network, the system operation {name}", _sign(make_leg(0, Operation(name, ()))))
+
+    bond = Operation("bond", (1,))
+    bond_leg = make_leg(0, bond)
+    subject = "On a core network, a bond"
+    yield case(f"{subject} with a trailing byte", encode(_sign(bond_leg)) + b"\0", reason="MALFORMED")
+    yield case(f"{subject} for another network", _sign(bond_leg, network_id=fill(1)), reason="WRONG_CHAIN")
+    yield case(f"{subject} before a leg on an unknown rollup", _sign(bond_leg, make_leg(rollup=9)))
+    yield case(f"{subject} with a false signature", replace(_sign(bond_leg), signatures=_sign().signatures))
+    yield case(
+        f"{subject} as the second operation", _sign(make_leg(0, *SYSTEM_LEG.operations, bond)), reason="MALFORMED"
+    )
+    yield case(f"{subject} on a rollup", _sign(make_leg(ALPHA, bond)), reason=None)
+    yield case("A system operation of no extension", _sign(make_leg(0, Operation("other", ()))), reason=None)
+
+
+def _list_encrypted_bundles() -> Iterator[Case]:
+    """Yield bundles with the operation `decrypt`, on a network with encryption."""
+    genesis = samples.add_encryption(GENESIS)
+
+    def case(subject: str, *legs: Leg, reason: str | None = "MALFORMED") -> Case:
+        return _case(subject, _sign(*legs, network_id=genesis.network_id), rules="H4.1", reason=reason, genesis=genesis)
+
+    yield case("An encrypted bundle with the most gas", _decrypt(2**24, entries=(b"a", b"b")), reason=None)
+    yield case("An encrypted bundle without entries", _decrypt(0, entries=()))
+    yield case("An encrypted bundle with three entries", _decrypt(0, entries=(b"?",) * 3))
+    yield case("An encrypted bundle with too much gas", _decrypt(2**24 + 1))
+    yield case("An encrypted bundle without an argument", _decrypt())
+    yield case("An encrypted bundle with two arguments", _decrypt(0, 0))
+    yield case("An encrypted bundle whose gas is a reference", _decrypt(FIRST_OUTPUT))
+    yield case("An encrypted bundle with a window", _decrypt(0, conditions=(HeightWindow(1, 9),)))
+    yield case("An encrypted bundle with a leg on an unknown rollup", _decrypt(0), make_leg(rollup=9))
+    yield case("An encrypted bundle whose second leg needs staking", _decrypt(0), make_leg(0, Operation("bond", (1,))))
+    yield case("A second leg with the operation decrypt", make_leg(), _decrypt(0), reason="UNKNOWN_ROLLUP")
+
+
 def _list_misdirected_items() -> Iterator[Case]:
     """Yield items for another network, or for a rollup that does not exist or cannot take them."""
     unknown = make_leg(rollup=9)
@@ -224,8 +263,6 @@ def _list_misdirected_items() -> Iterator[Case]:
     yield case("An unknown rollup after an external one with no timeout", _sign(EXTERNAL_LEG, unknown))
     yield case("A leg with entries on a transfer rollup", _sign(make_leg(entries=(b"a",))), rules="A22")
     yield case("A system item with entries", _sign(replace(SYSTEM_LEG, entries=(b"a",))))
-    yield case("A second leg with the operation decrypt", _sign(make_leg(), _decrypt(0)), rules="H4.1")
-    yield case("A leg on an EVM rollup", _sign(make_leg(EVM)), rules="A29.3")
     verdicts = samples.make_list(replace(VERDICT, rollup=ALPHA))
     yield case("One signature for an embedded rollup", certify(verdicts, signers=(0,)).item_bytes)
 
@@ -235,7 +272,10 @@ def _list_inconsistent_bundles() -> Iterator[Case]:
     spends_first = _spend(ALPHA, output_of=0)
     case = partial(_case, reason="BAD_DECIDE_WITHIN")
     yield case("A timeout one below the minimum", _sign(EXTERNAL_LEG, decide_within=5), rules="A21")
-    yield case("An embedded bundle with a timeout", _sign(make_leg(), decide_within=6), rules="A21 rpc#signing.1")
+    yield case("An embedded bundle with a timeout", _sign(make_leg(), decide_within=6), rules="A21")
+    yield case(
+        "An embedded bundle with the longest timeout", _sign(make_leg(), decide_within=256), rules="rpc#signing.1"
+    )
     yield case(
         "An embedded bundle with a timeout and a bad reference",
         _sign(spends_first, decide_within=6),
@@ -349,6 +389,9 @@ def _list_position_cases() -> Iterator[Case]:
         yield _case(f"A bundle whose {position} signature is false", forged, rules="A1", reason="BAD_SIGNATURE")
 
 
+_evm_case = partial(_case, genesis=EVM_GENESIS)
+
+
 def _list_evm_position_cases() -> Iterator[Case]:
     """Put each fault of a transaction first, in the middle and last."""
     unsigned = tuple(map(make_transaction, ("alice", "bob", "carol")))
@@ -365,16 +408,18 @@ def _list_evm_position_cases() -> Iterator[Case]:
 
     for index, subject in subjects.items():
         item = substitute(index, _with_high_s(bound[index]))
-        yield _case(f"{subject} has a high s", item, rules="A29.1", reason="MALFORMED")
+        yield _evm_case(f"{subject} has a high s", item, rules="A29.1", reason="MALFORMED")
     for index, subject in subjects.items():
-        yield _case(f"{subject} is for chain 1", bind_changed(index, chain_id=1), rules="A29.1", reason="WRONG_CHAIN")
+        yield _evm_case(
+            f"{subject} is for chain 1", bind_changed(index, chain_id=1), rules="A29.1", reason="WRONG_CHAIN"
+        )
     for index, subject in subjects.items():
-        yield _case(f"{subject} offers 1 wei", bind_changed(index, max_fee=1), rules="A29.1", reason="UNDERPRICED")
+        yield _evm_case(f"{subject} offers 1 wei", bind_changed(index, max_fee=1), rules="A29.1", reason="UNDERPRICED")
     for index, subject in subjects.items():
         item = substitute(index, sign_as_sender(unsigned[index]))
-        yield _case(f"{subject} has no marker", item, rules="A30.1", reason="BAD_BINDING")
+        yield _evm_case(f"{subject} has no marker", item, rules="A30.1", reason="BAD_BINDING")
         item = substitute(index, otherwise_bound[index])
-        yield _case(f"{subject} has another binding", item, rules="A30.1", reason="BAD_BINDING")
+        yield _evm_case(f"{subject} has another binding", item, rules="A30.1", reason="BAD_BINDING")
 
 
 def _wrap(*legs: Transaction | bytes, terms: EvmTerms = TERMS) -> object:
@@ -391,7 +436,7 @@ def _publish(leg: Transaction) -> object:
     """Return the plain wrapper of a transaction for the geth rollup. `execution_wrappers` has the other cases."""
     signed = sign_as_sender(replace(leg, chain_id=903))
     operation = Operation("transact", (leg.gas,))
-    return _sign(Leg(GETH, samples.ALICE, (), (operation,), None, (signed.raw,)))
+    return _sign(Leg(GETH, samples.ALICE, (), (operation,), None, (signed.raw,)), network_id=GETH_GENESIS.network_id)
 
 
 BY_ALICE = make_transaction()
@@ -425,7 +470,9 @@ def _with_high_s(signed: Transaction) -> Transaction:
 
 
 def _list_evm_cases() -> Iterator[Case]:
-    yield _case("An item without transactions", _wrap(), rules="A29", reason="MALFORMED")
+    yield _evm_case("An item without transactions", _wrap(), rules="A29", reason="MALFORMED")
+    native = _sign(make_leg(EVM), network_id=EVM_GENESIS.network_id)
+    yield _evm_case("A leg on an EVM rollup", native, rules="A29.3", reason="UNKNOWN_ROLLUP")
     yield from _list_accepted_transactions()
     yield from _list_malformed_transactions()
     yield from _list_malformed_signatures()
@@ -437,7 +484,7 @@ def _list_evm_cases() -> Iterator[Case]:
 def _list_accepted_transactions() -> Iterator[Case]:
     """Yield plain transactions, wrappers and bundles that pass every check."""
     authorization = samples.authorize()
-    case = partial(_case, reason=None, rules="A29.1")
+    case = partial(_evm_case, reason=None, rules="A29.1")
     yield case("A plain transaction of type 2", _send(gas=21_000), rules="A29.1 A30.2")
     yield case("A plain transaction of type 1", _send(type=1, access_list=((bytes(20), (fill(1),)),)))
     yield case("A legacy transaction with a chain id", _send(type=LEGACY_TYPE))
@@ -450,9 +497,13 @@ def _list_accepted_transactions() -> Iterator[Case]:
         "The wrapper of a transaction below the calldata floor and with a fee of 2^96",
         _publish(make_transaction(data=CALLDATA, gas=21_200, max_fee=2**96)),
         rules="A36",
+        genesis=GETH_GENESIS,
     )
     yield case(
-        "An opaque wrapper with an invalid entry", _publish(samples.make_delegation(authorization)), rules="A36.2"
+        "An opaque wrapper with an invalid entry",
+        _publish(samples.make_delegation(authorization)),
+        rules="A36.2",
+        genesis=GETH_GENESIS,
     )
     yield case(
         "A plain transaction with a condition", _wrap(sign_as_sender(BY_ALICE), terms=EvmTerms(conditions=(CONDITION,)))
@@ -476,7 +527,7 @@ def _list_malformed_transactions() -> Iterator[Case]:
     plain = sign_as_sender(BY_ALICE)
     legacy = sign_as_sender(make_transaction(type=LEGACY_TYPE))
     bound, _ = bind(TERMS, BY_ALICE, BY_BOB)
-    case = partial(_case, reason="MALFORMED", rules="A29.1")
+    case = partial(_evm_case, reason="MALFORMED", rules="A29.1")
     yield case("An item with 17 transactions", _wrap(*[bound] * 17), rules="A29")
     terms = EvmTerms(conditions=(CONDITION._replace(kind=9),))
     yield case("A condition of kind 9", _wrap(plain, terms=terms), rules="A29")
@@ -502,7 +553,7 @@ def _list_malformed_transactions() -> Iterator[Case]:
 def _list_malformed_signatures() -> Iterator[Case]:
     """Yield transactions with a fault in their authorizations (EIP-7702) or in their own signature."""
     authorization = samples.authorize()
-    case = partial(_case, reason="MALFORMED", rules="A29.1")
+    case = partial(_evm_case, reason="MALFORMED", rules="A29.1")
     yield case("A transaction of type 4 without authorizations", _delegate())
     yield case("A transaction of type 4 without a recipient", _delegate(authorization, to=b""))
     yield case("A transaction that cannot pay for its authorization", _delegate(authorization, gas=45_999))
@@ -523,23 +574,23 @@ def _list_malformed_signatures() -> Iterator[Case]:
 def _list_unsuitable_transactions() -> Iterator[Case]:
     """Yield well-formed items with a wrong chain, too much gas or too low a fee. A29.2 orders these checks."""
     geth_conditions = (CONDITION._replace(chain_id=903),)
-    case = partial(_case, reason="WRONG_CHAIN")
+    case = partial(_evm_case, reason="WRONG_CHAIN")
     yield case("A legacy transaction without a chain id", _send(type=LEGACY_TYPE, chain_id=None), rules="A29.1")
-    yield case("A transaction for a geth rollup", _send(chain_id=903), rules="A29.1")
+    yield case("A transaction for a geth rollup", _send(chain_id=903), rules="A29.1", genesis=GETH_GENESIS)
     yield case("An oversized transaction for an unknown chain", _send(chain_id=1, gas=2**24 + 1), rules="A29.2")
     item = _wrap(sign_as_sender(BY_ALICE), terms=replace(TERMS, conditions=geth_conditions))
-    yield case("An unbound leg with a condition on a geth rollup", item, rules="A29.2")
+    yield case("An unbound leg with a condition on a geth rollup", item, rules="A29.2", genesis=GETH_GENESIS)
 
-    case = partial(_case, reason="OVERSIZE")
+    case = partial(_evm_case, reason="OVERSIZE")
     yield case("A bundle with 2^24 + 1 gas", _bind(BY_ALICE, TOO_HEAVY), rules="A29.1")
     yield case("An oversized and underpriced transaction", _send(gas=2**24 + 1, max_fee=1), rules="A29.2")
 
-    case = partial(_case, reason="UNDERPRICED")
+    case = partial(_evm_case, reason="UNDERPRICED")
     cheap = make_transaction(max_fee=MIN_BASE_FEE - 1)
     yield case("A maximum fee one below the minimum base fee", _send(sign_as_sender(cheap)), rules="A29.1")
     yield case("An underpriced leg before an oversized one", _bind(cheap, TOO_HEAVY), rules="A29.2")
     item = _wrap(sign_as_sender(cheap), terms=EvmTerms(conditions=geth_conditions))
-    yield case("An underpriced leg with a condition on a geth rollup", item, rules="A29.2")
+    yield case("An underpriced leg with a condition on a geth rollup", item, rules="A29.2", genesis=GETH_GENESIS)
 
 
 def _list_bad_bindings() -> Iterator[Case]:
@@ -547,7 +598,7 @@ def _list_bad_bindings() -> Iterator[Case]:
     delegation = samples.make_delegation(samples.authorize())
     plain = sign_as_sender(BY_ALICE)
     first, second = bind(TERMS, BY_ALICE, BY_BOB)
-    case = partial(_case, reason="BAD_BINDING", rules="A30.1")
+    case = partial(_evm_case, reason="BAD_BINDING", rules="A30.1")
     yield case("A bundle with a leg of type 4", _bind(delegation), rules="A29.1")
     yield case("A leg of type 4 before an oversized one", _bind(delegation, TOO_HEAVY), rules="A29.2")
     yield case("A sender that repeats a nonce", _bind(BY_ALICE, BY_ALICE), rules="A29.1")

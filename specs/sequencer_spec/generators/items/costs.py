@@ -15,7 +15,7 @@ from sequencer_spec.execution.state import Environment
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex
 from sequencer_spec.generators.execution.scenario import READ, leg, op
-from sequencer_spec.generators.items.limits import ALPHA, BETA, GENESIS, OPTIMISTIC, REMOTE, VALIDITY
+from sequencer_spec.generators.items.limits import ALPHA, BETA, OPTIMISTIC, REMOTE, VALIDITY, make_genesis
 from sequencer_spec.generators.samples import BOB, to_wire
 from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg
 from sequencer_spec.types.genesis import Genesis
@@ -33,32 +33,41 @@ def _measure(given: Json) -> Json:
 
 
 def _list_bundles() -> Iterator[Case]:
-    unsecured = replace(GENESIS, rollups=GENESIS.rollups[:BETA])
+    core = make_genesis()
+    secured = make_genesis(OPTIMISTIC, VALIDITY)
 
-    def case(name: str, *, rules: str, legs: list[Leg], genesis: Genesis = unsecured) -> Case:
+    def case(name: str, *, rules: str, legs: list[Leg], genesis: Genesis = core) -> Case:
         return Case(name, rules, {"genesis": to_wire(genesis), "bundle": to_wire(samples.make_bundle(*legs))})
 
     yield case("A bundle of one empty leg uses no priced resource", rules="A3 A54", legs=[leg(ALPHA)])
     yield case("A bundle of one small write has no excess size", rules="A3", legs=[leg(ALPHA, op("set", "kv/a", 1))])
     large = leg(ALPHA, HeightWindow(1, 9), *[op("set", "kv/a", bytes(1_024))] * 4, access={"kv/a": READ})
     yield case("Each element of a leg adds to the excess size", rules="A3", legs=[large])
+    yield case("A send uses a slot", rules="A54", legs=[leg(ALPHA, op("send", BETA, "usd", BOB, 1))])
     wrapped = leg(REMOTE, op("transact", 50_000), entries=[b"?"])
-    yield case("An Ethereum leg uses gas at any position", rules="A54", legs=[leg(ALPHA), wrapped])
+    yield case(
+        "An Ethereum leg uses gas at any position",
+        rules="A54",
+        legs=[leg(ALPHA), wrapped],
+        genesis=make_genesis(REMOTE),
+    )
     encrypted = leg(0, op("decrypt", 9), entries=[bytes(256)])
-    yield case("An encrypted bundle uses a decryption", rules="A54", legs=[encrypted])
+    yield case(
+        "An encrypted bundle uses a decryption", rules="A54", legs=[encrypted], genesis=samples.add_encryption(core)
+    )
     sends = leg(ALPHA, *(op("send", destination, "usd", BOB, 1) for destination in (BETA, OPTIMISTIC, VALIDITY)))
     yield case(
         "Each send uses a slot, and one to a secured rollup pays a step fee",
         rules="A54 W15",
         legs=[sends],
-        genesis=replace(GENESIS, parameters=replace(GENESIS.parameters, fee_per_work=32_000)),
+        genesis=replace(secured, parameters=replace(secured.parameters, fee_per_work=32_000)),
     )
     withdrawal = leg(ALPHA, op("withdraw", bytes(20), 1))
     yield case(
         "A withdrawal from another rollup adds no gas to a step",
         rules="W4",
         legs=[withdrawal, leg(OPTIMISTIC)],
-        genesis=GENESIS,
+        genesis=make_genesis(OPTIMISTIC),
     )
 
 
@@ -101,8 +110,9 @@ HANDLERS = [
     Handler(
         "bundle_costs",
         """Measure a bundle without checking it. Input: {genesis, bundle (without signatures)}, both encoded.
-        Output: {work and excess_bytes (A3), uses, step_fees (their sum, W15)}. uses has what the bundle pays for at
-        admission (A54) under "<namespace>/<resource>", for every resource but state.""",
+        Output: {work and excess_bytes (A3), uses, step_fees (0 on a core network)}. uses has what the bundle pays for
+        at admission (A54) under "<namespace>/<resource>", for every resource but state.
+        [secured-rollups] step_fees is the sum of the fees of W15.""",
         _measure,
         _list_bundles,
     ),

@@ -31,7 +31,7 @@ from sequencer_spec.types.item import EvmBundle, compute_item_id
 from sequencer_spec.types.outcome import Rejection
 from sequencer_spec.types.staking import L1Offence
 
-EVM, REMOTE, ALPHA, BETA, OPTIMISTIC, VALIDITY = range(1, 7)
+EVM, REMOTE, ALPHA, BETA, OPTIMISTIC, VALIDITY, ATTESTED = range(1, 8)
 
 
 def _make_external(number: int, vm: str, **fields: Any) -> Rollup:
@@ -39,20 +39,27 @@ def _make_external(number: int, vm: str, **fields: Any) -> Rollup:
     return Rollup(number, f"r{number}", vm, RollupKind.EXTERNAL, (), executors, gas_per_second=2**22, **fields)
 
 
-GENESIS = replace(
-    samples.GENESIS,
-    validators=samples.list_validators(1),
-    rollups=(
-        Rollup(EVM, "evm", "evm", RollupKind.EMBEDDED, (), chain_id=901),
-        _make_external(REMOTE, "evm", chain_id=902),
-        Rollup(ALPHA, "alpha", "transfer", RollupKind.EMBEDDED, ()),
-        Rollup(BETA, "beta", "transfer", RollupKind.EMBEDDED, ()),
-        _make_external(OPTIMISTIC, "transfer", security=Security.OPTIMISTIC),
-        _make_external(VALIDITY, "transfer", security=Security.VALIDITY),
-    ),
+_ROLLUPS = (
+    Rollup(EVM, "evm", "evm", RollupKind.EMBEDDED, (), chain_id=901),
+    _make_external(REMOTE, "evm", chain_id=902),
+    Rollup(ALPHA, "alpha", "transfer", RollupKind.EMBEDDED, ()),
+    Rollup(BETA, "beta", "transfer", RollupKind.EMBEDDED, ()),
+    _make_external(OPTIMISTIC, "transfer", security=Security.OPTIMISTIC),
+    _make_external(VALIDITY, "transfer", security=Security.VALIDITY),
+    replace(_make_external(ATTESTED, "transfer"), gas_per_second=0),
 )
+
+
+def make_genesis(*rollup_ids: int) -> Genesis:
+    """Return a network with alpha, beta and these rollups."""
+    rollups = tuple(rollup for rollup in _ROLLUPS if rollup.id in (ALPHA, BETA, *rollup_ids))
+    return replace(samples.GENESIS, validators=samples.list_validators(1), rollups=rollups)
+
+
+GENESIS = make_genesis(EVM, REMOTE)
+_CORE = make_genesis(ATTESTED)
 _DEVELOPMENT = replace(GENESIS, is_development=True)
-_WITH_L1 = inbox.add_l1(GENESIS)
+_WITH_L1 = inbox.add_l1(_CORE)
 _SECURED = replace(GENESIS, rollups=(_make_external(REMOTE, "evm", chain_id=902, security=Security.OPTIMISTIC),))
 _DECLARED = leg(ALPHA, access={})
 
@@ -185,33 +192,47 @@ def _list_development_cases() -> Iterator[Case]:
 
 def _list_bundle_cases() -> Iterator[Case]:
     """Yield items with unusual operation names, arguments or kinds."""
+    sign = partial(_sign, genesis=_CORE)
+    case = partial(_case, genesis=_CORE)
     for name in ("decrypt", "control", "upload"):
-        yield _case(f"An operation named {name} on a rollup", _sign(leg(ALPHA, op(name))), rules="A27")
-    yield _case("An accusation with no argument", _sign(leg(0, op("accuse"))), rules="K3", reason="MALFORMED")
-    yield _case("An accusation with an integer", _sign(leg(0, op("accuse", 1))), rules="K3", reason="MALFORMED")
-    item = _sign(leg(ALPHA, op("burn", 1, 1), op("mint", 1, BOB, 1)))
-    yield _case("A burn and a mint with an integer as the asset", item, rules="A20", reason="UNBALANCED")
-    item = _sign(leg(ALPHA, op("burn", "usd", b"1"), op("mint", "usd", BOB, b"1")))
-    yield _case("A burn and a mint with bytes as the amount", item, rules="A20", reason="UNBALANCED")
+        yield case(f"An operation named {name} on a rollup", sign(leg(ALPHA, op(name))), rules="A27")
+    item = sign(leg(ALPHA, op("burn", 1, 1), op("mint", 1, BOB, 1)))
+    yield case("A burn and a mint with an integer as the asset", item, rules="A20", reason="UNBALANCED")
+    item = sign(leg(ALPHA, op("burn", "usd", b"1"), op("mint", "usd", BOB, b"1")))
+    yield case("A burn and a mint with bytes as the amount", item, rules="A20", reason="UNBALANCED")
 
-    case = partial(_case, rules="objects#stateless-checks.1")
+    case = partial(case, rules="objects#stateless-checks.1")
     yield case("An unknown kind without a body", b"\x93\x7f", reason="UNKNOWN_KIND")
     yield case("A map as the kind", b"\x93\x80", reason="MALFORMED")
     yield case("An unknown kind with one more element", (99, ()), reason="MALFORMED")
+    body = InboxBody(epoch=0, first_index=0, previous_hash=fill(0), entries=(inbox.FREEZE,), signers=())
+    inbox_item = inbox.certify(_CORE.hash, body, ["v0"])
+    yield case("A range on a network without an L1", inbox_item, rules="N3.1", reason="UNKNOWN_KIND")
+
+    staking = replace(_CORE, allowed_validators=None)
+    case = partial(_case, rules="K3", reason="MALFORMED", genesis=staking)
+    yield case("An accusation with no argument", _sign(leg(0, op("accuse")), genesis=staking))
+    yield case("An accusation with an integer", _sign(leg(0, op("accuse", 1)), genesis=staking))
 
 
 def _list_secured_leg_cases() -> Iterator[Case]:
-    """Yield bundles with a leg on an optimistic or a validity rollup."""
+    """Yield bundles with a leg on an attested, an optimistic or a validity rollup."""
 
     def store(rollup: int, *, output_of: int) -> Leg:
         return leg(rollup, op("set", "kv/a", ref(output_of, "amount")), access={})
 
-    def case(subject: str, *, legs: list[Leg], rules: str, reason: str | None = None) -> Case:
-        return _case(subject, _sign(*legs, decide_within=20), rules=rules, reason=reason)
+    secured = make_genesis(OPTIMISTIC, VALIDITY)
+
+    def case(
+        subject: str, *, legs: list[Leg], rules: str, reason: str | None = None, genesis: Genesis = secured
+    ) -> Case:
+        return _case(
+            subject, _sign(*legs, genesis=genesis, decide_within=20), rules=rules, reason=reason, genesis=genesis
+        )
 
     payment = leg(VALIDITY, op("transfer", "usd", BOB, 1))
     cycle = [_DECLARED, store(BETA, output_of=0), store(ALPHA, output_of=1)]
-    yield case("An embedded cycle beside an external leg", legs=[*cycle, payment], rules="A15")
+    yield case("An embedded cycle beside an external leg", legs=[*cycle, leg(ATTESTED)], rules="A15", genesis=_CORE)
     sends = leg(OPTIMISTIC, *[op("send", VALIDITY, "usd", BOB, 1)] * 6)
     yield case(
         "A partly external bundle with six sends to a validity rollup", legs=[sends], rules="W4", reason="OVERSIZE"
@@ -262,13 +283,10 @@ def _list_wrapper_cases() -> Iterator[Case]:
 def _list_l1_cases() -> Iterator[Case]:
     """Yield inbox ranges, forced items and an accusation about checkpoints."""
 
-    def certify(entry: bytes, first_index: int = 0, genesis: Genesis = _WITH_L1) -> bytes:
+    def certify(entry: bytes, first_index: int = 0) -> bytes:
         body = InboxBody(epoch=0, first_index=first_index, previous_hash=fill(0), entries=(entry,), signers=())
-        return inbox.certify(genesis.hash, body, ["v0"])
+        return inbox.certify(_WITH_L1.hash, body, ["v0"])
 
-    yield _case(
-        "A range on a network without an L1", certify(inbox.FREEZE, genesis=GENESIS), rules="B4", reason="UNKNOWN_KIND"
-    )
     case = partial(_case, rules="B4", genesis=_WITH_L1)
     yield case("A range that ends at the last index", certify(inbox.FREEZE, first_index=2**64 - 2))
     yield case("A range with a truncated sender", certify(inbox.force(b"")[:-1]), reason="MALFORMED")
@@ -276,31 +294,34 @@ def _list_l1_cases() -> Iterator[Case]:
     yield case("A range with a larger forced item", certify(inbox.force(bytes(4_097))), reason="MALFORMED")
 
     case = partial(_case, rules="B8", genesis=_WITH_L1, is_forced=True)
-    yield case("A forced transaction with the most gas", _plain(_raw(gas=MAX_FORCED_GAS)))
+    with_evm = inbox.add_l1(GENESIS)
+    yield case("A forced transaction with the most gas", _plain(_raw(gas=MAX_FORCED_GAS)), genesis=with_evm)
     heavy_leg = make_plain_leg(make_transaction(chain_id=902, gas=MAX_FORCED_GAS), rollup=REMOTE)
-    yield case("A forced wrapper with the most gas", _sign(heavy_leg, genesis=_WITH_L1))
+    yield case("A forced wrapper with the most gas", _sign(heavy_leg, genesis=with_evm), genesis=with_evm)
     yield case("A forced item of the greatest size without a kind", bytes(4_096), reason="UNKNOWN_KIND")
 
     assert _WITH_L1.l1 is not None
     own_checkpoint = _WITH_L1.l1.chain_id.to_bytes(32) + _WITH_L1.l1.contract.rjust(32, b"\0") + bytes(256)
     offence = L1Offence(key=bytes(20), epoch=0, first=(bytes(320), bytes(65)), second=(own_checkpoint, bytes(65)))
-    accusation = _sign(leg(0, op("accuse", encode(offence))), genesis=_WITH_L1)
+    with_staking = replace(_WITH_L1, allowed_validators=None)
+    accusation = _sign(leg(0, op("accuse", encode(offence))), genesis=with_staking)
     yield _case(
         "An offence whose first checkpoint is for another L1",
         accusation,
         rules="K3",
         reason="WRONG_CHAIN",
-        genesis=_WITH_L1,
+        genesis=with_staking,
     )
 
 
 HANDLERS = [
     Handler(
         "item_limits",
-        """Apply the stateless checks to an item. Input: {genesis, item}, both encoded. With is_forced, the item came
-        through the L1 (B8). With encrypted (an encoded bundle without signatures), it is that bundle's plaintext (H5).
-        Output: {reason (null if the item passes), item_id (as for item_check), senders (of an accepted item of
-        kind 7, and otherwise empty)}.""",
+        """Apply the stateless checks to an item. Input: {genesis, item}, both encoded.
+        Output: {reason (null if the item passes), item_id (as for item_check), senders (empty on a core network)}.
+        [ethereum] senders has those of an accepted item of kind 7.
+        [encryption] With the input encrypted (an encoded bundle without signatures), it is that bundle's
+        plaintext (H5).""",
         _check,
         lambda: [
             *_list_transaction_cases(),
@@ -309,7 +330,13 @@ HANDLERS = [
             *_list_bundle_cases(),
             *_list_secured_leg_cases(),
             *_list_wrapper_cases(),
-            *_list_l1_cases(),
         ],
-    )
+    ),
+    Handler(
+        "inbox_item_check",
+        """The function of item_limits, on a network with an L1.
+        With the input is_forced, the item came through the L1 (B8).""",
+        _check,
+        _list_l1_cases,
+    ),
 ]

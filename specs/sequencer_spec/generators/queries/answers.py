@@ -61,22 +61,27 @@ DESCRIPTION = """
     - [outcome, id, height]: the receipt of an item that was admitted at this height and that the block has decided.
     - [list, namespace]: the list proof, or the absence proof if the list is empty.
     - [state, namespace, key]: the state proof.
-    - [effects, hash]: the effects proof, given a transaction or its system transaction. Null if the block has neither.
+    - [effects, hash]: [ethereum] the effects proof, given a transaction or its system transaction.
+    Null if the block has neither.
     - [data, rollup]: the data proof.
-    - [verdicts, id]: [rollup, verdict, reason, source] as in `seq_getBundleReceipt`, for each rollup of a bundle that
-    the block has decided.
-    - [appended]: the block's mined items (A44) and deliveries (A19).
-    - [pending, id]: `deadline` as in `seq_getBundleReceipt`, the `rollups` of the item if it is an undecided bundle,
+    - [verdicts, id]: [rollup, verdict, reason, source] for each rollup of a bundle that the block has decided, by id.
+    The verdict is yes or no, the reason is that of a NO or empty, and the source is embedded or certificate. The
+    verdict and the source are null if the rollup had no verdict when the bundle aborted.
+    - [appended]: the block's deliveries (A19). [development] Its mined items precede them (A44).
+    - [pending, id]: `deadline`, which is the block's height plus the ticks that the item has left, or null unless it is
+    undecided, the `rollups` of the item if it is an undecided bundle,
     and the external rollups for which its assumption is then `final` (A9).
-    - [rollup, rollup]: whether it is `suspended` (A13) or `frozen` (A12), and the seats that are `unbonded` (W5).
+    - [rollup, rollup]: whether it is `suspended` (A13) or `frozen` (A12), and `unbonded`, which is empty on a core
+    network. [secured-rollups] It lists the seats without a bond (W5).
     - [heartbeat, rollup, height]: whether the next block would admit this heartbeat with enough signatures (A13).
     - [committee, epoch]: the validators hash, or null if the committee has not been elected.
     - [solvency]: for a closing block, `is_solvent` (S6), and by asset the decimal `totals` of each kind of claim.
     - [own_root, height]: the root of the executor's state at this height, or null if the height is a later one.
-    - [final_root]: the root of the state tree of the executor's validity rollup after its last final step.
-    - [assertion]: what the executor asserts at this height on the first segment without an assertion (W10).
-    - [challenge]: the `segment` and `index` that the executor challenges, and the `result` that its witness proves.
-    Null if it challenges nothing (W13).
+    - [final_root]: [validity-proofs] the root of the state tree of the executor's rollup after its last final step.
+    - [assertion]: [secured-rollups] what the executor asserts at this height on the first segment
+    without an assertion (W10).
+    - [challenge]: [secured-rollups] the `segment` and `index` that the executor challenges, and the `result` that its
+    witness proves. Null if it challenges nothing (W13).
     """
 
 

@@ -189,7 +189,12 @@ def _(scenario: Scenario) -> None:
         _ask(scenario, "pending", item)
 
 
-@QUERIES.case("a suspension and a missing bond show between blocks", "A13.3 W5.2", make=make_secured_genesis)
+@QUERIES.case(
+    "a suspension and a missing bond show between blocks",
+    "A13.3 W5.2",
+    make=make_secured_genesis,
+    has_seat_accounts=True,
+)
 def _(scenario: Scenario) -> None:
     run(scenario, BOB, "unbond", 1)
     _ask(scenario, "heartbeat", EPSILON, 1)
@@ -197,6 +202,21 @@ def _(scenario: Scenario) -> None:
     for rollup in (DELTA, EPSILON):
         _ask(scenario, "rollup", rollup)
         _ask(scenario, "heartbeat", rollup, 8)
+
+
+@QUERIES.case("a suspended rollup is not frozen, and may send a heartbeat", "A13.3", has_executors=True)
+def _(scenario: Scenario) -> None:
+    _ask(scenario, "heartbeat", EPSILON, 1)
+    scenario.suspend(EPSILON)
+    for rollup in (DELTA, EPSILON):
+        _ask(scenario, "rollup", rollup)
+        _ask(scenario, "heartbeat", rollup, 8)
+
+
+@QUERIES.case("a block appends the delivery of its send", "A19")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 5)))
+    _ask(scenario, "appended")
 
 
 @QUERIES.case("a closing block has solvent claims and elects one committee", "S6.1 E1.1", epoch_ms=1_000)

@@ -138,7 +138,7 @@ def _add_commitments(suite: Suite) -> None:
 
 def _add_shares(suite: Suite) -> None:
     """Add cases with decryption shares for blocks that the node lacks."""
-    network = Network()
+    network = Network(has_encryption=True)
     block = network.extend_encrypted()
 
     def add_early_shares(amount: str, *, message_count: int, message_bytes: int, is_held: bool) -> None:
@@ -157,8 +157,10 @@ def _add_shares(suite: Suite) -> None:
     add_early_shares("256 KiB", message_count=32, message_bytes=MAX_EARLY_BYTES // 32, is_held=False)
 
     name = "Synced shares are held for at most 64 heights"
-    scenario = suite.case(name, "I11.1", start_follower(Network(), "exceeded"))
-    scenario.respond(0, scenario.network.extend())
+    scenario = suite.case(name, "I11.1", start_follower(Network(has_encryption=True), "exceeded"))
+    first_block = scenario.network.extend_encrypted()
+    scenario.respond(0, replace(first_block, shares=tuple(scenario.network.shares[1])))
+    scenario.expect(height=1)
     scenario.wait(500)
     # The node has executed height 1, so the table `synced_shares` takes neither that height nor height 66.
     for height in range(1, 67):

@@ -245,7 +245,7 @@ def _add_ended_epochs(suite: Suite) -> None:
 def _add_missing_parts(suite: Suite) -> None:
     """Add cases in which a validator lacks the shares, the header or the epoch change of a final block."""
     name = "Shares are requested from a peer that is behind, or has pruned the block, if no other is left"
-    network = Network()
+    network = Network(has_encryption=True)
     scenario = suite.case(name, "H10.2", start_member(network, "sync_request", offline=[1, 2]))
     scenario.finalize(network.extend_encrypted())
     scenario.step(disconnect=0)
@@ -342,7 +342,7 @@ def _add_long_run(suite: Suite) -> None:
 
 def _add_synced_shares(suite: Suite) -> None:
     """Add cases in which two blocks need decryption shares. The second closes the epoch."""
-    network = Network(epoch_ms=2_000)
+    network = Network(epoch_ms=2_000, has_encryption=True)
     first = network.extend_encrypted()
     closing = network.extend_encrypted()
     first_with_shares = replace(first, shares=tuple(network.shares[1]))
@@ -453,7 +453,7 @@ def _add_served_ranges(suite: Suite) -> None:
     scenario.expect("batches 3 2 to 1")
 
     name = "A block that lacks shares is served only to a peer that requests it"
-    network = Network()
+    network = Network(has_encryption=True)
     scenario = suite.case(name, "H10.4", start_member(network, "sync_response details"))
     scenario.finalize(network.extend_encrypted())
     scenario.receive_shares(height=1, peers=[0, 1])
@@ -472,7 +472,7 @@ def _add_serving_limits(suite: Suite) -> None:
     request = SyncRequest(from_height=1, count=block_sync.MAX_BLOCKS)
 
     name = "A run of 33 blocks is served as headers, with the shares of the first"
-    network = Network()
+    network = Network(has_encryption=True)
     scenario = suite.case(name, "H10.3", start_member(network, "sync_response details"))
     scenario.finalize(network.extend_encrypted(), *network.grow(32))
     scenario.receive_shares(height=1, peers=[0, 1])

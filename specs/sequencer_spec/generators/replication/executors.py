@@ -72,9 +72,9 @@ def _add_predicted_writes(suite: Suite) -> None:
     scenario.deliver_block()
     scenario.expect_verdicts(yes=[only])
 
-    for kind, changes in {"an external": {}, "a secured": OPTIMISTIC}.items():
+    for kind, rule, changes in (("an external", "A9", {}), ("a secured", "W3", OPTIMISTIC)):
         name = f"Each verdict on {kind} rollup sees the writes of the predicted commits alone"
-        scenario = suite.case(name, "A9.3 A9.4 A14.1 A14.4 A14.5", RollupScenario("verdict", own=changes))
+        scenario = suite.case(name, f"A9.3 A9.4 A14.1 A14.4 A14.5 {rule}", RollupScenario("verdict", own=changes))
         first = scenario.add_bundle(_spend(OWN))
         second = scenario.add_bundle(_spend(OWN, 30), _spend(OWN))
         third = scenario.add_bundle(_spend(OWN, 40))
@@ -163,7 +163,7 @@ def _add_predicted_aborts(suite: Suite) -> None:
     scenario.expect_verdicts(no=[second])
 
     name = "An escape gets no verdict, and is predicted to commit even if it is void"
-    scenario = suite.case(name, "A14.1", RollupScenario("verdict", own=OPTIMISTIC))
+    scenario = suite.case(name, "A14.1 W3", RollupScenario("verdict", own=OPTIMISTIC))
     first = scenario.add_bundle(_spend(OWN, 1))
     scenario.add_bundle(_spend(OWN, 100), within=0)
     scenario.add_bundle(_spend(OWN), within=0)
@@ -520,7 +520,7 @@ def _add_status_changes(suite: Suite) -> None:
 
     for key, subject in {"own-a": "An old key publishes until", "new key": "A new key publishes only after"}.items():
         name = f"{subject} the end of the epoch"
-        scenario = suite.case(name, "A52.3", RollupScenario("verdict", key=key, epoch_ms=3_000))
+        scenario = suite.case(name, "A52.3", RollupScenario("verdict", key=key, epoch_ms=3_000, has_seat_accounts=True))
         scenario.set_key(OWN, "new key")
         bundle = scenario.add_bundle(put(OWN))
         scenario.deliver_block()
@@ -529,7 +529,7 @@ def _add_status_changes(suite: Suite) -> None:
         scenario.expect_verdicts(yes=[bundle] if key == "new key" else [])
 
     name = "A prediction forgets the votes of a replaced key"
-    scenario = suite.case(name, "A52.3 A14.6", RollupScenario("verdict", epoch_ms=2_000))
+    scenario = suite.case(name, "A52.3 A14.6", RollupScenario("verdict", epoch_ms=2_000, has_seat_accounts=True))
     first = scenario.add_bundle(_spend(OWN), fail(OTHER))
     second = scenario.add_bundle(_spend(OWN))
     scenario.set_key(OTHER, "new key")
@@ -541,7 +541,9 @@ def _add_status_changes(suite: Suite) -> None:
 
 def _start_with_registration() -> RollupScenario:
     """Return the executor of the rollup `NEW`, which block 1 registers and which starts after block 2."""
-    scenario = RollupScenario("verdict", key="new-a", executes=NEW, epoch_ms=2_000, registration_fee=1_000)
+    scenario = RollupScenario(
+        "verdict", key="new-a", executes=NEW, epoch_ms=2_000, registration_fee=1_000, has_seat_accounts=True
+    )
     request = RollupRequest("new", "transfer", seats=(CAROL,))
     scenario.add_bundle(leg(0, op("register", encode(request))), within=0)
     scenario.set_key(NEW, "new-a")
@@ -551,7 +553,7 @@ def _start_with_registration() -> RollupScenario:
 def _add_registrations(suite: Suite) -> None:
     """Add cases for the executor of a rollup that the genesis lacks."""
     name = "The executor of a registered rollup votes once that has started"
-    scenario = suite.case(name, "A14.4", _start_with_registration())
+    scenario = suite.case(name, "A14.4 A51", _start_with_registration())
     scenario.deliver_blocks(2)
     scenario.deliver_block(make_root_attestation(scenario.state, NEW))
     bundle = scenario.add_bundle(put(NEW))
@@ -559,7 +561,7 @@ def _add_registrations(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[bundle])
 
     name = "The roots of a registered rollup are signed every second until the first ones are certified"
-    scenario = suite.case(name, "A13.8", _start_with_registration())
+    scenario = suite.case(name, "A13.8 A51", _start_with_registration())
     scenario.deliver_blocks(2)
     for height in (3, 4):
         scenario.deliver_block(observe=["roots"])

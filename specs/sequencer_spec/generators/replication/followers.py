@@ -56,6 +56,7 @@ def add_cases(suite: Suite) -> None:
     _add_state_providers(suite)
     _add_closing_blocks(suite)
     _add_later_offers(suite)
+    _add_offer_after_election(suite)
     _add_trusted_epochs(suite)
     _add_trusting_periods(suite)
 
@@ -545,13 +546,9 @@ def _add_closing_blocks(suite: Suite) -> None:
 
 
 def _add_later_offers(suite: Suite) -> None:
-    """Add cases for an offer from epoch 2, in which validators 0 and 1 have only half of their former power."""
+    """Add cases for an offer from epoch 2."""
     network = Network(epoch_ms=2_000, retain_heights=2)
-    unbond = Operation("unbond", (STAKE_UNIT,))
-    items = [network.make_item(make_leg(0, unbond, signer=owner), payer=owner) for owner in (ALICE, BOB)]
-    network.extend(*items)
-    network.grow(4)
-    assert sorted(validator.power for validator in network.ledger.get_committee(2).validators) == [1, 1, 2, 2]
+    network.grow(5)
     data = encode(network.ledger.take_snapshot())
     changes = [network.end_epoch(0), network.end_epoch(1)]
 
@@ -573,8 +570,8 @@ def _add_later_offers(suite: Suite) -> None:
     scenario.receive(0, GetEpochChanges(first=0))
     scenario.expect("epoch_changes 0 1 to 0")
 
-    name = "An offer whose signers were a quorum only in earlier epochs bans its sender"
-    scenario = suite.case(name, "E6.11", start_with_offer(providers=[1], signers=(0, 1, 2)))
+    name = "An offer whose signers are no quorum of their later epoch bans its sender"
+    scenario = suite.case(name, "E6.11", start_with_offer(providers=[1], signers=(0, 1)))
     scenario.receive_changes(1, *changes)
     scenario.expect(banned=[1], changes=2)
 
@@ -591,6 +588,23 @@ def _add_later_offers(suite: Suite) -> None:
     scenario.expect(changes=0)
 
 
+def _add_offer_after_election(suite: Suite) -> None:
+    """Add a case for an offer from epoch 2, in which validators 0 and 1 have only half of their former power."""
+    network = Network(epoch_ms=2_000, retain_heights=2, has_stake_accounts=True)
+    unbond = Operation("unbond", (STAKE_UNIT,))
+    items = [network.make_item(make_leg(0, unbond, signer=owner), payer=owner) for owner in (ALICE, BOB)]
+    network.extend(*items)
+    network.grow(4)
+    assert sorted(validator.power for validator in network.ledger.get_committee(2).validators) == [1, 1, 2, 2]
+    data = encode(network.ledger.take_snapshot())
+
+    name = "An offer whose signers were a quorum only in earlier epochs bans its sender"
+    scenario = suite.case(name, "E6.11", Scenario(network, "get_epoch_changes get_snapshot_chunk epoch_changes"))
+    _offer(scenario, network.make_manifest(data, height=5, signers=(0, 1, 2)), [1])
+    scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1))
+    scenario.expect(banned=[1], changes=2)
+
+
 def _make_open_network() -> Network:
     """Return a network whose epoch 0 is trusted until 4,000 ms, and epoch 1 until 6,000 ms. Each has two blocks."""
     return Network(epoch_ms=2_000, unbonding_ms=3_000, retain_heights=1, has_open_staking=True)
@@ -603,7 +617,7 @@ def _trust(network: Network, *, epoch: int) -> Json:
 
 def _add_trusted_epochs(suite: Suite) -> None:
     """Add cases in which the node first obtains the end of the epoch that its operator trusts."""
-    network = _make_open_network()
+    network = Network(epoch_ms=2_000, retain_heights=1)
     network.grow(4)
 
     name = "A validly signed epoch change that contradicts the trusted epoch bans its sender"
@@ -686,7 +700,7 @@ def _add_trusting_periods(suite: Suite) -> None:
 
     name = "With closed staking, blocks are requested at any age"
     network = Network(epoch_ms=2_000, unbonding_ms=3_000)
-    scenario = suite.case(name, "E13.4", start_follower(network, start_ms=4_000))
+    scenario = suite.case(name, "R2", start_follower(network, start_ms=4_000))
     scenario.expect("sync_request 1 to 0")
 
     name = "A node with blocks resumes after the trusting period, unless as many epochs have passed"

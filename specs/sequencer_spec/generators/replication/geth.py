@@ -141,7 +141,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
     scenario.expect_published(["roots 3", "verdict"])
 
     name = "A plain wrapper on a suspended rollup is still predicted to commit"
-    scenario = suite.case(name, "A14.1", GethScenario("verdict", key="other-a", executes=OTHER))
+    scenario = suite.case(name, "A14.1 A36", GethScenario("verdict", key="other-a", executes=OTHER))
     scenario.add_bound(nonce=0, within=MIN_DECIDE_WITHIN)
     scenario.deliver_at_once(4)
     scenario.add_bound(nonce=1)
@@ -181,7 +181,7 @@ def _add_roots(suite: Suite) -> None:
     scenario.expect_published(["roots 8"])
 
     name = "A decision makes no roots due until its block is sealed"
-    scenario = suite.case(name, "A13.8", GethScenario("roots"))
+    scenario = suite.case(name, "A13.8 A38", GethScenario("roots"))
     scenario.network.block_interval_ms = 250
     bundle = scenario.add_bound(nonce=0)
     scenario.deliver_block()
@@ -191,7 +191,7 @@ def _add_roots(suite: Suite) -> None:
     scenario.expect_published(["roots 4"])
 
     name = "Sealing a block makes roots due in the middle of a second"
-    scenario = suite.case(name, "A13.8", GethScenario("roots"))
+    scenario = suite.case(name, "A13.8 A38", GethScenario("roots"))
     scenario.network.block_interval_ms = 250
     bundle = scenario.add_bound(nonce=0)
     scenario.deliver_at_once(8)
@@ -301,7 +301,7 @@ def _add_recoveries(suite: Suite) -> None:
 def _add_long_histories(suite: Suite) -> None:
     """Add cases with many bundles, predictions or blocks."""
     name = "An executor forgets its results and votes on decided bundles"
-    scenario = suite.case(name, "I11.1", GethScenario("verdict exceeded", max_pending_items_per_rollup=2))
+    scenario = suite.case(name, "I11.1 A38", GethScenario("verdict exceeded", max_pending_items_per_rollup=2))
     # The table `client_results` holds 8 times `max_pending_items_per_rollup`, which is one less than this count.
     for nonce in range(17):
         bundle = scenario.add_bound(nonce=nonce)
@@ -310,7 +310,7 @@ def _add_long_histories(suite: Suite) -> None:
         scenario.deliver_block(scenario.predict(bundle))
 
     name = "The results of simulations stay bounded while the predictions change 12 times"
-    scenario = suite.case(name, "I11.1", GethScenario("exceeded", max_pending_items_per_rollup=24))
+    scenario = suite.case(name, "I11.1 A38", GethScenario("exceeded", max_pending_items_per_rollup=24))
     deps = [scenario.add_bundle(fail(OTHER)) for _ in range(12)]
     for index in range(24):
         scenario.add_bound(nonce=0, data=bytes([index]), deps=(deps[index],) if index < len(deps) else ())

@@ -49,7 +49,10 @@ def get_l1_key(validator: int) -> bytes:
 
 
 class Network:
-    """Validators with two stake units each. Alice owns v0 and Bob v1. Batches are in lane 0 by default."""
+    """Validators with two stake units each, by default on a core network and with all batches in lane 0.
+
+    With `has_stake_accounts`, Alice owns v0 and Bob v1.
+    """
 
     block_interval_ms = BLOCK_INTERVAL_MS
     may_lead_next = True
@@ -63,14 +66,16 @@ class Network:
         funds: Mapping[bytes, int] = {},
         is_development: bool = False,
         has_open_staking: bool = False,
+        has_stake_accounts: bool = False,
+        has_encryption: bool = False,
         **parameters: Any,
     ) -> None:
         validators = tuple(
             replace(
                 validator,
-                account={0: ALICE, 1: BOB}.get(index),
+                account={0: ALICE, 1: BOB}.get(index) if has_stake_accounts else None,
                 l1_address=get_address(get_l1_key(index)),
-                encryption_key=get_encryption_key(index),
+                encryption_key=get_encryption_key(index) if has_encryption else b"",
             )
             for index, validator in enumerate(samples.list_validators(*[2] * size))
         )

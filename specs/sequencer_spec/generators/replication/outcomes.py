@@ -118,7 +118,7 @@ def _add_missed_epochs(suite: Suite) -> None:
 def _add_missing_data(suite: Suite) -> None:
     """Add cases in which peers are silent or have pruned what the node lacks."""
     name = "A validator that gets no shares asks every peer for them"
-    scenario = suite.case(name, "H10", start_member(Network(), "sync_request"))
+    scenario = suite.case(name, "H10", start_member(Network(has_encryption=True), "sync_request"))
     scenario.finalize(scenario.network.extend_encrypted())
     scenario.wait(len(PEERS) * GRACE_MS)
     for peer in PEERS:
@@ -138,7 +138,7 @@ def _add_missing_data(suite: Suite) -> None:
     scenario.require("p2p#requesting-blocks.1", sent={"get_snapshot": "*"})
 
     name = "A node asks for a snapshot if it lacks shares that a weak quorum has pruned"
-    scenario = suite.case(name, "H10.6", start_member(Network(), "get_snapshot"))
+    scenario = suite.case(name, "H10.6", start_member(Network(has_encryption=True), "get_snapshot"))
     scenario.finalize(scenario.network.extend_encrypted())
     _report_pruning(scenario)
     scenario.require("H10.6", sent={"get_snapshot": "*"})

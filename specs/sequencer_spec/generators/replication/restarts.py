@@ -113,8 +113,14 @@ def _add_restart_sources(suite: Suite) -> None:
 
 def _add_executed_items(suite: Suite) -> None:
     """Add cases in which a node executes invalid items from its store or from block sync."""
+    network = Network()
+    scenario = suite.case("A forged bundle stays inadmissible in a replay", "R1", start_member(network))
+    scenario.finalize(network.extend(network.make_item()[:-1] + b"\0", network.make_item()))
+    scenario.step(restart=True)
+    scenario.expect(height=1)
+
     name = "Forged items stay inadmissible in a replay, also beside inbox entries and plaintexts"
-    network = Network(has_l1=True)
+    network = Network(has_l1=True, has_encryption=True)
     scenario = suite.case(name, "R1 B4.11", start_member(network))
     forged = network.make_item()[:-1] + b"\0"
     inbox_item = network.make_inbox_item([deposit(rollup=1, recipient=BOB, gwei=5), force(forged)])
@@ -261,10 +267,12 @@ def _add_continued_lanes(suite: Suite) -> None:
 def _add_signing_stops(suite: Suite) -> None:
     """Add cases in which a validator that must not sign meets an occasion for each kind of signature."""
 
-    def add_case(cause: str, *, is_observer: bool = False, has_alarm: bool = False, ordered_lane: int = 0) -> None:
-        name = f"A validator signs nothing {cause}"
-        network = Network(has_l1=True, epoch_ms=3_000)
-        observe = "commitment_vote l1_vote range_vote lane"
+    def add_case(
+        cause: str, *, is_observer: bool = False, has_alarm: bool = False, ordered_lane: int = 0, has_l1: bool
+    ) -> None:
+        name = f"A validator signs nothing{' for the L1' if has_l1 else ''} {cause}"
+        network = Network(has_l1=has_l1, epoch_ms=3_000)
+        observe = "commitment_vote l1_vote range_vote lane" if has_l1 else "commitment_vote lane"
         scenario = suite.case(name, "D1 D3.1 E2.4", start_member(network, observe, observer=is_observer))
         scenario.finalize(network.extend())
         if has_alarm:
@@ -274,8 +282,9 @@ def _add_signing_stops(suite: Suite) -> None:
         scenario.expect(height=2)
 
         # It signs no range, batch or vote.
-        scenario.read_l1([checkpoint(epoch=0, height=1)])
-        scenario.expect_silence()
+        if has_l1:
+            scenario.read_l1([checkpoint(epoch=0, height=1)])
+            scenario.expect_silence()
         _submit(scenario, network.make_item())
         scenario.expect_lane([])
         scenario.step(connect=2)
@@ -290,8 +299,9 @@ def _add_signing_stops(suite: Suite) -> None:
 
         # Neither the next epoch nor a restart changes that.
         if not has_alarm:
-            for peer in PEERS:
-                scenario.receive(peer, network.make_l1_vote(peer))
+            if has_l1:
+                for peer in PEERS:
+                    scenario.receive(peer, network.make_l1_vote(peer))
             scenario.greet(*PEERS)
             scenario.finalize(network.extend())
             scenario.expect(epoch=1)
@@ -301,9 +311,10 @@ def _add_signing_stops(suite: Suite) -> None:
         scenario.greet(*PEERS)
         scenario.expect_voting(False)
 
-    add_case("as an observer", is_observer=True)
-    add_case("after the alarm", has_alarm=True)
-    add_case("after a final batch that it does not know", ordered_lane=ME)
+    for has_l1 in (False, True):
+        add_case("as an observer", is_observer=True, has_l1=has_l1)
+        add_case("after the alarm", has_alarm=True, has_l1=has_l1)
+        add_case("after a final batch that it does not know", ordered_lane=ME, has_l1=has_l1)
 
 
 def _add_skipped_batches(suite: Suite) -> None:
@@ -393,7 +404,7 @@ def _add_resumed_duties(suite: Suite) -> None:
     """Add cases in which a node already holds waiting blocks or batches when it gets its keys."""
     for height in (1, 2):
         name = f"A late key releases its shares for the waiting block {height}"
-        network = Network()
+        network = Network(has_encryption=True)
         blocks = [*network.grow(height - 1), network.extend_encrypted()]
         scenario = suite.case(name, "H7.5", _start_without_keys(network))
         scenario.respond(0, *blocks)
@@ -407,7 +418,7 @@ def _add_resumed_duties(suite: Suite) -> None:
     blocks = [network.extend(b"item") for _ in range(4)]
     for height in (1, 3):
         name = f"A validator that restarts without its key resumes when it gets it at height {height}"
-        scenario = suite.case(name, "K2 R1", start_member(network))
+        scenario = suite.case(name, "R1", start_member(network))
         scenario.finalize(blocks[0])
         for block in blocks[1:3]:
             scenario.receive(0, block.batches[0])
@@ -423,7 +434,7 @@ def _add_resumed_duties(suite: Suite) -> None:
 
 def _make_shrinking_network(**parameters: Any) -> Network:
     """Return five validators after block 1, which removes validator 0 from epoch 2. Each block closes an epoch."""
-    network = Network(size=5, epoch_ms=1_000, **parameters)
+    network = Network(size=5, epoch_ms=1_000, **parameters, has_stake_accounts=True)
     network.extend(network.make_item(make_leg(0, Operation("unbond", (2 * STAKE_UNIT,)))))
     return network
 
@@ -520,7 +531,7 @@ def _add_departed_members(suite: Suite) -> None:
 
 
 def _add_stopped_nodes(suite: Suite) -> None:
-    """Add cases for a validator that the alarm, an unusable vote log or its last epoch stops."""
+    """Add cases for a validator that the alarm or an unusable vote log stops."""
     for source, interval in SNAPSHOT_INTERVALS.items():
         name = f"A result that comes from {source} is compared with a stored certificate"
         network = Network(snapshot_interval_heights=interval)
@@ -541,14 +552,6 @@ def _add_stopped_nodes(suite: Suite) -> None:
     scenario.respond(1, network.extend(b"item"))
     scenario.expect(height=1)
     assert scenario.node.evidence
-
-    name = "Submissions end with the closing block of the last epoch"
-    network = Network(epoch_ms=2_000)
-    scenario = suite.case(name, "U1.3", start_member(network, "stopped", last_epoch=0))
-    scenario.finalize(network.extend())
-    scenario.expect(stopped=False)
-    scenario.finalize(network.extend())
-    scenario.expect(stopped=True)
 
 
 def _make_next_change(network: Network, previous: EpochChange) -> EpochChange:

@@ -54,19 +54,19 @@ OTHER = 3
 """An external rollup with one seat."""
 NEW = 4
 """The rollup that a case registers."""
-OPTIMISTIC = {"gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
+OPTIMISTIC: dict[str, Any] = {"gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
 MIN_DECIDE_WITHIN = 6
 """The `min_decide_within` of this network's genesis, which gives the earliest timeout and suspension (A21, A13)."""
 STEP_MS = 50
 """The time after each step, in which a node sends its next request or batch."""
 
 
-def make_external(number: int, name: str, seats: int, **changes: Any) -> Rollup:
-    """Return a rollup on which Alice has 100 usd. Carol owns its first seat."""
+def make_external(number: int, name: str, seats: int, owner: bytes | None = None, **changes: Any) -> Rollup:
+    """Return a rollup on which Alice has 100 usd. `owner` is the account of its first seat."""
     first, *others = list_executors(f"{name}-", seats)
     state = (f"balance/usd/{ALICE.hex()}", 100), ("kv/n", 7)
     return replace(
-        Rollup(number, name, "transfer", RollupKind.EXTERNAL, state, (replace(first, account=CAROL), *others)),
+        Rollup(number, name, "transfer", RollupKind.EXTERNAL, state, (replace(first, account=owner), *others)),
         **changes,
     )
 
@@ -75,6 +75,7 @@ class RollupScenario(Scenario):
     """A validator if it observes `lane`, and otherwise the executor in seat 0 of `executes`.
 
     The rollup `own` has three seats and takes the changes in `own`. The rollup `other` has one.
+    With `has_seat_accounts`, Carol owns the first seat of each.
     """
 
     def __init__(
@@ -84,9 +85,11 @@ class RollupScenario(Scenario):
         key: str = "own-a",
         executes: int = OWN,
         funds: Mapping[bytes, int] = {},
+        has_seat_accounts: bool = False,
         **parameters: Any,
     ) -> None:
-        rollups = make_external(OWN, "own", 3, **own), make_external(OTHER, "other", 1)
+        owner = CAROL if has_seat_accounts else None
+        rollups = make_external(OWN, "own", 3, owner, **own), make_external(OTHER, "other", 1, owner)
         seat = {"executor": {"rollup": executes, "seat": 0, "secret_key": to_hex(get_seed(key))}}
         self._is_member = "lane" in observe
         super().__init__(

@@ -38,15 +38,18 @@ from sequencer_spec.types.uploads import Announcement, Challenge, UploadContent
 
 DESCRIPTION = """
     Start a node from the encoded `genesis`, `start_ms` after the genesis time, and perform the `steps`. Handling takes
-    no time. The node is a full node, unless `validator` gives its id and `secret_key`, `l1_key` and `decryption_key`
-    its keys. It is an observer (D1) if `observer` is true. `trust` (E13) is {epoch, digest}, and `last_epoch` is that
-    of U1. The other genesis validators are connected, and are named by id. A validator has their first HELLOs. The
+    no time. The node is a full node, unless `validator` gives its id and `secret_key` its key.
+    [bridge] `l1_key` is its L1 key. [encryption] `decryption_key` is its secret encryption key.
+    [upgrades] `last_epoch` is that of U1.
+    The node is an observer (D1) if `observer` is true. `trust` (E13) is {epoch, digest}.
+    The other genesis validators are connected, and are named by id. A validator has their first HELLOs. The
     peers in `offline` are not connected. With `late_keys`, a validator starts as a full node. `history` is a comment.
     With `without_gossip`, the gossip of items is disabled (O7).
     `max_inline_bytes` replaces the size above which a state is large. The node downloads such states by ascending
     namespace, and requests all nodes that it knows to be missing at once, by ascending path.
     A banned peer is disconnected. Wherever the node takes peers in turn, it starts with the lowest id, and a new epoch
-    or a snapshot does not change its turn. The L1 is unreachable apart from the steps that name it. The steps are:
+    or a snapshot does not change its turn. [bridge] The L1 is unreachable apart from the steps that name it.
+    The steps are:
     - {from, message}: each of the peers in the list `from` sends the encoded [number, body]. In its hex digits,
     <N> stands for N zero bytes. With `at_once`, all arrive before the node's store responds. With `if_requested`, only
     those peers send it that the node has asked for the changes from that epoch on since the last result.
@@ -59,8 +62,8 @@ DESCRIPTION = """
     last block's finalization and then the headers.
     - {lead}: a peer sends these encoded nullifications, which take the node to the next view that it leads. The step
     waits for `idle_ms`, so the node proposes. In no other step does it lead while it holds an item to relay (A14).
-    - {l1}: the node reads these finalized L1 blocks, each {first_index, previous_hash, entries} (B4).
-    - {l1_changed}: the node sees a finalized L1 block change (B7).
+    - {l1}: [bridge] the node reads these finalized L1 blocks, each {first_index, previous_hash, entries} (B4).
+    - {l1_changed}: [bridge] the node sees a finalized L1 block change (B7).
     - {submit}: a client submits these items, in each of `repeat` requests if the step has that field. They can
     contain <N> too.
     - {gossip}: one gossip message brings these items.
@@ -68,7 +71,7 @@ DESCRIPTION = """
     - {flood}: {rollup, seat, secret_key, height, part, bundle, count, outputs}. For each i below `count`, a gossip
     message brings the seat's list of revision i. Its only verdict is a YES on the bundle whose assumption is i as 32
     big-endian bytes. That has `outputs` outputs, of leg 0 and with the amount 0, named o0000, o0001 and so on.
-    - {add_keys}: the operator provides the keys of a node with `late_keys` (K2).
+    - {add_keys}: the operator provides the keys of a node with `late_keys`.
     - {restart}: the node restarts, and the same peers connect but send no HELLO. If the value is `without_blocks`, the
     node has lost everything but its vote log, and does not notice that at startup. With `without_keys`, it starts as
     with `late_keys`. With `without_alarm`, it crashed just before it stored its alarm. With `as_observer`, its vote
@@ -88,22 +91,23 @@ DESCRIPTION = """
     type and these fields, separated by spaces: hello EPOCH; sync_request FROM_HEIGHT; sync_response HEIGHT... shares
     HEIGHT..., which names the blocks and then those whose shares it carries in any field; get_snapshot;
     get_snapshot_chunk HEIGHT INDEX; get_epoch_changes FIRST; epoch_changes EPOCH...; commitment_vote HEIGHT SIGNATURE;
-    commitment_certificate HEIGHT; l1_vote EPOCH SIGNATURE; decryption_shares HEIGHT BYTES, which is their length;
-    block_shares HEIGHT; range_vote EPOCH END_INDEX SIGNATURE; get_state_nodes NAMESPACE COUNT; batches POSITION...;
-    evidence ID; signed_digest SIGNER NUMBER.
+    commitment_certificate HEIGHT; get_state_nodes NAMESPACE COUNT; batches POSITION...; evidence ID;
+    signed_digest SIGNER NUMBER. On a core network, no height follows the word shares.
+    [bridge] Further keys are l1_vote EPOCH SIGNATURE, and range_vote EPOCH END_INDEX SIGNATURE.
+    [encryption] Further keys are decryption_shares HEIGHT BYTES, which is their length, and block_shares HEIGHT.
     If `observe` has `details`, hello continues with FINALIZED_HEIGHT FINALIZED_VIEW and
     the number of its finalizations, and sync_response with the numbers of its batches and of its epoch changes,
     and the height of its head proof if it has one.
     The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
     - `lane`: "KIND HASH" for each item in the node's batches that it has sent for the first time, sorted. A certificate
     of verdicts has the lowest seats that have listed them, and any other has the first votes that reached its
-    threshold. An accusation has the first evidence. A node that batches
+    threshold. [staking] An accusation has the first evidence. A node that batches
     less often than every `batch_interval_ms` reports an item as soon as it is queued for the next batch.
     - `batched`: how many items of the latest {submit} are in the batches that the node has sent in its epoch.
     - `gossiped`: the number of items that the node has published since the case began. Only cases in which it must
     publish none observe this.
     - `exceeded`: the tables that are larger than their bounds (I11), or were so while requests were in progress.
-    - `stopped`: whether the node refuses submissions because its last epoch has closed (U1).
+    - `stopped`: [upgrades] whether the node refuses submissions because its last epoch has closed (U1).
     - `answers`: the number of Batches messages that the step sent.
     - `asked`: the ascending peers that the step asked for batches. It is observed only after 5 s in which no peer has
     served a final batch, and the test assumes that a node tries all of its peers in that time.
@@ -134,7 +138,8 @@ FLOOD_DESCRIPTION = """
 EXECUTOR_DESCRIPTION = """
     The input `executor` is {rollup, seat, secret_key}, and makes the full node an executor. There are further steps:
     - {rollup_state}: the download of A49 gives these encoded [[key, value]], or fails if the value is null.
-    - {client}: from now on the execution client is `ready`, is `slow` and holds its response back, or has `failed` with
+    - {client}: [execution-clients] this step controls a scripted client.
+    From now on the execution client is `ready`, is `slow` and holds its response back, or has `failed` with
     an error and then responds to nothing. It starts ready, and keeps its blocks when the node restarts.
     The client runs no code. Accounts start with the nonce 0 and have any balance that they need, and the base fee is 1
     gwei. A transaction reverts if it has data, and an earlier one in the chain had the same. A block's hash is the
@@ -143,8 +148,9 @@ EXECUTOR_DESCRIPTION = """
     Results have further fields, which are omitted if they are empty:
     - `published`: the distinct gossiped entries whose first word is in `observe`, sorted. A list gives "list HEIGHT
     PART REVISION HASH" with the hash of its signature, and for each of its verdicts "verdict BUNDLE YES HASH" or the
-    same with NO, where BUNDLE is the first 4 bytes of the id. The others are "roots HEIGHT HASH"; "heartbeat HEIGHT
-    HASH"; "assertion HEIGHT HASH"; and "upload SEQUENCE MAX_PRICE CONTENT". HASH covers the encoded verdict or vote.
+    same with NO, where BUNDLE is the first 4 bytes of the id. The others are "roots HEIGHT HASH" and "heartbeat
+    HEIGHT HASH". HASH covers the encoded verdict or vote.
+    [secured-rollups] There are also "assertion HEIGHT HASH" and "upload SEQUENCE MAX_PRICE CONTENT".
     CONTENT is "announcement", "assertion HASH" or "challenge INDEX HASH", with the hash of the encoded assertion. An
     upload has one part, on nonce key 0.
     - `needs_state`: while the node waits for a download, [the lowest height of an offer that counts, the certified root

@@ -67,6 +67,7 @@ def add_cases(suite: Suite) -> None:
     _add_unusual_networks(suite)
     _add_new_gaps(suite)
     _add_overload(suite)
+    _add_last_epoch(suite)
 
 
 def _start(network: Network) -> Scenario:
@@ -212,7 +213,7 @@ def _add_resent_bundles(suite: Suite) -> None:
     scenario = suite.case("A payer can spend its whole fee balance", "I13.2", _start(network))
     _resend(scenario, [network.make_item(nonce_key=1), *_make_items(network, 2)])
 
-    network = Network()
+    network = Network(has_encryption=True)
     scenario = suite.case("An encrypted bundle and its plain successor are batched", "I13.2", _start(network))
     block = network.extend_encrypted()
     (encrypted,) = decode_payload(block.batches[0].payload)
@@ -430,7 +431,7 @@ def _add_unusual_networks(suite: Suite) -> None:
 
     name = "An encrypted bundle is batched although a block admits fewer than one per validator"
     # A block admits at most `MAX_SHARES_PER_BLOCK` // 24 = 10 encrypted bundles (H6).
-    network = Network(size=24)
+    network = Network(size=24, has_encryption=True)
     scenario = suite.case(name, "I13.2", start_member(network, "batched"))
     recipients = get_recipients(network.genesis.committee)
     bundle = encrypt_message(pad(network.make_item()), make_outer(network.genesis), recipients)
@@ -513,3 +514,14 @@ def _add_overload(suite: Suite) -> None:
         _sync(scenario)
         scenario.step(wait=60, merge=True)
     scenario.wait(0)
+
+
+def _add_last_epoch(suite: Suite) -> None:
+    """Add the case of a network that stops for an upgrade."""
+    name = "Submissions end with the closing block of the last epoch"
+    network = Network(epoch_ms=2_000)
+    scenario = suite.case(name, "U1.3", start_member(network, "stopped", last_epoch=0))
+    scenario.finalize(network.extend())
+    scenario.expect(stopped=False)
+    scenario.finalize(network.extend())
+    scenario.expect(stopped=True)

@@ -68,7 +68,7 @@ def _make_upstream(rollup_id: int) -> Json:
 
 def _fork(*pins: object, first: int = EVM) -> Genesis:
     """Return a development network of two rollups, which get the pins in order."""
-    rollups = [samples.GENESIS.get_rollup(rollup_id) for rollup_id in (first, OTHER_EVM)]
+    rollups = [samples.GETH_GENESIS.get_rollup(rollup_id) for rollup_id in (first, OTHER_EVM)]
     for index, pin in enumerate(pins):
         state = {f"a/{_LOCAL}": Account(nonce=1).to_bytes(), "pin": encode(pin), f"s/{_REMOTE}/{'01' * 32}": b"\1"}
         rollups[index] = replace(rollups[index], state=tuple(state.items()))

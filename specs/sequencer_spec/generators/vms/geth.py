@@ -28,7 +28,9 @@ from sequencer_spec.types.bundle import Bundle, Leg
 from sequencer_spec.wrappers import COURIER, get_valid_until, list_transactions
 
 _ROLLUPS = tuple(
-    replace(rollup, state=()) for rollup in wrappers.make_ethereum_genesis().rollups if rollup.id in (REMOTE, GETH)
+    replace(rollup, state=())
+    for rollup in wrappers.make_ethereum_genesis(has_geth=True).rollups
+    if rollup.id in (REMOTE, GETH)
 )
 _GENESIS = replace(samples.GENESIS, validators=samples.list_validators(1), rollups=_ROLLUPS)
 # The cases pretend that these contracts revert with their calldata, halt, and log like the mailbox.

@@ -158,7 +158,9 @@ def _(scenario: Scenario) -> None:
     publish(scenario, pay(REMOTE, to=CALLS_ADDRESS, data=calldata, gas=100_000, value=0))
 
 
-@LEGS.case("a block of geth stays open for its whole second", "A38.1", make=make_ethereum_genesis, executes=GETH)
+@LEGS.case(
+    "a block of geth stays open for its whole second", "A38.1", make=make_ethereum_genesis, executes=GETH, has_geth=True
+)
 def _(scenario: Scenario) -> None:
     for nonce in range(4):
         scenario.bundle(make_plain_leg(pay(GETH, nonce), rollup=GETH))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -201,8 +202,9 @@ def test_ciphertext_for_the_next_committee_may_come_first(harness: DecryptingHar
     assert list_results(harness.execute(encrypted)) == ["COMMIT", "COMMIT"]
 
 
-def test_committee_without_encryption_keys_aborts_and_does_not_wait(harness: DecryptingHarness) -> None:
-    keyless = DecryptingHarness(evm.make_evm_genesis())
+def test_committee_that_lacks_an_encryption_key_aborts_and_does_not_wait(harness: DecryptingHarness) -> None:
+    first, *others = harness.genesis.validators
+    keyless = DecryptingHarness(replace(harness.genesis, validators=(replace(first, encryption_key=b""), *others)))
     assert list_results(keyless.execute(harness.encrypt(make_payment(keyless)))) == ["WRONG_RECIPIENTS"]
 
 

@@ -26,7 +26,7 @@ def make_state(directory: Path, *documents: object) -> dict[str, StateValue]:
     for index, document in enumerate(documents):
         (directory / f"{index}.json").write_text(json.dumps(document))
     files = tuple(f"a={directory}/{index}.json" for index in range(len(documents)))
-    config = DevnetConfig(1, "a:evm", 1, state_files=files, is_development=False)
+    config = DevnetConfig(1, "a:evm", 1, state_files=files, profile="public")
     return dict(generate_network(config).genesis.rollups[0].state)
 
 
@@ -75,7 +75,9 @@ def test_invalid_file_is_refused_with_its_field(tmp_path: Path, document: object
 
 @pytest.mark.parametrize("is_development", [False, True])
 def test_rollups_of_the_genesis_and_registered_ones_have_multicall(is_development: bool) -> None:
-    genesis = generate_network(DevnetConfig(1, "a:evm", 1, is_development=is_development)).genesis
+    genesis = generate_network(
+        DevnetConfig(1, "a:evm", 1, profile="development" if is_development else "public")
+    ).genesis
     for state in (dict(genesis.rollups[0].state), dict(genesis.ethereum_state)):
         code = read_code(state, read_account(state, MULTICALL_ADDRESS).code_hash)
         assert code == load_contract("Multicall").deployed_bytecode

@@ -98,7 +98,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(3, restart=True)
     expect_progress(scenario, final=0)
     scenario.advance()
-    expect_progress(scenario, final=1, slashed={BOB, get_key("delta-c")})
+    expect_progress(scenario, final=1, slashed={get_key("delta-a"), get_key("delta-c")})
     scenario.expected_credits = {}
 
 
@@ -249,7 +249,9 @@ def _(scenario: Scenario) -> None:
     add_assertion(scenario, second)
 
 
-@FINALITY.case("a bonded account may assert an overdue segment, and is liable for it", "W10.3 W8.3 W12.2")
+@FINALITY.case(
+    "a bonded account may assert an overdue segment, and is liable for it", "W10.3 W8.3 W12.2", has_seat_accounts=True
+)
 def _(scenario: Scenario) -> None:
     escape(scenario, PAY)
     scenario.advance(2)
@@ -265,7 +267,12 @@ def _(scenario: Scenario) -> None:
     expect_progress(scenario, frauds=1, slashed={BOB})
 
 
-@FINALITY.case("the seats alone may assert for a minute, unless too few are bonded", "W10.3", challenge_ms=100_000)
+@FINALITY.case(
+    "the seats alone may assert for a minute, unless too few are bonded",
+    "W10.3",
+    challenge_ms=100_000,
+    has_seat_accounts=True,
+)
 def _(scenario: Scenario) -> None:
     escape(scenario, PAY)
     scenario.advance(59)

@@ -56,12 +56,17 @@ THEFT = Transfer(
     leg=0,
     operation=0,
 )
-FAULTY = {BOB, CAROL}
+FAULTY = {SEAT_KEY, get_key("delta-b")}
 """The accounts that are slashed if the default signers lie."""
 
 
-def make_secured_genesis(has_evm: bool = False, is_secured: bool = True, **options: Any) -> Genesis:
-    """Make delta and zeta optimistic, and with `has_evm` also the external EVM rollup."""
+def make_secured_genesis(
+    has_evm: bool = False, is_secured: bool = True, has_seat_accounts: bool = False, **options: Any
+) -> Genesis:
+    """Make delta and zeta optimistic, and with `has_evm` also the external EVM rollup.
+
+    With `has_seat_accounts`, Bob and Carol own the first two seats of delta.
+    """
     window = {"challenge_ms": 3_000, "executor_bond": BOND, "upload_deposit": DEPOSIT}
     options = {"fee_balances": dict.fromkeys((ALICE, BOB, CAROL, SEAT_KEY), 10**9), **window, **options}
     genesis = wrappers.make_ethereum_genesis(**options) if has_evm else make_genesis(has_executors=True, **options)
@@ -71,7 +76,8 @@ def make_secured_genesis(has_evm: bool = False, is_secured: bool = True, **optio
         seats = list(rollup.executors)
         if rollup.id == DELTA:
             state |= {f"kv/{index}": 1 for index in range(8)}
-            seats[:2] = replace(seats[0], account=BOB), replace(seats[1], account=CAROL)
+            if has_seat_accounts:
+                seats[:2] = replace(seats[0], account=BOB), replace(seats[1], account=CAROL)
         elif rollup.id == REMOTE:
             state |= wrappers.make_contract_state(WITHDRAWALS_ADDRESS, WITHDRAWAL_PROGRAM)
             if genesis.l1 is not None:
@@ -80,7 +86,7 @@ def make_secured_genesis(has_evm: bool = False, is_secured: bool = True, **optio
         return replace(rollup, gas_per_second=4_000_000, security=Security.OPTIMISTIC)
 
     if not is_secured:
-        return genesis
+        return replace(genesis, allowed_validators=(BOB,))
     rollups = (secure(rollup) if rollup.id in (DELTA, ZETA, REMOTE) else rollup for rollup in genesis.rollups)
     return replace(genesis, rollups=tuple(rollups))
 

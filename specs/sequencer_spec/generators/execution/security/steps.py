@@ -23,6 +23,7 @@ from sequencer_spec.generators.execution.security.network import (
     FAULTY,
     PAY,
     PAYEE,
+    SEAT_KEY,
     SEND,
     add_assertion,
     escape,
@@ -237,7 +238,7 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     escape(scenario, PAY)
     scenario.suspend(DELTA)
-    run(scenario, BOB, "unbond", 1)
+    run(scenario, SEAT_KEY, "unbond", 1)
     scenario.heartbeat(height=1, expect="STALE")
     scenario.advance()
     scenario.heartbeat(height=8, expect="UNBONDED")
@@ -246,7 +247,7 @@ def _(scenario: Scenario) -> None:
     scenario.certify(HeartbeatAttestation(DELTA, 8), "heartbeat at height 8", signers={0: 0, 1: 1, 2: 2})
     bundle = scenario.bundle(PAY)
     scenario.yes(bundle, expect="UNBONDED")
-    run(scenario, BOB, "bond", 1)
+    run(scenario, SEAT_KEY, "bond", 1)
     scenario.yes(bundle)
 
 
@@ -255,6 +256,12 @@ def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "bond", BOND, fails="NOT_ALLOWED")
     send_part(scenario, size=1, offset=0, part=b"x", expect="UNKNOWN_KIND")
     assertion = Assertion(DELTA, height=1, segment=0, start_root=fill(1), results=(Void(fill(2)),))
+    add_assertion(scenario, assertion, "some", expect="UNKNOWN_KIND")
+
+
+@STEPS.case("an assertion on an attested rollup is stale", "W10.1")
+def _(scenario: Scenario) -> None:
+    assertion = Assertion(EPSILON, height=1, segment=0, start_root=fill(1), results=(Void(fill(2)),))
     add_assertion(scenario, assertion, "some", expect="STALE")
 
 
@@ -264,10 +271,10 @@ _SHORT_EPOCHS: dict[str, Any] = {"epoch_ms": 1_000, "unbonding_ms": 1_000}
 @STEPS.case("unbonding does not escape a later challenge", "W5.4 W5.5 W5.6", challenge_ms=300_000, **_SHORT_EPOCHS)
 def _(scenario: Scenario) -> None:
     lie = steal(scenario)
-    run(scenario, BOB, "unbond", BOND)
+    run(scenario, SEAT_KEY, "unbond", BOND)
     # This is beyond the 256 heights for which an assertion makes its signers liable, but within the window of 300.
     scenario.advance(270)
-    assert scenario.state.staking.stakes[BOB].unbonding == BOND
+    assert scenario.state.staking.stakes[SEAT_KEY].unbonding == BOND
     upload(scenario, make_challenge(scenario, lie))
     scenario.advance()
     expect_progress(scenario, frauds=1, slashed=FAULTY)
@@ -278,12 +285,12 @@ def _(scenario: Scenario) -> None:
     escape(scenario, PAY)
     scenario.advance(2)
     add_assertion(scenario, get_truth(scenario))
-    run(scenario, BOB, "unbond", BOND)
+    run(scenario, SEAT_KEY, "unbond", BOND)
     scenario.advance(256)
     scenario.advance()
-    assert scenario.state.staking.stakes[BOB].unbonding == BOND
+    assert scenario.state.staking.stakes[SEAT_KEY].unbonding == BOND
     scenario.advance()
-    assert scenario.state.staking.stakes[BOB].unbonding == 0
+    assert scenario.state.staking.stakes[SEAT_KEY].unbonding == 0
 
 
 # Ethereum
