@@ -114,32 +114,68 @@ nav:
           - reference/types.md
   - Specification:
       - specs/README.md
-      - specs/core/system-model.md
+      - The core:
+          - specs/core/README.md
+          - specs/core/system-model.md
+          - specs/core/encoding.md
+          - specs/core/objects.md
+          - specs/core/genesis.md
+          - specs/core/parameters.md
+          - specs/core/networks.md
+          - specs/core/submission.md
+          - specs/core/lanes.md
+          - specs/core/ordering.md
+          - specs/core/view-timers.md
+          - specs/core/forwarding.md
+          - specs/core/block-delivery.md
+          - specs/core/evidence.md
+          - specs/core/atomicity.md
+          - specs/core/vms.md
+          - specs/core/verdicts.md
+          - specs/core/deadlines.md
+          - specs/core/transfers.md
+          - specs/core/fees.md
+          - specs/core/executors.md
+          - specs/core/commitment-roots.md
+          - specs/core/epochs.md
+          - specs/core/claims.md
+          - specs/core/proofs.md
+          - specs/core/light-client.md
+          - specs/core/restarts.md
+          - specs/core/sync.md
+          - specs/core/messages.md
+          - specs/core/p2p.md
+          - specs/core/invariants.md
+      - Extensions:
+          - specs/extensions/staking.md
+          - specs/extensions/directory.md
+          - specs/extensions/upgrades.md
+          - specs/extensions/encryption.md
+          - specs/extensions/bridge/l1-inbox.md
+          - specs/extensions/bridge/withdrawals.md
+          - specs/extensions/bridge/l1-contract.md
+          - specs/extensions/plugins.md
+          - specs/extensions/ethereum/evm.md
+          - specs/extensions/ethereum/wrappers.md
+          - specs/extensions/development.md
+          - specs/extensions/execution-clients/execution-clients.md
+          - specs/extensions/execution-clients/execution-protocol.md
+          - specs/extensions/secured-rollups.md
+          - specs/extensions/validity-proofs.md
+          - specs/extensions/rpc.md
+      - This node:
+          - specs/node/mempool.md
+          - specs/node/networking.md
+          - specs/node/vote-limits.md
+          - specs/node/store.md
+          - specs/node/eth-rpc.md
+          - specs/node/client-driver.md
+          - specs/node/plugin-loading.md
+          - specs/node/bounds.md
+          - specs/node/constants.md
+          - specs/node/latency.md
+          - specs/node/simulator.md
       - specs/glossary.md
-      - specs/core/ordering.md
-      - specs/core/epochs.md
-      - specs/core/light-client.md
-      - specs/extensions/staking.md
-      - specs/core/atomicity.md
-      - specs/extensions/encryption.md
-      - specs/extensions/secured-rollups.md
-      - specs/core/claims.md
-      - specs/extensions/bridge/l1-inbox.md
-      - specs/extensions/bridge/l1-contract.md
-      - specs/extensions/upgrades.md
-      - specs/extensions/ethereum/evm.md
-      - specs/extensions/ethereum/wrappers.md
-      - specs/extensions/directory.md
-      - specs/extensions/execution-clients/execution-clients.md
-      - specs/extensions/execution-clients/execution-protocol.md
-      - specs/extensions/validity-proofs.md
-      - specs/core/objects.md
-      - specs/core/messages.md
-      - specs/core/p2p.md
-      - specs/node/store.md
-      - specs/extensions/rpc.md
-      - specs/node/eth-rpc.md
-      - specs/core/invariants.md
       - specs/threats.md
       - specs/coverage.md
   - Development:

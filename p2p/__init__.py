@@ -14,5 +14,6 @@ A validator runs three libp2p hosts, each with one stream: `votes` and `data` co
     └── gossip, gossip_topic      validation and queues of gossip on the open host
 
 `py_libp2p` provides handshakes, protocol negotiation and gossipsub. It is the only package that imports libp2p.
-`protocols` holds the wire constants. specs/core/p2p.md specifies the protocol and lists the workarounds for py-libp2p 0.8.
+`protocols` holds the wire constants. specs/core/p2p.md specifies the protocol, and specs/node/networking.md lists the
+workarounds for py-libp2p 0.8.
 """

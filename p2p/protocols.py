@@ -43,7 +43,7 @@ MAX_GOSSIP_ORIGINS: Final = 1024
 MAX_GOSSIP_PEER_QUEUE: Final = 512
 """Outgoing packets per peer. libp2p's default of 32 drops bursts."""
 MAX_GOSSIP_PEER_QUEUE_BYTES: Final = 4 << 20
-MAX_GOSSIP_BACKLOG_BYTES: Final = 4 << 20
+MAX_GOSSIP_VALIDATION_BYTES: Final = 4 << 20
 """The limit on the messages with transactions that one peer has delivered and that wait for their validation."""
 
 MAX_FOLLOWER_MESSAGE_BYTES: Final = 64 << 10

@@ -1,6 +1,6 @@
 """Kill one of a rollup's three executors, and let another get its blocks late.
 
-The third has revised its lists of verdicts by then, so validators must combine lists that differ (A14).
+The third has revised its lists of verdicts by then, so validators must combine lists that differ (A14g).
 """
 
 import time

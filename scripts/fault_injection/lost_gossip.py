@@ -1,6 +1,6 @@
 """Lose what executors and a full node gossip, and then leave each of them a link to a single validator.
 
-A node must repeat its clients' bundles (O7) and its verdicts (A14) until the log has them. The other nodes must pass
+A node must repeat its clients' bundles (O7) and its verdicts (A14d) until the log has them. The other nodes must pass
 its gossip on to the validators that it cannot reach.
 """
 

@@ -412,7 +412,7 @@ GET_SOLVENCY = Method(
     "seq_getSolvency", claims.SolvencyParams, claims.SolvencyResponse, (ErrorCode.NOT_FOUND,), is_open_during_alarm=True
 )
 """Returns the supply of each asset and the totals of the claims on it at the end of an epoch."""
-GET_BACKLOG = Method("seq_getBacklog", validity.BacklogParams, validity.BacklogResponse)
+GET_UNPROVEN_STEPS = Method("seq_getUnprovenSteps", validity.UnprovenStepsParams, validity.UnprovenStepsResponse)
 """Returns the proven state of a validity rollup, and the steps that its next proof should cover."""
 GET_PROVEN_BALANCES = Method(
     "seq_getProvenBalances", validity.ProvenBalancesParams, validity.ProvenBalancesResponse, _STATE_ERRORS

@@ -166,7 +166,7 @@ class TransactionObject(StrictStruct, frozen=True):
     no_wait: bool = False
     """Whether to abort with `CONTENDED` instead of waiting for another item (A26)."""
     max_price: bundles.MaxPrice = bundles.DEFAULT_MAX_PRICE
-    """The highest multiple of a resource's lowest fee that the payer accepts (A54)."""
+    """The highest multiple of a resource's lowest fee that the payer accepts (A54c)."""
 
 
 class RawTransaction(StrictStruct, frozen=True):

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct, field
 
 from sequencer.api.encoding import U64, Amount, Hex32, StrictStruct, Text, make_scalar, read_hex
-from sequencer.protocol.security.payments import Backlog, ValidityRecord
+from sequencer.protocol.security.payments import UnprovenSteps, ValidityRecord
 from sequencer.protocol.validity.state import ProvenState
 from sequencer.protocol.validity.step import KEY_BYTES, Payment
 
@@ -19,7 +19,7 @@ else:
     Hex24 = make_scalar("Hex24", read_hex, min_bytes=KEY_BYTES, max_bytes=KEY_BYTES)
 
 
-class BacklogParams(StrictStruct, frozen=True):
+class UnprovenStepsParams(StrictStruct, frozen=True):
     """Selects a validity rollup."""
 
     rollup: Text
@@ -40,7 +40,7 @@ class PaymentInfo(Struct, frozen=True):
     amount: Amount
 
 
-class BacklogResponse(Struct, frozen=True, kw_only=True):
+class UnprovenStepsResponse(Struct, frozen=True, kw_only=True):
     """The proven state of a validity rollup, and the steps that its next proof should cover."""
 
     domain: Hex32
@@ -59,9 +59,9 @@ class BacklogResponse(Struct, frozen=True, kw_only=True):
     payments: tuple[PaymentInfo, ...]
 
     @classmethod
-    def from_backlog(cls, backlog: Backlog) -> BacklogResponse:
-        record = backlog.record
-        state = backlog.record.proven
+    def from_unproven_steps(cls, unproven: UnprovenSteps) -> UnprovenStepsResponse:
+        record = unproven.record
+        state = unproven.record.proven
         return cls(
             domain=record.domain,
             genesis_digest=record.genesis_digest,
@@ -72,18 +72,18 @@ class BacklogResponse(Struct, frozen=True, kw_only=True):
             proven_steps=record.proven_steps,
             steps=record.steps,
             latest_step_chain=record.step_chain,
-            first_segment=backlog.first_segment,
-            end_segment=backlog.end_segment,
+            first_segment=unproven.first_segment,
+            end_segment=unproven.end_segment,
             payments=tuple(
                 PaymentInfo(
                     payment.payer.to_bytes(KEY_BYTES), payment.recipient.to_bytes(KEY_BYTES), Amount(payment.amount)
                 )
-                for payment in backlog.payments
+                for payment in unproven.payments
             ),
         )
 
-    def to_backlog(self) -> Backlog:
-        """Reverse `from_backlog`, or raise `ValueError` if a payment is out of range."""
+    def to_unproven_steps(self) -> UnprovenSteps:
+        """Reverse `from_unproven_steps`, or raise `ValueError` if a payment is out of range."""
         state = ProvenState(self.root, self.size, self.step_chain, self.void_chain)
         record = ValidityRecord(
             domain=self.domain,
@@ -97,7 +97,7 @@ class BacklogResponse(Struct, frozen=True, kw_only=True):
             Payment(number, int.from_bytes(payment.payer), int.from_bytes(payment.recipient), payment.amount)
             for number, payment in enumerate(self.payments, self.proven_steps)
         )
-        return Backlog(record, self.first_segment, self.end_segment, tuple(payments))
+        return UnprovenSteps(record, self.first_segment, self.end_segment, tuple(payments))
 
 
 class BalanceInfo(Struct, frozen=True):

@@ -49,8 +49,8 @@ class NodeCollector(Collector):
             ("executed_height", "Highest executed height.", replica.executed_height),
             ("certified_height", "Highest height with a commitment certificate.", replica.certified_height),
             ("mempool_items", "Items in the mempool.", replica.mempool_size),
-            ("admission_backlog", "Weight of clients' uncertified transactions.", replica.admission_backlog),
-            ("admission_limit", "Backlog at which submissions are rejected.", replica.admission_limit),
+            ("admission_in_flight", "Weight of clients' uncertified transactions.", replica.admission_in_flight),
+            ("admission_limit", "Weight in flight at which submissions are rejected.", replica.admission_limit),
             ("waiting_for_executors", "Nonce keys whose next bundle is held back.", replica.waiting_for_executors),
             ("peers", "Connected validators.", len(replica.peers)),
             ("followers", "Connected peers that are not validators.", network.untrusted_peers),
@@ -60,7 +60,7 @@ class NodeCollector(Collector):
             yield GaugeMetricFamily(f"sequencer_{name}", description, value)
         for name, description, value in (
             ("store_syncs", "File syncs.", store.sync_count),
-            ("store_waits", "Times the replica was paused by a write backlog.", self.driver.group_commit.waits),
+            ("store_waits", "Times the replica was paused by queued writes.", self.driver.group_commit.waits),
             (
                 "event_queue_waits",
                 "Times an event waited for space in the replica's queue.",

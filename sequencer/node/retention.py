@@ -1,4 +1,4 @@
-"""Prune a node's store, but keep the blocks that executors and watchers still need (A49, W13).
+"""Prune a node's store, but keep the blocks that executors and watchers still need (A49d, W13).
 
 Only its executors have the state of an external rollup. If they all stop, they need every later block to continue, and
 the rollup is lost once no node has those blocks. The *needed blocks* of a rollup are those from its last certified

@@ -26,7 +26,7 @@ MAX_PREFETCH_BLOCKS = 8
 CATCH_UP_FETCH_DELAY_MS = 250
 """The delay of fetches while more than `MAX_PREFETCH_BLOCKS` blocks wait, as block sync brings their batches (R2)."""
 OLD_BLOCK_MS = 1_000
-"""A node whose next block is older than this is catching up, so saving bytes matters more than a round trip (L6)."""
+"""A node whose next block is older than this is catching up, so saving bytes matters more than a round trip (L6b)."""
 
 
 class BatchSource(Protocol):

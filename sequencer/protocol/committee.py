@@ -199,7 +199,7 @@ class CommitteeSource(Protocol):
 
 
 def make_committee(genesis_hash: Digest, epoch: Epoch, validators: tuple[Validator, ...]) -> Committee:
-    """Return the committee of an epoch. No validator can influence its seed (E5)."""
+    """Return the committee of an epoch. No validator can influence its seed (E5c)."""
     return Committee(epoch, validators, hash_tagged(Tag.EPOCH_SEED, genesis_hash, epoch.to_bytes(8, "big")))
 
 

@@ -46,7 +46,7 @@ class MissingEngineError(SequencerError):
 
 
 class PeerError(SequencerError):
-    """A peer violated the protocol. Its message is dropped, and the peer may be banned."""
+    """A peer violated the protocol. Its message is dropped (G5b), and the peer may be banned."""
 
 
 class DecodeError(PeerError):

@@ -41,7 +41,7 @@ MIN_UNBONDING_EPOCHS = 3
 
 
 class Parameters(WireStruct, frozen=True):
-    """The configurable protocol constants. The names in capitals are their symbols in specs/core/ordering.md.
+    """The configurable protocol constants. specs/core/parameters.md lists them with their ranges.
 
     The ranges exclude values that would make honest messages undecodable, exhaust memory or stall the network.
     """
@@ -51,7 +51,7 @@ class Parameters(WireStruct, frozen=True):
     max_view_timeout_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 2_000
     """T_MAX: the cap on timeout backoff."""
     pace_ms: U64 = 150
-    """T_PACE: the time between blocks under load. A leader with spare CPU or a small parent waits less (P4)."""
+    """T_PACE: the time between blocks under load. A leader with spare CPU or a small parent waits less (P4b)."""
     idle_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 500
     """T_IDLE: how long a leader with nothing to order waits before it proposes an empty block, and one tick (A55)."""
     batch_interval_ms: Annotated[int, Meta(ge=1, le=10_000)] = 100
@@ -91,17 +91,17 @@ class Parameters(WireStruct, frozen=True):
     snapshot_interval_heights: Annotated[int, Meta(ge=1, le=10**9)] = 1_000
     """C_CK: nodes save a state snapshot at every multiple of this height."""
     fee_base: U64 = 1_000
-    """The fee for every admitted bundle, and per key that a slow bundle holds for one tick (A25)."""
+    """The fee for every admitted bundle, and per key that a slow bundle holds for one tick (A25e)."""
     fee_per_byte: U64 = 1
     """The fee per byte of a signed bundle."""
     fee_per_work: U64 = 250
-    """The fee per unit of a bundle's work (A3) beyond the first."""
+    """The fee per unit of a bundle's work (A3c) beyond the first."""
     fee_per_state_byte: U64 = 100
     """The fee per byte by which a bundle grows the state (A28)."""
     system_state_quota: Annotated[int, Meta(ge=1, le=MAX_STATE_QUOTA)] = 64 << 20
     """The size in bytes at which the system state stops growing. Each rollup has a quota of its own (A28)."""
     max_pending_items_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 4_096
-    """Limit on the undecided items of a rollup (A3)."""
+    """Limit on the undecided items of a rollup (A3c)."""
     max_blocking_ticks: Annotated[int, Meta(ge=1, le=256)] = 10
     """How long a bundle may delay a bystander on an embedded rollup, unless the minimum timeout is longer (A25)."""
     max_price_exponent: Annotated[int, Meta(ge=0, le=22)] = 22

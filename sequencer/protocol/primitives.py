@@ -59,7 +59,7 @@ class Instant(NamedTuple):
     """The clock readings that accompany an event. The replica never reads a clock itself."""
 
     mono_ms: int
-    """Monotonic time, used for timers."""
+    """Monotonic time, used for timers (G5c)."""
     wall_ms: int
     """Unix time, used for block timestamps."""
 

@@ -52,7 +52,7 @@ class ReplicaConfig:
     vms: Mapping[str, VMDefinition] = field(default_factory=lambda: BUILTIN_VMS)
     """The VM definitions by name, including the plug-ins of the rollups that this node executes."""
     is_archive: bool = False
-    """Whether the node stores the state after every block, and so must not skip blocks with state sync (R2)."""
+    """Whether the node stores the state after every block, and so must not skip blocks with state sync (R2e)."""
     max_work_per_slice: int = MAX_WORK_PER_SLICE
     """The work after which execution pauses for other events."""
 

@@ -1,4 +1,4 @@
-"""Choose the intervals between this validator's blocks and between its batches (L1, P4).
+"""Choose the intervals between this validator's blocks and between its batches (L1d, P4b).
 
 A block and a batch each have a fixed cost, so short intervals buy low latency with CPU time. Two signals set them:
 
@@ -38,7 +38,7 @@ class Pacer:
         self.min_pace_ms = 0
         """The execution delay, which takes precedence over the limit."""
         self.lagging_until_ms = 0
-        """The monotonic time until which executors are presumed to be behind (O1)."""
+        """The monotonic time until which executors are presumed to be behind (O1c)."""
 
     def on_load(self, busy_percent: int) -> None:
         """Adjust the longest wait between blocks to the share of time for which the node has been busy.

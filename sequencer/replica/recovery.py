@@ -125,7 +125,7 @@ def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> Executio
 
 
 def find_own_tip(index: ValidatorIndex, stored: RecoveredState, cut: Cut) -> tuple[Tip | None, str | None]:
-    """Return a validator's newest stored batch above `cut`, and why it must not sign if one is lost (L1, D1).
+    """Return a validator's newest stored batch above `cut`, and why it must not sign if one is lost (L1b, D1).
 
     `stored` must hold the records of one epoch only.
     """

@@ -1,7 +1,7 @@
 """Decide whether a validator may sign, and stop all its components from signing when it may not.
 
 A validator pauses while its store may be an old backup, becomes an observer once that is proved (D3), and stops for
-good when it detects a safety violation (C2, E2).
+good when it detects a safety violation (C2b, E2c).
 
 For example, an operator restores yesterday's backup, in which the validator's lane ends at batch 40. The newest stored
 block is old, so the validator signs no proposal, consensus vote or batch until a quorum confirms that it holds no later
@@ -66,7 +66,7 @@ class SigningGuard:
         self._pause_until_confirmed(rollback)
 
     def pause_if_stale(self, now: Instant) -> None:
-        """At startup, withhold votes and proposals until a quorum has been heard if the store may be a backup (D3)."""
+        """At startup, withhold votes and proposals until a quorum has been heard if the store may be a backup (D3b)."""
         is_stale = now.wall_ms - self._engine.header.time_ms > MAX_RESUME_AGE_MS
         self._vote_signer.is_paused = is_stale and self._config.is_rollback_checked
         if self._vote_signer.rollback is not None:
@@ -80,12 +80,12 @@ class SigningGuard:
 
     @property
     def needs_confirmations(self) -> bool:
-        """Whether this validator has yet to hear from a quorum before it creates batches (D3)."""
+        """Whether this validator has yet to hear from a quorum before it creates batches (D3b)."""
         rollback = self._vote_signer.rollback
         return rollback is not None and not rollback.is_lane_confirmed
 
     def confirm_lane(self, peer: ValidatorIndex, position: Position, now: Instant) -> None:
-        """Record how far a peer holds this validator's lane, and start signing once a quorum holds no more (D3)."""
+        """Record how far a peer holds this validator's lane, and start signing once a quorum holds no more (D3b)."""
         rollback = self._vote_signer.rollback
         own = self._lanes.own
         if rollback is not None and not rollback.is_lane_confirmed:
@@ -122,11 +122,11 @@ class SigningGuard:
 
     @property
     def alarm(self) -> str | None:
-        """The safety violation that made this node stop signing, if any (C2, E2)."""
+        """The safety violation that made this node stop signing, if any (C2b, E2c)."""
         return self._stored_alarm or self._consensus.alarm or self._certifier.alarm or self._engine.insolvency
 
     def stop_signing_on_alarm(self) -> None:
-        """Disable signing in every component if any of them has detected a safety violation (C2, E2)."""
+        """Disable signing in every component if any of them has detected a safety violation (C2b, E2c)."""
         if self.alarm is not None:
             self._stop_signing()
 

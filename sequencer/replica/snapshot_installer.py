@@ -1,4 +1,4 @@
-"""Verify a downloaded snapshot and pause the replica while the store installs it (R2).
+"""Verify a downloaded snapshot and pause the replica while the store installs it (R2g).
 
 The step loop calls `begin` when state sync finishes a download. `Replica` then defers all events until the store
 reports `SnapshotInstalled`, so the state from which it rebuilds its components is exactly the durable state.

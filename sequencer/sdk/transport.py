@@ -99,7 +99,7 @@ class Backoff:
         self._seconds = self.MIN_SECONDS
 
     def next_delay(self, hint_ms: int = 0) -> float:
-        """Return the seconds to wait. A node's hint takes precedence, because only the node knows its backlog."""
+        """Return the seconds to wait. A node's hint takes precedence, because only the node knows its load."""
         if hint_ms > 0:
             return min(hint_ms, self.MAX_HINT_MS) / 1000
         seconds = self._seconds

@@ -35,7 +35,7 @@ class VMDefinition:
     operations: OperationTable = field(default_factory=dict)
     """The operations by name."""
     dynamic_operations: Collection[str] = ()
-    """The operations whose keys depend on stored values, on outputs of other legs or on the block (A7, A26)."""
+    """The operations whose keys depend on stored values, on outputs of other legs or on the block (A7c, A26)."""
     genesis: Callable[[Mapping[str, Address]], Mapping[str, StateValue]] | None = None
     """Receives the addresses of a new network's accounts by name, and returns entries of the initial state."""
     make_factory: Callable[[Rollup, Genesis], VMFactory] | None = None

@@ -1,4 +1,4 @@
-"""Run a bundle's legs in order on their rollups' VMs and derive each rollup's verdict (A8).
+"""Run a bundle's legs in order on their rollups' VMs and derive each rollup's verdict (A8b).
 
 A rollup's verdict is YES if all its legs succeed and NO if one fails. It has no verdict yet if one of its legs
 references an output that is unavailable, because the producing leg failed or runs on another node. The coordinator and

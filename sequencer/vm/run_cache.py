@@ -1,4 +1,4 @@
-"""Keep the results of speculative runs, so that an executor does not run a bundle again when it is decided (A14).
+"""Keep the results of speculative runs, so that an executor does not run a bundle again when it is decided (A14b).
 
 A run is a function of the state before it, the bundle, and the block that ordered the bundle. The cache finds it only
 under all of those, so a wrong prediction, an eviction or a restart costs another run and never changes a result.

@@ -24,13 +24,13 @@ module commit {
     early: Set[str],      // The verdicts that were certified before that.
   }
   /// The time is in milliseconds. The last two fields are the system keys `clock_delay` and `clock_backlog`.
-  type Block = { height: int, time: int, lagging: bool, delay: int, backlog: int }
+  type Block = { height: int, time: int, lagging: bool, delay: int, uncountedTime: int }
   /// The status is "PENDING", "COMMIT" or the reason of an abort. `within` is `decide_within`.
   /// An expired bundle times out together with one of its ancestors.
   type Bundle = { legs: List[Leg], ordered: Block, within: int, deadline: int, expired: bool, status: str }
   /// What a verdict assumes about one ancestor.
   type Fact = { bundle: int, commits: bool, input: int }
-  /// The hash of A9 is taken to be injective, so the model keeps the facts themselves.
+  /// The hash of A9c is taken to be injective, so the model keeps the facts themselves.
   type Assumption = { facts: Set[Fact], input: int }
   type Certificate = { bundle: int, leg: int, assumption: Assumption, verdict: str, output: int }
   type Event = Order(int) | Certify(Certificate) | Heartbeat(int) | EndBlock(Block)
@@ -49,11 +49,12 @@ module commit {
 
   /// A55: While a bundle waits, a block advances the clock by the uncounted time, but by at most one tick.
   pure def child(parent: Block, ms: int, lagging: bool, isWaiting: bool): Block =
-    val uncounted = lesser(parent.backlog + 1000 * ms / IDLE_MS, 1000 * CATCH_UP)
+    val uncounted = lesser(parent.uncountedTime + 1000 * ms / IDLE_MS, 1000 * CATCH_UP)
     val counted = if (lagging) 0 else lesser(uncounted, 1000)
-    val parts = if (counted < 4) 4 else counted
+    val units = if (counted < 4) 4 else counted
     { height: parent.height + 1, time: parent.time + ms, lagging: lagging,
-      delay: parent.delay + (if (isWaiting) 1000 - parts else 0), backlog: if (isWaiting) uncounted - counted else 0 }
+      delay: parent.delay + (if (isWaiting) 1000 - units else 0),
+      uncountedTime: if (isWaiting) uncounted - counted else 0 }
 
   pure def legOn(b: Bundle, r: int): int = b.legs.indices().fold(-1, (a, k) => if (b.legs[k].rollup == r) k else a)
   pure def leg(b: Bundle, r: int): Leg = b.legs[b.legOn(r)]
@@ -75,7 +76,7 @@ module commit {
     { bundle: i, leg: k, assumption: p,
       verdict: if (value <= g.limit) "YES" else "NO", output: value + g.effect(p.input) }
 
-  /// A8: A verdict counts once the ancestors are decided, the input exists and the assumption is the final one.
+  /// A8c: A verdict counts once the ancestors are decided, the input exists and the assumption is the final one.
   pure def collect(l: List[Bundle], cs: Set[Certificate], h: int, i: int, k: int): List[Bundle] =
     val b = l[i]
     val g = b.legs[k]
@@ -94,14 +95,14 @@ module commit {
       val isQueued = b.legs.select(g => g.rollup.in(EXTERNAL) and i.in(g.ancestors)) != []
       updated.append(if (isQueued and b.status == "PENDING") change(b) else b))
 
-  /// A25: The blocking limit starts again at tick h for a bundle that has only external rollups.
+  /// A25d: The blocking limit starts again at tick h for a bundle that has only external rollups.
   pure def renew(b: Bundle, h: int): Bundle =
     val latest = b.ordered.tick() + lesser(b.within, BLOCKING_PERIODS * BLOCKING)
     val deadline = lesser(h + BLOCKING, latest)
     val isExternal = b.legs.select(g => not(g.rollup.in(EXTERNAL))) == []
     if (isExternal and not(b.expired) and deadline > b.deadline) { ...b, deadline: deadline } else b
 
-  /// A8: Re-evaluate the undecided bundles in log order.
+  /// A8d: Re-evaluate the undecided bundles in log order.
   pure def settle(start: List[Bundle], cs: Set[Certificate], current: Block): List[Bundle] =
     val h = current.tick()
     range(0, start.length()).foldl(start, (l, i) =>
@@ -112,7 +113,7 @@ module commit {
         val status = if ("NO".in(verdicts)) "NO" else if ("".in(verdicts)) "PENDING" else "COMMIT"
         l.replaceAt(i, { ...b, status: status }))
 
-  /// A25: Abort bundle i at tick h. Those behind it get time for new verdicts, or expire if they would lack it too.
+  /// A25d: Abort bundle i at tick h. Those behind it get time for new verdicts, or expire if they would lack it too.
   pure def timeOut(l: List[Bundle], i: int, h: int, suspensions: int -> int): List[Bundle] =
     val hasLackedTime = l[i].legs.select(g => g.verdict == "" and g.known > 0 and (h - g.known).in(1.to(GRACE - 1))) != []
     def hasAnswered(g) = and {
@@ -122,7 +123,7 @@ module commit {
       val b = if (queued.legs.select(g => not(hasAnswered(g))) == []) queued.renew(h) else queued
       if (hasLackedTime and b.deadline < h + GRACE) { ...b, deadline: h, expired: true } else b)
 
-  /// A9: An item that aborts at its own position has no deadline and is never an ancestor.
+  /// A9b: An item that aborts at its own position has no deadline and is never an ancestor.
   pure def makeLeg(l: List[Bundle], r: int, op: str, limit: int): Leg =
     val open = l.before(l.length(), r).filter(j =>
       l[j].deadline > 0 and not(l.allDecided(l[j].leg(r).ancestors.union(Set(j)))))
@@ -141,7 +142,7 @@ module commit {
       val limit = b.ordered.tick() + (if (g.rollup.in(EXTERNAL)) EXTERNAL_LIMIT else BLOCKING)
       if (l[j].unshared(b) != Set() and l[j].deadline > limit) l.replaceAt(j, { ...l[j], deadline: limit }) else l))
 
-  /// A25: A bundle is due at tick h if it keeps a bystander on an external rollup waiting for a stalled one.
+  /// A25c: A bundle is due at tick h if it keeps a bystander on an external rollup waiting for a stalled one.
   pure def expireStalled(start: List[Bundle], h: int, answers: int -> int): List[Bundle] =
     def lacks(b, r) = b.status == "PENDING" and b.legOn(r) >= 0 and b.leg(r).verdict == ""
     val stalled = EXTERNAL.filter(r => h - answers.get(r) >= BLOCKING and
@@ -153,7 +154,7 @@ module commit {
         if (isDue) l.replaceAt(j, { ...l[j], deadline: h }) else l))
 
   action init =
-    val genesis = { height: 0, time: 0, lagging: false, delay: 0, backlog: 0 }
+    val genesis = { height: 0, time: 0, lagging: false, delay: 0, uncountedTime: 0 }
     all {
       log' = [], certificates' = Set(), suspended' = EXTERNAL.mapBy(_ => 0), lastAnswer' = EXTERNAL.mapBy(_ => 0),
       block' = genesis.child(IDLE_MS, false, false), event' = EndBlock(genesis),
@@ -200,7 +201,7 @@ module commit {
     val b = log[target._1]
     val stored = if (g.known == 0) { ...g, early: g.early.union(Set(c.verdict)) } else g
     val updated = log.replaceAt(target._1, { ...b, legs: b.legs.replaceAt(target._2, stored) }).settle(cs, block)
-    // A9: The log stores neither a duplicate nor a verdict whose assumption is known to be false.
+    // A9d: The log stores neither a duplicate nor a verdict whose assumption is known to be false.
     val isStored = not(c.in(certificates)) and (g.known == 0 or updated[target._1].legs[target._2].verdict != "")
     all {
       certificates' = cs, log' = updated, event' = Certify(c),
@@ -209,7 +210,7 @@ module commit {
     block' = block, suspended' = suspended,
   }
 
-  /// A13: A heartbeat for the previous height lifts an earlier suspension.
+  /// A13c: A heartbeat for the previous height lifts an earlier suspension.
   action heartbeat =
     nondet r = EXTERNAL.oneOf()
     all {
@@ -217,7 +218,7 @@ module commit {
       event' = Heartbeat(r), log' = log, certificates' = certificates, block' = block, lastAnswer' = lastAnswer,
     }
 
-  /// A8 and A13: Time out in log order, and suspend the rollups that had the whole grace period.
+  /// A8f and A13: Time out in log order, and suspend the rollups that had the whole grace period.
   action endBlock =
     val result = range(0, log.length()).foldl((log.expireStalled(now, lastAnswer), suspended), (s, i) =>
       val b = s._1[i]
@@ -249,11 +250,11 @@ module commit {
     b.status == "PENDING" and now > b.ordered.tick() + (if (b.within == 0) BLOCKING else b.within)) == []
 
   /// Neither fast blocks nor a halt bring a deadline closer than GRACE blocks and GRACE - 1 times IDLE_MS,
-  /// less the backlog of the bundle's block. Only a stall or the timeout of an ancestor can abort a bundle earlier.
+  /// less the uncounted time of the bundle's block. Only a stall or the timeout of an ancestor can abort it earlier.
   val enoughTime = log.select(b => and {
     b.status == "PENDING", b.within > 0, b.deadline <= now,
     block.height - b.ordered.height < GRACE or
-      block.time - b.ordered.time + b.ordered.backlog * IDLE_MS / 1000 <= (GRACE - 1) * IDLE_MS,
+      block.time - b.ordered.time + b.ordered.uncountedTime * IDLE_MS / 1000 <= (GRACE - 1) * IDLE_MS,
   }) == []
 
   val safe = serial and bounded and enoughTime

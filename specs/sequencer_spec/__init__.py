@@ -5,11 +5,11 @@ vectors, and the simulator uses it as an oracle. It is written to be read, not t
 
 To write another implementation, read it in this order, with each part beside its document:
 
-1. Bytes (objects.md): `encoding`, `hashing`, `signatures`, `merkle`, `state_tree`, and the objects in `types`.
+1. Bytes (encoding.md): `encoding`, `hashing`, `signatures`, `merkle`, `state_tree`, and the objects in `types`.
 2. Items (objects.md): `item_checks` decides which items are well-formed.
-3. Ordering (ordering.md, messages.md): `peer_messages`, the package `consensus`, and `evidence`.
+3. Ordering (lanes.md, ordering.md, messages.md): `peer_messages`, the package `consensus`, and `evidence`.
 4. Execution (atomicity.md): the package `execution`, and `attestation` for the executors of external rollups.
-5. Whole nodes (epochs.md, p2p.md): the package `replication`, `snapshots` and `session`.
+5. Whole nodes (sync.md, epochs.md, p2p.md): the package `replication`, `snapshots` and `session`.
 6. Clients (light-client.md): `light_client`, `proofs`, `client_checks` and `block_stream`. A client can skip 3 to 5.
 
 The remaining modules belong to one feature each:

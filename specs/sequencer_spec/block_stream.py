@@ -1,4 +1,4 @@
-"""A client's checks of the block stream (rpc.md, "Block stream" and "Verifying finality"; A23)."""
+"""A client's checks of the block stream (rpc.md, "Block stream" and "Verifying finality"; A23b)."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -30,7 +30,7 @@ class BlockMessage:
 
 
 class VerifiedBlock(NamedTuple):
-    """A message that matches its commitment, and the legs that published entries at its height (A23)."""
+    """A message that matches its commitment, and the legs that published entries at its height (A23b)."""
 
     message: BlockMessage
     published: list[PublishedLeg]
@@ -87,7 +87,7 @@ def _verify_roots(message: BlockMessage, namespace: RollupId) -> None:
 def _list_published(
     directory: Sequence[DirectoryEntry], message: BlockMessage, namespace: RollupId, network_id: Digest
 ) -> list[PublishedLeg]:
-    """Verify the data proof in the stream of a data rollup, and return the legs that published entries (A23)."""
+    """Verify the data proof in the stream of a data rollup, and return the legs that published entries (A23b)."""
     started = (entry.rollup for entry in directory if entry.first_height <= message.commitment.height)
     if not any(rollup.id == namespace and rollup.vm == DATA_VM for rollup in started):
         return []

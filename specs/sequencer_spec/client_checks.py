@@ -1,4 +1,4 @@
-"""What a client checks about a proof that is valid by itself (objects.md, "Proof files", and light-client.md).
+"""What a client checks about a proof that is valid by itself (proofs.md, "Proof files", and light-client.md).
 
 A check that fails raises `InvalidError`.
 """

@@ -1,4 +1,4 @@
-"""The canonical encoding (objects.md, "Encoding").
+"""The canonical encoding (encoding.md, "Encoding").
 
 An object is a dataclass, and its encoding is the MessagePack array of its fields. A class attribute `KIND` precedes the
 fields. The annotations state each field's bounds, and a `validate` method states the rules that span several fields.

@@ -1,4 +1,4 @@
-"""Domain-separated hashes (objects.md, "Hashes")."""
+"""Domain-separated hashes (encoding.md, "Hashes")."""
 
 import enum
 from hashlib import sha256

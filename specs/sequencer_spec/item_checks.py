@@ -40,7 +40,7 @@ from sequencer_spec.types.control import (
     Control,
     EditAccounts,
     EditChain,
-    Part,
+    Fragment,
     Reset,
     RestoreSnapshot,
     TakeSnapshot,
@@ -403,7 +403,7 @@ def _is_escape(bundle: Bundle, genesis: Genesis) -> bool:
 
 
 def _check_references(bundle: Bundle) -> None:
-    """Check that each reference points to an earlier leg of operations, and is no destination of a send (A15)."""
+    """Check that each reference points to an earlier leg of operations, and is no destination of a send (A15b)."""
     for index, leg in enumerate(bundle.legs):
         for reference in leg.references:
             check(reference.leg < index and not bundle.legs[reference.leg].declared_gas, Reason.BAD_REFERENCE)
@@ -412,7 +412,7 @@ def _check_references(bundle: Bundle) -> None:
 
 
 def _list_destinations(bundle: Bundle) -> list[Argument]:
-    """Return the destination of each transfer that a bundle sends, which is the first argument of `send` (A19)."""
+    """Return the destination of each transfer that a bundle sends, which is the first argument of `send` (A19c)."""
     destinations = []
     for leg in bundle.legs:
         for operation in leg.operations:
@@ -509,7 +509,7 @@ def _check_control(bundle: Bundle, genesis: Genesis) -> None:
     check_control_rules(read_control(bundle), genesis)
 
 
-def check_control_rules(control: Control | Part, genesis: Genesis) -> None:
+def check_control_rules(control: Control | Fragment, genesis: Genesis) -> None:
     """Check that a test control suits the network: its L1, its EVM rollups and its limit on gas (A44)."""
     if isinstance(control, TakeSnapshot | RestoreSnapshot | EditAccounts | Reset):
         check(genesis.l1 is None, Reason.UNKNOWN_KIND)
@@ -521,7 +521,7 @@ def check_control_rules(control: Control | Part, genesis: Genesis) -> None:
 
 
 def _check_system_item(bundle: Bundle) -> None:
-    """Check that a system item is one operation of its payer, whose only conditions are windows (A27)."""
+    """Check that a system item is one operation of its payer, whose only conditions are windows (A27b)."""
     leg = bundle.legs[0]
     check(len(bundle.legs) == 1 and not bundle.deps and bundle.decide_within == 0, Reason.MALFORMED)
     check(leg.signer == bundle.payer and len(leg.operations) == 1 and leg.access is None, Reason.MALFORMED)
@@ -563,7 +563,7 @@ def _add_amount(totals: Counter[tuple[str, OutputReference | None]], operation: 
 
 
 def _flows_back(bundle: Bundle, rollup: RollupId) -> bool:
-    """Return whether references lead from the rollup through other rollups back to it (A15)."""
+    """Return whether references lead from the rollup through other rollups back to it (A15b)."""
     flows = set()
     for leg in bundle.legs:
         for reference in leg.references:

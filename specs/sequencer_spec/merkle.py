@@ -1,4 +1,4 @@
-"""Merkle lists and their paths (objects.md, "Merkle lists")."""
+"""Merkle lists and their paths (encoding.md, "Merkle lists")."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -197,28 +197,28 @@ class SyncResponse:
 
 @dataclass(frozen=True)
 class GetEpochChanges:
-    """Requests the proofs that consecutive epochs have ended (E6)."""
+    """Requests the proofs that consecutive epochs have ended (E6b)."""
 
     first: Epoch
 
 
 @dataclass(frozen=True)
 class EpochChanges:
-    """The requested epoch changes, in order of epoch (E6)."""
+    """The requested epoch changes, in order of epoch (E6b)."""
 
     changes: Annotated[tuple[EpochChange, ...], Range(0, 32)]
 
 
 @dataclass(frozen=True)
 class GetSnapshot:
-    """Requests the manifest of the newest certified snapshot (R2)."""
+    """Requests the manifest of the newest certified snapshot (R2e)."""
 
     above: Height
 
 
 @dataclass(frozen=True)
 class SnapshotManifest:
-    """Describes a snapshot. The chain authenticates the header, but not the size or the chunks (R2)."""
+    """Describes a snapshot. The chain authenticates the header, but not the size or the chunks (R2f)."""
 
     header: BlockHeader
     size: Annotated[int, Range(0, 1 << 30)]
@@ -228,7 +228,7 @@ class SnapshotManifest:
 
 @dataclass(frozen=True)
 class SnapshotOffer:
-    """The requested manifest, and the range of heights that the sender stores (R2)."""
+    """The requested manifest, and the range of heights that the sender stores (R2f)."""
 
     oldest: Height
     newest: Height
@@ -237,7 +237,7 @@ class SnapshotOffer:
 
 @dataclass(frozen=True)
 class GetSnapshotChunk:
-    """Requests one chunk of an offered snapshot (R2)."""
+    """Requests one chunk of an offered snapshot (R2f)."""
 
     height: Height
     index: U32
@@ -245,7 +245,7 @@ class GetSnapshotChunk:
 
 @dataclass(frozen=True)
 class SnapshotChunk:
-    """The requested chunk of a snapshot (R2)."""
+    """The requested chunk of a snapshot (R2f)."""
 
     height: Height
     index: U32
@@ -254,7 +254,7 @@ class SnapshotChunk:
 
 @dataclass(frozen=True)
 class GetStateNodes:
-    """Requests nodes of a large state by path and digest (R2)."""
+    """Requests nodes of a large state by path and digest (R2i)."""
 
     height: Height
     namespace: RollupId
@@ -263,7 +263,7 @@ class GetStateNodes:
 
 @dataclass(frozen=True)
 class StateNodes:
-    """The SHA-256 hash of a request for a large state's tree nodes, and the preimages of its first nodes (R2)."""
+    """The SHA-256 hash of a request for a large state's tree nodes, and the preimages of its first nodes (R2i)."""
 
     request: Digest
     preimages: Annotated[tuple[Annotated[bytes, Range(0, 512 << 10)], ...], Range(0, 1_024)]

@@ -1,4 +1,4 @@
-"""Proof files and data proofs (objects.md, "Proof files" and "Data proofs").
+"""Proof files and data proofs (proofs.md, "Proof files" and "Data proofs").
 
 `verify_file` raises `InvalidError` unless the proof is valid. The fields of a valid proof are the proven facts.
 """

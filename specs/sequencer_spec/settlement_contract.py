@@ -92,8 +92,8 @@ class Contract:
     entries: list[bytes] = field(default_factory=list)
     entry_times: list[int] = field(default_factory=list)
     entry_fees_wei: list[int] = field(default_factory=list)
-    backlog: int = 0
-    backlog_time: int = 0
+    excess: int = 0
+    excess_time: int = 0
     paid: Counter[tuple[Digest, L1Address]] = field(default_factory=Counter)
     refunded: set[int] = field(default_factory=set)
     is_frozen: bool = False
@@ -185,13 +185,13 @@ def force(contract: Contract, call: Call, item: bytes) -> None:
 
 
 def add_load(contract: Contract, call: Call, units: int) -> int:
-    """Add an entry's units to the backlog, and return the earlier price in wei ("Inbox entries and fees")."""
-    elapsed_seconds = call.time - contract.backlog_time
-    backlog = max(0, contract.backlog - elapsed_seconds)
-    contract.backlog = backlog + units
-    contract.backlog_time = call.time
+    """Add an entry's units to the excess, and return the earlier price in wei ("Inbox entries and fees")."""
+    elapsed_seconds = call.time - contract.excess_time
+    excess = max(0, contract.excess - elapsed_seconds)
+    contract.excess = excess + units
+    contract.excess_time = call.time
 
-    doublings = backlog // UNITS_PER_PRICE_DOUBLING
+    doublings = excess // UNITS_PER_PRICE_DOUBLING
     return BASE_PRICE_WEI << doublings
 
 

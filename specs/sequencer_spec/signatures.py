@@ -1,4 +1,4 @@
-"""Signatures, the bytes that they cover, and signer bitmaps (objects.md, "Signatures")."""
+"""Signatures, the bytes that they cover, and signer bitmaps (encoding.md, "Signatures")."""
 
 import enum
 from collections.abc import Iterable

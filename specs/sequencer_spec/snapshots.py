@@ -1,4 +1,4 @@
-"""The snapshot of the state after a block, and its verification (messages.md, "SnapshotManifest"; R2)."""
+"""The snapshot of the state after a block, and its verification (messages.md, "SnapshotManifest"; R2g)."""
 
 from __future__ import annotations
 
@@ -89,14 +89,14 @@ class Namespace:
 
     @property
     def entry(self) -> ExecutionEntry:
-        """The namespace's execution entry, as the snapshot's content determines it (objects.md, "Exec root")."""
+        """The namespace's execution entry, as the snapshot's content determines it ("Exec root")."""
         root = _compute_root(self.state)
         return ExecutionEntry(self.namespace, self.resolved_height, root, self.receipt_root)
 
 
 @dataclass(frozen=True)
 class PendingRecord:
-    """An unresolved bundle or delivery (objects.md, "Pending root")."""
+    """An unresolved bundle or delivery (commitment-roots.md, "Pending root")."""
 
     bundle: Bundle | None
     transfer: Transfer | None
@@ -113,7 +113,7 @@ class PendingRecord:
 
     @property
     def leaf(self) -> tuple[Digest, Height, Digest]:
-        """The item's id, its deadline unless it has aborted, and the record's digest (objects.md, "Pending root")."""
+        """The item's id, its deadline unless it has aborted, and the record's digest ("Pending root")."""
         item = self.bundle or self.transfer
         assert item is not None
         body = item.id if self.transfer is None else self.transfer
@@ -134,13 +134,13 @@ class PendingRecord:
         return item.id, deadline, hash_tagged(Tag.PENDING, encode(record))
 
     def validate(self) -> None:
-        """Check that the record has a bundle or a transfer, but not both (objects.md, "Pending root")."""
+        """Check that the record has a bundle or a transfer, but not both (commitment-roots.md, "Pending root")."""
         require((self.bundle is None) != (self.transfer is None), "a record has either a bundle or a transfer")
 
 
 @dataclass(frozen=True)
 class Snapshot:
-    """The state that a node downloads to continue after a block without executing the earlier ones (R2)."""
+    """The state that a node downloads to continue after a block without executing the earlier ones (R2g)."""
 
     KIND: ClassVar = "ssq-snapshot-4"
     commitment_digest: Digest
@@ -168,18 +168,18 @@ class Snapshot:
 
     @property
     def exec_root(self) -> Digest:
-        """The exec root of the snapshot's states, which must be the certified one (R2)."""
+        """The exec root of the snapshot's states, which must be the certified one (R2g)."""
         return compute_root([encode(element.entry) for element in self.namespaces])
 
     @property
     def pending_root(self) -> Digest:
-        """The pending root of the snapshot's records, which must be the certified one (R2)."""
+        """The pending root of the snapshot's records, which must be the certified one (R2g)."""
         leaves = sorted(record.leaf for record in join_chunks(self.pending))
         return compute_root([encode(leaf) for leaf in leaves])
 
 
 def verify_snapshot(data: bytes, certified: Commitment) -> Snapshot:
-    """Return the snapshot, or raise `InvalidError` unless it hashes to the roots of the commitment (R2)."""
+    """Return the snapshot, or raise `InvalidError` unless it hashes to the roots of the commitment (R2g)."""
     snapshot: Snapshot = decode(data, Snapshot)
     require(snapshot.commitment_digest == certified.digest, "the snapshot names another commitment")
     _verify_history(snapshot, certified)
@@ -191,7 +191,7 @@ def verify_snapshot(data: bytes, certified: Commitment) -> Snapshot:
 
 
 def _verify_history(snapshot: Snapshot, certified: Commitment) -> None:
-    """Check that a snapshot has exactly the certified outcomes that can still satisfy a dependency (R2, A16)."""
+    """Check that a snapshot has exactly the certified outcomes that can still satisfy a dependency (R2g, A16)."""
     commitments = [commitment for commitment, _ in snapshot.decided]
     require(commitments[-1] == certified, "the commitments end with another one")
     for parent, child in pairwise(commitments):

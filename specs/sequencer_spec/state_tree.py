@@ -1,4 +1,4 @@
-"""The tree that commits to a state, and proofs of its keys (objects.md, "State tree")."""
+"""The tree that commits to a state, and proofs of its keys (encoding.md, "State tree")."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from sequencer_spec.generators.coverage import read_coverage
+from sequencer_spec.generators.requirements import CORE
 from tests.support.repository import ROOT
 
 COVERAGE = read_coverage()
@@ -12,6 +13,11 @@ COVERAGE = read_coverage()
 
 def test_every_requirement_is_covered_and_every_cited_id_exists() -> None:
     assert (COVERAGE.list_uncovered(), COVERAGE.list_unknown()) == ([], [])
+
+
+def test_core_requirement_with_a_binding_case_has_one_that_needs_no_extension() -> None:
+    with_vector = COVERAGE.vectors.keys() & COVERAGE.list_in_scope(CORE)
+    assert sorted(with_vector - COVERAGE.tested_alone) == []
 
 
 def test_coverage_table_is_current() -> None:

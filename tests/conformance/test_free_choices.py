@@ -29,7 +29,7 @@ def test_follower_that_starts_with_another_peer_fails_only_with_regression(monke
     VARIANTS["starts with the third peer"].apply(monkeypatch)
     command = ["conformance", "--handler", "sync_steps"]
     assert main(command) == 0
-    assert main([*command, "--regression", "--rule", "R2.1"]) == 1
+    assert main([*command, "--regression", "--rule", "R2b.1"]) == 1
 
 
 @needs_engine

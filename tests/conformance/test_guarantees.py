@@ -14,8 +14,10 @@ from tests.support.repository import ROOT
 MAPPING = tomllib.loads((ROOT / "specs/guarantees.toml").read_text())
 RULES = {guarantee: names.split() for guarantee, names in MAPPING["rules"].items()}
 PROTOCOL = set(COVERAGE.list_protocol())
-GUARANTEED = PROTOCOL.intersection(COVERAGE.list_requirements([name for names in RULES.values() for name in names]))
-DEVELOPMENT_RULES = ["A43", "A44", "A56"]
+NAMED = [name for names in RULES.values() for name in names]
+INVARIANTS = {requirement for requirement in PROTOCOL if requirement.startswith("I")}
+DERIVED = INVARIANTS.difference(COVERAGE.list_requirements([name for name in NAMED if name.startswith("I")]))
+GUARANTEED = PROTOCOL.intersection(COVERAGE.list_requirements(NAMED)) - DERIVED
 
 
 def test_mapping_has_exactly_the_guarantees_of_the_page() -> None:
@@ -32,7 +34,7 @@ def test_guarantee_names_existing_rules_and_has_binding_vectors(guarantee: str) 
 
 def test_every_numbered_rule_of_a_public_network_is_behind_a_guarantee() -> None:
     numbered = {requirement for requirement in PROTOCOL if "#" not in requirement}
-    assert numbered.difference(GUARANTEED, COVERAGE.list_requirements(["invariants", *DEVELOPMENT_RULES])) == set()
+    assert numbered.difference(GUARANTEED, DERIVED, COVERAGE.list_in_scope("development")) == set()
 
 
 def test_requirement_behind_a_guarantee_has_either_a_binding_check_or_a_reason() -> None:

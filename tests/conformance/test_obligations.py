@@ -43,14 +43,14 @@ def test_only_a_complete_period_meets_an_obligation(
 ) -> None:
     for forbidden, is_met in ((False, meets_requirement), (True, meets_prohibition)):
         obligation = Obligation(
-            ("E5.15",), first=1, last=2, forbidden=forbidden, pattern={"lane": {"contains": "item"}}
+            ("E5d.2",), first=1, last=2, forbidden=forbidden, pattern={"lane": {"contains": "item"}}
         )
         assert (find_unmet_obligation([obligation], {"start": BATCHED, "steps": steps}) is None) == is_met
 
 
-def test_E5_node_that_requeues_nothing_in_a_new_epoch_fails(
+def test_E5d_node_that_requeues_nothing_in_a_new_epoch_fails(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("sequencer.ordering.mempool.mempool.Mempool.resume", lambda *_: None)
-    assert main(["conformance", "--rule", "E5.15", "--fail-fast"]) == 1
-    assert "unmet obligation (E5.15" in capsys.readouterr().out
+    assert main(["conformance", "--rule", "E5d.2", "--fail-fast"]) == 1
+    assert "unmet obligation (E5d.2" in capsys.readouterr().out

@@ -92,7 +92,7 @@ def run_all_cases() -> Counter[str]:
     return counts
 
 
-def test_A9_A14_predicted_verdicts_match_the_oracle() -> None:
+def test_A9_A14b_predicted_verdicts_match_the_oracle() -> None:
     counts = run_all_cases()
     assert counts["verdicts"] > 300
     assert counts["values"] > 50
@@ -101,7 +101,7 @@ def test_A9_A14_predicted_verdicts_match_the_oracle() -> None:
 
 @pytest.mark.release
 @pytest.mark.parametrize("broken", ["_predict_status", "get_latest"])
-def test_A14_oracle_detects_an_executor_that_always_predicts_commit_or_ignores_votes(
+def test_A14b_oracle_detects_an_executor_that_always_predicts_commit_or_ignores_votes(
     monkeypatch: pytest.MonkeyPatch, broken: str
 ) -> None:
     if broken == "_predict_status":

@@ -290,7 +290,7 @@ def test_L4_have_is_reported_unless_the_whole_chain_is_durable() -> None:
     assert harness.rules == ["L4"]
 
 
-def test_L4_haves_for_two_batches_at_one_position_are_reported() -> None:
+def test_L4d_haves_for_two_batches_at_one_position_are_reported() -> None:
     harness = CheckerHarness()
     harness.observers.add(HaveChecker(harness.epoch, 4))
     for payload in (b"\x90", b"\x91\xc4\x00"):

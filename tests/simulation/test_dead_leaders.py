@@ -74,7 +74,7 @@ def test_T5_dead_validators_cause_no_timeout_in_later_epochs(size: int, dead: in
     ("size", "epoch_ms", "cut_ms"),
     [(10, 4_000, 1_000), (10, Parameters().epoch_ms, 2_500), pytest.param(31, 8_000, 1_000, marks=pytest.mark.release)],
 )
-def test_T5_F8_leader_with_a_single_link_and_late_votes_loses_at_most_one_turn(
+def test_T5b_F8_leader_with_a_single_link_and_late_votes_loses_at_most_one_turn(
     size: int, epoch_ms: int, cut_ms: int
 ) -> None:
     leader = size - 1

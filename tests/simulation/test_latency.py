@@ -43,7 +43,7 @@ def test_P2_optimistic_tips_are_final_in_about_five_delays(validators: int) -> N
     assert result.unfinished == 0
 
 
-def test_P4_pacing_increases_latency(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_P4b_pacing_increases_latency(monkeypatch: pytest.MonkeyPatch) -> None:
     original = LatencyOptions.make_parameters
     monkeypatch.setattr(LatencyOptions, "make_parameters", lambda self: replace(original(self), pace_ms=6 * DELAY_MS))
     assert get_delays(measure(), "p50_delays") > 5.5

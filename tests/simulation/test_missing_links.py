@@ -93,7 +93,7 @@ def test_F8_faulty_validator_that_votes_only_towards_the_hub_does_not_stop_the_o
     assert count_certified(simulation, 3) >= 8
 
 
-def test_D3_validators_of_a_star_resume_after_a_long_power_cut_although_only_the_hub_greets_them() -> None:
+def test_D3b_validators_of_a_star_resume_after_a_long_power_cut_although_only_the_hub_greets_them() -> None:
     power_cut = SimulatedFault("power_cut_all", 0, 5 * SECOND, 25 * SECOND, (0, 1, 2, 3))
     result = run_seed(1, make_options(STAR, power_cut))
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
@@ -158,7 +158,7 @@ def test_I12_simulator_restarts_only_the_validators_that_a_quorum_needs() -> Non
     assert (result.violations, result.fired["nodes_left_down"]) == ((), 1)
 
 
-def test_B4_validator_that_signs_unfinalized_l1_blocks_cannot_complete_the_core() -> None:
+def test_B4_validator_that_signs_unfinalized_l1_blocks_cannot_complete_the_connected_quorum() -> None:
     simulation = Simulation(1, SimulationOptions(faults=(), l1="always", unreliable="always"))
     simulation.start()
     (faulty_reader,) = simulation.roles.unreliable
@@ -166,5 +166,5 @@ def test_B4_validator_that_signs_unfinalized_l1_blocks_cannot_complete_the_core(
     links = [(min(isolated, peer), max(isolated, peer)) for peer in range(4) if peer not in (isolated, faulty_reader)]
     for link in links:
         simulation.injector.lasting.broken[link] = simulation.network.partition([link])
-    simulation.core.maintain()
-    assert simulation.core.count_faults()["links_left_broken"] == 1
+    simulation.quorum.maintain()
+    assert simulation.quorum.count_faults()["links_left_broken"] == 1

@@ -1,4 +1,4 @@
-"""Corrupt the snapshot files of running nodes, to test that state sync detects invalid chunks (R2)."""
+"""Corrupt the snapshot files of running nodes, to test that state sync detects invalid chunks (R2f)."""
 
 from __future__ import annotations
 

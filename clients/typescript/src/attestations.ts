@@ -40,7 +40,7 @@ const verdict = c.refine(
   "a YES without a reason, or a NO with a reason and without outputs",
 );
 const atHeight = { rollup: c.u32, height: c.u64 };
-const listHeader = { ...atHeight, part: c.u32, revision: c.u32 };
+const listHeader = { ...atHeight, group: c.u32, revision: c.u32 };
 const verdictList = c.refine(
   c.struct({ ...listHeader, verdicts: c.list(verdict, MAX_LISTED_VERDICTS, 1) }),
   ({ rollup, verdicts }) =>

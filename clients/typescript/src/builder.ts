@@ -24,7 +24,7 @@ export interface LegRequest {
   signer?: Hex;
   conditions?: Condition[];
   operations?: Operation[];
-  /** The keys that the leg may touch, in any order. If the bundle needs them (A7), they are derived for a built-in VM. */
+  /** The keys that the leg may touch, in any order. If the bundle needs them (A7b), they are derived for a built-in VM. */
   access?: Access[];
   /** The byte strings to publish on a data rollup (A22). */
   entries?: Hex[];
@@ -43,7 +43,7 @@ export interface BundleRequest {
   decideWithin?: number;
   deps?: Hex[];
   noWait?: boolean;
-  /** The highest multiple of the lowest fees to pay. A client defaults to `suggestMaxPrice` (A54). */
+  /** The highest multiple of the lowest fees to pay. A client defaults to `suggestMaxPrice` (A54c). */
   maxPrice?: number;
 }
 
@@ -128,7 +128,7 @@ function mergeAccess(access: Access[]): Access[] {
 const read = (key: string): Access => ({ key, mode: "read" });
 const write = (key: string): Access => ({ key, mode: "write" });
 
-/** Returns the keys that a leg on a built-in VM touches if it succeeds (specs/core/atomicity.md, "Built-in VMs"). */
+/** Returns the keys that a leg on a built-in VM touches if it succeeds (specs/core/vms.md, "Built-in VMs"). */
 function impliedAccess(signer: Hex, conditions: Condition[], operations: Operation[]): Access[] {
   const conditionKeys = conditions.flatMap((condition) => {
     if (condition.kind === "nonceIs") return [write(`nonce/${signer.slice(2).toLowerCase()}`)];

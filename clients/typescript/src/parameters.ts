@@ -1,4 +1,4 @@
-/** The protocol parameters of a genesis (specs/core/ordering.md, "Parameters"). */
+/** The protocol parameters of a genesis (specs/core/parameters.md). */
 import * as c from "./codec.js";
 
 const range = (min: number, max: number) => c.uint(max, min);

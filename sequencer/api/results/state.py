@@ -78,7 +78,7 @@ class AccountResponse(Struct, frozen=True):
     pending_sequences: Annotated[tuple[U64, ...], Meta(min_length=16)]
     """The numbers for new transactions. They follow the consecutive ones in this node's mempool."""
     prices: Prices
-    """The raised prices by namespace and resource, from which a client chooses `max_price` (A54)."""
+    """The raised prices by namespace and resource, from which a client chooses `max_price` (A54c)."""
     time_ms: U64
     """The timestamp of the block at `height`. A default validity counts from it if the client's clock is earlier."""
 

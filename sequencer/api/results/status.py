@@ -29,11 +29,11 @@ class RollupStatus(Struct, frozen=True):
     kind: RollupKind
     is_executed: bool
     resolved_height: int | None
-    """All of the rollup's items up to this height are resolved (A11). None if this node does not execute it."""
+    """All of the rollup's items up to this height are resolved (A11b). None if this node does not execute it."""
     certified_resolved_height: int | None
     """The resolved height that the executors last certified. None for an embedded rollup."""
     is_suspended: bool
-    """Whether its bundles abort immediately because its executors missed a deadline (A13)."""
+    """Whether its bundles abort immediately because its executors missed a deadline (A13b)."""
     is_frozen: bool
     """Whether this executor stopped executing it after failing to apply a committed bundle (A12)."""
     evm_chain_id: int | None = None

@@ -128,7 +128,7 @@ class ViewInfo(Struct, frozen=True):
 
 
 class EvidenceInfo(EncodedObject, frozen=True, omit_defaults=True):
-    """Proof that a validator misbehaved, or an executor certificate that the node disputes (rule A12).
+    """Proof that a validator misbehaved, or an executor certificate that the node disputes (rule A12b).
 
     Exactly one of `view`, `position` (in a lane), `height` and `bundle_id` is set.
     """

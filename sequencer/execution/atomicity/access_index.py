@@ -1,4 +1,4 @@
-"""Conflict detection among the unresolved items of one rollup (A7, A9).
+"""Conflict detection among the unresolved items of one rollup (A7c, A9b).
 
 Two items conflict if both declare a key and at least one writes it. An item without an access set counts as writing
 every key. For each key, the index stores the last writer and the readers after it. These are the direct ancestors of a

@@ -1,4 +1,4 @@
-"""An executor's comparison of the certificates in the log with its own results (A12).
+"""An executor's comparison of the certificates in the log with its own results (A12b).
 
 A dispute is a certificate that contradicts those results. Its signatures prove who signed it, but only a node that
 executes the rollup can confirm that it is false. Disputes are therefore local and never affect outcomes. They survive a

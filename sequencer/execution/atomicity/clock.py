@@ -20,28 +20,28 @@ from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.journal import Journal
 
 CLOCK_DELAY_KEY = "clock_delay"
-CLOCK_BACKLOG_KEY = "clock_backlog"
-PARTS_PER_TICK = 1_000
+UNCOUNTED_TIME_KEY = "clock_backlog"
+UNITS_PER_TICK = 1_000
 
 
 def advance_clock(system: Journal, header: BlockHeader, *, parent_ms: int, tick_ms: int, catch_up_ticks: int) -> None:
     """Advance the deadline clock for a block that begins while items wait. `parent_ms` is its parent's timestamp."""
-    elapsed = (header.time_ms - parent_ms) * PARTS_PER_TICK // tick_ms
+    elapsed = (header.time_ms - parent_ms) * UNITS_PER_TICK // tick_ms
     # mutant: uncounted_time_discarded
-    uncounted = min(elapsed + system.get_amount(CLOCK_BACKLOG_KEY), catch_up_ticks * PARTS_PER_TICK)
-    counted = 0 if header.is_lagging else min(uncounted, PARTS_PER_TICK)
+    uncounted = min(elapsed + system.get_amount(UNCOUNTED_TIME_KEY), catch_up_ticks * UNITS_PER_TICK)
+    counted = 0 if header.is_lagging else min(uncounted, UNITS_PER_TICK)
     set_uncounted_time(system, uncounted - counted)
-    if counted < PARTS_PER_TICK:
-        system.add(CLOCK_DELAY_KEY, PARTS_PER_TICK - max(counted, PARTS_PER_TICK // MAX_BLOCKS_PER_TICK))
+    if counted < UNITS_PER_TICK:
+        system.add(CLOCK_DELAY_KEY, UNITS_PER_TICK - max(counted, UNITS_PER_TICK // MAX_BLOCKS_PER_TICK))
 
 
-def set_uncounted_time(system: Journal, parts: int) -> None:
+def set_uncounted_time(system: Journal, units: int) -> None:
     """Record the thousandths of a tick that later blocks have to count."""
     # Most blocks leave it at zero, and even a write of the same value would cost hashes.
-    if parts != system.get_amount(CLOCK_BACKLOG_KEY):
-        system.set(CLOCK_BACKLOG_KEY, parts or None)
+    if units != system.get_amount(UNCOUNTED_TIME_KEY):
+        system.set(UNCOUNTED_TIME_KEY, units or None)
 
 
 def count_delay(value: StateValue | None) -> int:
     """Return by how many ticks the deadline clock trails the height, given the value of `CLOCK_DELAY_KEY`."""
-    return int(value or 0) // PARTS_PER_TICK
+    return int(value or 0) // UNITS_PER_TICK

@@ -1,7 +1,7 @@
 """What the log's events mean for a rollup that only its executors run.
 
 Every node keeps a few records about such a rollup. An executor also applies the committed items to its own state, and
-compares the certificates with its results (A12). That part never affects an outcome.
+compares the certificates with its results (A12b). That part never affects an outcome.
 """
 
 from __future__ import annotations
@@ -57,8 +57,8 @@ class ExternalRollup(Generic[_VM]):
         """Handle a newly admitted bundle that commits or starts to wait. By default, this does nothing."""
 
     def on_roots(self, roots: RootAttestation, certificate: ExecutorCertificate) -> None:
-        """Audit the roots of an admitted certificate."""
-        if self.vm:
+        """Audit the roots of an admitted certificate, which may be from before a freeze."""
+        if self.id in self.auditors:
             self.auditors[self.id].check_roots(roots, certificate)
 
     def on_verdict_stored(self, verdict: BundleVerdict, certificate: ExecutorCertificate) -> None:
@@ -125,8 +125,9 @@ class ClientRollup(ExternalRollup[ClientVM]):
             self.vm.on_admitted(bundle, item.position)
 
     def on_roots(self, roots: RootAttestation, certificate: ExecutorCertificate) -> None:
-        if self.vm:
+        if self.id in self.auditors:
             self.auditors[self.id].check_roots(roots, certificate, has_client=True)
+        if self.vm:
             self.vm.on_certified(roots)
 
     def on_decided(self, participant: Participant, outputs: list[Outputs | None], has_waited: bool) -> None:

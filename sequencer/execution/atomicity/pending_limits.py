@@ -1,4 +1,4 @@
-"""Count the unresolved items of one rollup, and limit how many more may wait there (A3).
+"""Count the unresolved items of one rollup, and limit how many more may wait there (A3c).
 
 A *slot* is the room for one ordinary item. On each of its rollups, a bundle's *partner* is the other external rollup
 that it touches.
@@ -27,13 +27,13 @@ WORK_PER_SLOT = 16
 EXCESS_BYTES_PER_SLOT = 2_048
 """A rollup's budget of bytes in data entries, as a multiple of `max_pending_items_per_rollup`."""
 DELIVERY_DIVISOR = 4
-"""This part of `max_pending_items_per_rollup` is open to deliveries even if bundles fill the rollup (A19)."""
+"""This part of `max_pending_items_per_rollup` is open to deliveries even if bundles fill the rollup (A19b)."""
 PARTNER_SHARE = 3
 """The number of bundles that one partner may have per free slot, which gives it three quarters of the slots."""
 
 
 class PendingLimit(StrEnum):
-    """The five limits on a rollup's unresolved items, in the order in which they are checked (A3)."""
+    """The five limits on a rollup's unresolved items, in the order in which they are checked (A3c)."""
 
     ITEMS = "items"
     PARTNER_SHARE = "partner_share"
@@ -56,7 +56,7 @@ def count_slots(
     sends: int = 0,
     is_embedded_evm: bool = False,
 ) -> int:
-    """Return how many slots some waiting items occupy, judged by the limit of which they use most (A54).
+    """Return how many slots some waiting items occupy, judged by the limit of which they use most (A54b).
 
     For example, items that use half of the limit on work occupy at least half of `max_pending_items_per_rollup`.
 
@@ -84,7 +84,7 @@ class RollupLoad:
         self.undecided_bundles: Counter[tuple[RollupId, ...]] = Counter()
         """The number of those that are bundles, by all their rollups (O12). No count is zero."""
         self.blockers: dict[Digest, PendingItem] = {}
-        """The undecided bundles that make a bystander on another external rollup wait for this one (A25)."""
+        """The undecided bundles that make a bystander on another external rollup wait for this one (A25c)."""
         self.item_count = 0
         """Includes aborted items that still have an unresolved ancestor."""
         self.delivery_count = 0

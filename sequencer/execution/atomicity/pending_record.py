@@ -1,4 +1,4 @@
-"""Immutable records of unresolved items, as hashed into `pending_root` and stored in snapshots (A8, A9).
+"""Immutable records of unresolved items, as hashed into `pending_root` and stored in snapshots (A8, A9b).
 
 An item is unresolved while it or any of its ancestors, the earlier items with conflicting keys, is undecided. Records
 depend only on the log, so all nodes have the same ones, and they suffice to rebuild the pending table. An assumption is

@@ -47,7 +47,7 @@ class PendingView:
         parameters = self._config.parameters
         max_items = parameters.max_pending_items_per_rollup
         if any(map(self._is_suspended, bundle.rollups)):
-            return max_items  # They abort at once and need no slot (A13).
+            return max_items  # They abort at once and need no slot (A13b).
         load = self._table.rollups.created.get(rollup, _NO_LOAD)
         # Each pair has what is left of one limit, and how much of it one such bundle takes.
         free_slots = max_items - load.item_count

@@ -1,4 +1,4 @@
-"""Sequence numbers, fees and the status of external rollups (A3, A6, A17).
+"""Sequence numbers, fees and the status of external rollups (A3b, A6, A17).
 
 These values are in the system state, namespace 0, which is committed and provable like a rollup's state:
 
@@ -106,7 +106,7 @@ def make_suspended_key(rollup: RollupId) -> str:
 
 
 def get_answered_tick(system: Journal, rollup: RollupId) -> int:
-    """Return the latest tick at which the rollup certified a verdict or roots while items waited, or 0 (A25)."""
+    """Return the latest tick at which the rollup certified a verdict or roots while items waited, or 0 (A25c)."""
     return system.get_amount(make_answered_key(rollup))
 
 
@@ -121,7 +121,7 @@ def make_answered_key(rollup: RollupId) -> str:
 
 
 def get_certified_height(system: Journal, rollup: RollupId) -> Height:
-    """Return the height of the rollup's latest certified roots, or 0 if there are none (A11)."""
+    """Return the height of the rollup's latest certified roots, or 0 if there are none (A11c)."""
     return system.get_amount(make_certified_key(rollup))
 
 

@@ -1,4 +1,4 @@
-"""Collects the YES or NO of each rollup on a bundle, whenever the coordinator evaluates the bundle (A8, A9).
+"""Collects the YES or NO of each rollup on a bundle, whenever the coordinator evaluates the bundle (A8c, A9c).
 
 A rollup's verdict is due once the earlier conflicting items on that rollup, the ancestors, are resolved. An embedded
 rollup is then run locally. For an external rollup, the ancestors' outcomes and the inputs from other rollups are hashed

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
-from sequencer.execution.development.parts import add_part, take_parts
+from sequencer.execution.development.fragments import add_fragment, take_fragments
 from sequencer.execution.development.settings import SETTINGS_KEY, DevelopmentClock, read_settings
 from sequencer.execution.development.undo_log import UndoLog
 from sequencer.protocol.chain.genesis import Genesis
@@ -35,11 +35,11 @@ BUSY = "BUSY"
 """The abort reason of a control that came too late for its height, and can be sent again."""
 NO_SNAPSHOT = "NO_SNAPSHOT"
 BAD_CONTROL = "BAD_CONTROL"
-"""The abort reason of a last part, if the parts do not form a valid control."""
+"""The abort reason of a last fragment, if the fragments do not form a valid control."""
 
 
 class EvmBlocks(Protocol):
-    """The parts of an `EvmRunner` that controls use."""
+    """The members of an `EvmRunner` that controls use."""
 
     block: BlockContext
     system: Journal
@@ -81,16 +81,16 @@ class Controller:
                 runner.is_suspended |= _excludes_transactions(controls.read_control(item.bundle))
 
     def admit(self, bundle: Bundle) -> str | None:
-        """Accept the test control or part that a bundle carries. Return the reason if the bundle aborts."""
+        """Accept the test control or fragment that a bundle carries. Return the reason if the bundle aborts."""
         entry = controls.read_control(bundle)
-        if not isinstance(entry, controls.Part):
+        if not isinstance(entry, controls.Fragment):
             return self._admit_control(entry)
-        if not add_part(self._system, entry):
+        if not add_fragment(self._system, entry):
             return BUSY
         if not entry.is_last:
             return None
         try:
-            control: Control = decode(take_parts(self._system), Control, "control")
+            control: Control = decode(take_fragments(self._system), Control, "control")
         except DecodeError:
             return BAD_CONTROL
         is_valid = controls.check_control_rules(control, self._amended_genesis.item_rules) is None
@@ -262,8 +262,8 @@ class Controller:
             self._log.pop()
 
 
-def _excludes_transactions(entry: Control | controls.Part) -> bool:
-    if isinstance(entry, controls.Part):
+def _excludes_transactions(entry: Control | controls.Fragment) -> bool:
+    if isinstance(entry, controls.Fragment):
         return entry.is_last
     return not isinstance(entry, controls.MineItems)
 

@@ -19,7 +19,7 @@ _T = TypeVar("_T")
 
 
 class AncestorWait(NamedTuple):
-    """An earlier unresolved item that a bundle had to wait for because their keys on `rollup` conflict (A9)."""
+    """An earlier unresolved item that a bundle had to wait for because their keys on `rollup` conflict (A9b)."""
 
     rollup: RollupId
     item_id: Digest

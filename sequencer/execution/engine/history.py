@@ -49,7 +49,7 @@ class StateVersion:
     resolved_heights: Mapping[RollupId, Height]
     """For each rollup with an undecided item, the height before the oldest one."""
     local_entries: Mapping[RollupId, ExecutionEntry]
-    """The roots that this node computed for the external rollups that it executes (A11)."""
+    """The roots that this node computed for the external rollups that it executes (A11b)."""
 
     @cached_property
     def system(self) -> StateTree:
@@ -64,7 +64,7 @@ class StateVersion:
         return ()
 
     def get_resolved_height(self, namespace: RollupId) -> Height:
-        """Return the greatest height up to which all items of the rollup are decided (A11)."""
+        """Return the greatest height up to which all items of the rollup are decided (A11b)."""
         return self.resolved_heights.get(namespace, self.header.height)
 
     def get_state(self, namespace: RollupId) -> StateTree:
@@ -87,7 +87,7 @@ class StateReading(NamedTuple):
 
     height: Height
     resolved_height: Height
-    """The greatest height up to which all items of the rollup were decided at that point (A11)."""
+    """The greatest height up to which all items of the rollup were decided at that point (A11b)."""
     value: StateValue | None
     """None if the key is absent."""
 
@@ -184,7 +184,7 @@ class VersionHistory:
         ).to_bytes()
 
     def _find_state(self, version: StateVersion, entry: ExecutionEntry) -> StateTree:
-        """Find the state with the entry's root. Certification lags, so an external rollup's may be older (A11)."""
+        """Find the state with the entry's root. Certification lags, so an external rollup's may be older (A11b)."""
         if version.get_state(entry.namespace).root == entry.state_root:
             return version.get_state(entry.namespace)
         for earlier in self.iterate_back(version.header.height):

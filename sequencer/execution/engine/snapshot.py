@@ -155,7 +155,7 @@ class EngineSnapshot:
         return replace(self, external_states=tuple(states))
 
     def find_large_states(self, max_inline_bytes: int) -> StateList:
-        """Return the states that every node holds and whose stored size exceeds a limit (A28)."""
+        """Return the states that every node holds and whose stored size exceeds a limit (A28e)."""
         return [*self._find_large_baseline(max_inline_bytes), *self._find_large_current(max_inline_bytes).items()]
 
     def _find_large_baseline(self, max_inline_bytes: int) -> StateList:

@@ -1,4 +1,4 @@
-"""Verifies a snapshot from an untrusted peer against a certified commitment before it is decoded (R2).
+"""Verifies a snapshot from an untrusted peer against a certified commitment before it is decoded (R2g).
 
 Decoding arbitrary bytes can take 30 times their size in memory. State sync therefore first calls `verify_snapshot`,
 which streams over the bytes and recomputes every root from one size-limited element at a time. A snapshot that passes

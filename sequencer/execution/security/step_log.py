@@ -1,6 +1,6 @@
 """The steps that an executor keeps until a correct assertion or a validity proof covers them (W13, Z9).
 
-The log is local, like a dispute (A12). It survives a restart because the executor's snapshots include it. A correct
+The log is local, like a dispute (A12b). It survives a restart because the executor's snapshots include it. A correct
 assertion can be dropped only together with an earlier false one, so the log normally holds a few seconds of steps.
 """
 

@@ -27,7 +27,7 @@ MAX_IN_FLIGHT = 1_024
 MAX_DELIVERIES = 1_024
 """The limit on the transfers that one block takes from one queue."""
 QUEUED_BYTES = 208
-"""What a transfer counts towards the size of the system state while it is queued (A28)."""
+"""What a transfer counts towards the size of the system state while it is queued (A28b)."""
 
 
 def push(system: Journal, transfer: Transfer) -> None:

@@ -1,4 +1,4 @@
-"""Send a rollup's state from one of its nodes to another through `seq_getRollupState` (A49)."""
+"""Send a rollup's state from one of its nodes to another through `seq_getRollupState` (A49c)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Extend the fold of one validity rollup by its backlog (Z9).
+"""Extend the fold of one validity rollup by its unproven steps (Z9).
 
 A *saved fold* is the latest fold, which the prover saves after each batch. A prover without a usable saved fold starts
 a new fold from the proven state, so it needs nothing but that state's balances and the later steps.
@@ -13,7 +13,7 @@ from typing import NamedTuple, Protocol
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.codec import U64, WireStruct
 from sequencer.protocol.errors import VerificationError
-from sequencer.protocol.security.payments import Backlog
+from sequencer.protocol.security.payments import UnprovenSteps
 from sequencer.protocol.security.uploads import ProvenSegments
 from sequencer.protocol.validity.ledger import BATCH_STEPS, ValidityLedger
 from sequencer.protocol.validity.proofs import Transition, verify_transitions
@@ -44,7 +44,7 @@ class Folded(NamedTuple):
     saved: SavedFold
 
 
-def make_ledger(rollup: Rollup, backlog: Backlog, balances: Iterable[tuple[str, int]]) -> ValidityLedger:
+def make_ledger(rollup: Rollup, unproven: UnprovenSteps, balances: Iterable[tuple[str, int]]) -> ValidityLedger:
     """Build a rollup's ledger at its last proven state from the balances in that state.
 
     `balances` is a result of `iterate_balances`. It may be empty if the proven state is that of the genesis.
@@ -53,19 +53,19 @@ def make_ledger(rollup: Rollup, backlog: Backlog, balances: Iterable[tuple[str, 
         VerificationError: The balances are not those that validators have accepted.
     """
     amounts = list_genesis_balances(rollup.state) | {hash_balance_key(key): amount for key, amount in balances}
-    proven = backlog.record.proven
+    proven = unproven.record.proven
     with suppress(ValueError):  # An amount is not a field element.
         if (
-            ledger := ValidityLedger(backlog.record.domain, amounts, proven.step_chain, proven.void_chain)
+            ledger := ValidityLedger(unproven.record.domain, amounts, proven.step_chain, proven.void_chain)
         ).state == proven:
             return ledger
     raise VerificationError(f"the balances of {rollup.name} do not have the proven root", check="prover.balances")
 
 
-def fold_backlog(
+def fold_unproven_steps(
     circuits: Circuits,
     rollup: Rollup,
-    backlog: Backlog,
+    unproven: UnprovenSteps,
     ledger: ValidityLedger,
     saved: SavedFold | None,
     on_batch: Callable[[SavedFold], None],
@@ -75,29 +75,29 @@ def fold_backlog(
     `ledger` must be at the last proven state, and is advanced past these steps.
     """
     ledger.void_steps.clear()
-    saved = _resume(backlog, ledger, saved)
-    start = 0 if saved is None else saved.end_step - backlog.record.proven_steps
-    for offset in range(start, len(backlog.payments), BATCH_STEPS):
-        steps = backlog.payments[offset : offset + BATCH_STEPS]
+    saved = _resume(unproven, ledger, saved)
+    start = 0 if saved is None else saved.end_step - unproven.record.proven_steps
+    for offset in range(start, len(unproven.payments), BATCH_STEPS):
+        steps = unproven.payments[offset : offset + BATCH_STEPS]
         fold = circuits.fold(circuits.prove_batch(ledger.run_batch(steps)), saved.fold if saved else None)
-        first_segment = saved.first_segment if saved else backlog.first_segment
+        first_segment = saved.first_segment if saved else unproven.first_segment
         on_batch(saved := SavedFold(first_segment, steps[-1].number + 1, fold))
     assert saved is not None
     state = ledger.state
     void_steps = tuple(ledger.void_steps)
-    segments = ProvenSegments(rollup.id, saved.first_segment, backlog.end_segment, state.root, state.size, void_steps)
+    segments = ProvenSegments(rollup.id, saved.first_segment, unproven.end_segment, state.root, state.size, void_steps)
     return Folded(segments, saved)
 
 
-def _resume(backlog: Backlog, ledger: ValidityLedger, saved: SavedFold | None) -> SavedFold | None:
+def _resume(unproven: UnprovenSteps, ledger: ValidityLedger, saved: SavedFold | None) -> SavedFold | None:
     """Return the saved fold and advance the ledger to its end, or return None if validators would refuse that fold."""
-    record = backlog.record
-    if saved is None or saved.first_segment not in (0, backlog.first_segment):
+    record = unproven.record
+    if saved is None or saved.first_segment not in (0, unproven.first_segment):
         return None
-    if not 0 <= (count := saved.end_step - record.proven_steps) <= len(backlog.payments):
+    if not 0 <= (count := saved.end_step - record.proven_steps) <= len(unproven.payments):
         return None
     ahead = ledger.copy() if count else ledger
-    for step in backlog.payments[:count]:
+    for step in unproven.payments[:count]:
         ahead.run(step)
     if saved.first_segment == 0:
         first = record.genesis_digest
@@ -107,6 +107,6 @@ def _resume(backlog: Backlog, ledger: ValidityLedger, saved: SavedFold | None) -
         verify_transitions(saved.fold, [Transition(first, ahead.state.compute_digest(record.domain))])
     except VerificationError:
         return None  # The file is damaged, or from another history with the same genesis.
-    for step in backlog.payments[:count]:
+    for step in unproven.payments[:count]:
         ledger.run(step)
     return saved

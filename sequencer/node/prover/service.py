@@ -1,4 +1,4 @@
-"""Prove the backlogs of validity rollups, and upload the proofs to the log (Z9)."""
+"""Prove the unproven steps of validity rollups, and upload the proofs to the log (Z9)."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from typing import Any, Protocol, TypeVar
 import trio
 
 from sequencer.api import methods
-from sequencer.api.validity import BacklogParams, ProvenBalancesParams
-from sequencer.node.prover.folding import Circuits, Folded, SavedFold, fold_backlog, make_ledger
+from sequencer.api.validity import ProvenBalancesParams, UnprovenStepsParams
+from sequencer.node.prover.folding import Circuits, Folded, SavedFold, fold_unproven_steps, make_ledger
 from sequencer.node.store.disk import Disk
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.codec import decode, encode
@@ -22,7 +22,7 @@ from sequencer.protocol.items.fees import VERIFICATION_BYTES
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.pricing import Resource
 from sequencer.protocol.primitives import SYSTEM_NAME, RollupId
-from sequencer.protocol.security.payments import Backlog
+from sequencer.protocol.security.payments import UnprovenSteps
 from sequencer.protocol.security.records import make_upload_key
 from sequencer.protocol.security.uploads import ProvenSegments, ValidityProof, make_announced_legs, make_upload_legs
 from sequencer.protocol.validity.ledger import ValidityLedger
@@ -59,7 +59,7 @@ class ProverService:
     """Proves some validity rollups of one network.
 
     Args:
-        client: Serves the backlogs and takes the uploads.
+        client: Serves the unproven steps and takes the uploads.
         executors: The URLs of nodes that may have the balances. Their answers are checked.
         payer: Pays the fees of the uploads, and their deposit, which it gets back. It earns the step fees (W15).
         directory: Holds the saved folds of this network.
@@ -100,22 +100,23 @@ class ProverService:
 
     async def prove_committed(self) -> dict[str, int]:
         """Prove all steps that have committed so far, and return the number of proven steps by rollup name."""
-        targets = [(await self._fetch_backlog(rollup)).record.steps for rollup in self._rollups]
+        targets = [(await self._fetch_unproven_steps(rollup)).record.steps for rollup in self._rollups]
         while True:
-            backlogs = [await self._fetch_backlog(rollup) for rollup in self._rollups]
-            proven = [backlog.record.proven_steps for backlog in backlogs]
+            all_unproven = [await self._fetch_unproven_steps(rollup) for rollup in self._rollups]
+            proven = [unproven.record.proven_steps for unproven in all_unproven]
             if all(count >= target for count, target in zip(proven, targets, strict=True)):
                 return {rollup.name: count for rollup, count in zip(self._rollups, proven, strict=True)}
             # Waiting for the open segments saves a second proof.
             if all(
-                backlog.is_full or backlog.end_step >= target for backlog, target in zip(backlogs, targets, strict=True)
+                unproven.is_full or unproven.end_step >= target
+                for unproven, target in zip(all_unproven, targets, strict=True)
             ):
                 await self._prove_round()
             else:
                 await trio.sleep(POLL_SECONDS)
 
     async def _prove_round(self) -> bool:
-        """Prove the current backlog of each rollup, and return whether there was any."""
+        """Prove the current unproven steps of each rollup, and return whether there were any."""
         folds = []
         failure = None
         for rollup in self._rollups:
@@ -140,23 +141,23 @@ class ProverService:
         return bool(folds)
 
     async def _count_final(self, segments: ProvenSegments) -> int:
-        return (await self._fetch_backlog(self._client.genesis.get_rollup(segments.rollup))).first_segment
+        return (await self._fetch_unproven_steps(self._client.genesis.get_rollup(segments.rollup))).first_segment
 
-    async def _fetch_backlog(self, rollup: Rollup) -> Backlog:
-        response = await self._client.request(methods.GET_BACKLOG, BacklogParams(rollup.name))
+    async def _fetch_unproven_steps(self, rollup: Rollup) -> UnprovenSteps:
+        response = await self._client.request(methods.GET_UNPROVEN_STEPS, UnprovenStepsParams(rollup.name))
         try:
-            return response.to_backlog()
+            return response.to_unproven_steps()
         except ValueError as error:
             raise DecodeError("$.payments", str(error)) from None
 
     async def _fold(self, rollup: Rollup) -> Folded | None:
-        backlog = await self._fetch_backlog(rollup)
-        if not backlog.payments:
+        unproven = await self._fetch_unproven_steps(rollup)
+        if not unproven.payments:
             return None
         proven = next(
-            (ledger for ledger in self._ledgers.get(rollup.id, ()) if ledger.state == backlog.record.proven), None
+            (ledger for ledger in self._ledgers.get(rollup.id, ()) if ledger.state == unproven.record.proven), None
         )
-        if proven is None and (proven := await self._fetch_ledger(rollup, backlog)) is None:
+        if proven is None and (proven := await self._fetch_ledger(rollup, unproven)) is None:
             return None
         ledger = await run_in_thread(proven.copy)
         self._ledgers[rollup.id] = proven, ledger
@@ -167,27 +168,27 @@ class ProverService:
 
         def save(latest: SavedFold) -> None:
             Disk().replace(path, encode(latest))
-            fields = {"event": "folded", "rollup": rollup.name, "steps": latest.end_step, "of": backlog.end_step}
-            self._report(f"{rollup.name}: {latest.end_step:,} of {backlog.end_step:,} steps are folded.", fields)
+            fields = {"event": "folded", "rollup": rollup.name, "steps": latest.end_step, "of": unproven.end_step}
+            self._report(f"{rollup.name}: {latest.end_step:,} of {unproven.end_step:,} steps are folded.", fields)
 
-        count = len(backlog.payments)
+        count = len(unproven.payments)
         fields = {"event": "proving", "rollup": rollup.name, "steps": count}
         self._report(f"{rollup.name}: proving {count:,} step{'s' * (count > 1)}.", fields)
-        return await run_in_thread(lambda: fold_backlog(self._circuits, rollup, backlog, ledger, saved, save))
+        return await run_in_thread(lambda: fold_unproven_steps(self._circuits, rollup, unproven, ledger, saved, save))
 
-    async def _fetch_ledger(self, rollup: Rollup, backlog: Backlog) -> ValidityLedger | None:
+    async def _fetch_ledger(self, rollup: Rollup, unproven: UnprovenSteps) -> ValidityLedger | None:
         """Return the proven state from the first executor that has it, or None if another proof has replaced it."""
-        if backlog.first_segment == 0:
-            return make_ledger(rollup, backlog, ())
+        if unproven.first_segment == 0:
+            return make_ledger(rollup, unproven, ())
         problems = {}
         for _ in range(BALANCE_ATTEMPTS):
             for url in self._executors:
                 try:
                     async with Endpoint(url) as executor:
-                        return make_ledger(rollup, backlog, await _fetch_balances(executor, rollup, backlog))
+                        return make_ledger(rollup, unproven, await _fetch_balances(executor, rollup, unproven))
                 except (ClientError, DecodeError, VerificationError) as error:
                     problems[url] = f"{url}: {error}"
-            if (await self._fetch_backlog(rollup)).first_segment != backlog.first_segment:
+            if (await self._fetch_unproven_steps(rollup)).first_segment != unproven.first_segment:
                 return None
             await trio.sleep(POLL_SECONDS)
         causes = "; ".join(problems.values())
@@ -254,15 +255,15 @@ async def _has_upload(client: Client, payer: Account) -> bool:
     return (await client.request(methods.GET_STATE, params)).value is not None
 
 
-async def _fetch_balances(executor: Endpoint, rollup: Rollup, backlog: Backlog) -> list[tuple[str, int]]:
+async def _fetch_balances(executor: Endpoint, rollup: Rollup, unproven: UnprovenSteps) -> list[tuple[str, int]]:
     balances: list[tuple[str, int]] = []
     # The list can name each key twice, and the limit stops a node that never sends a last page.
     start = 0
-    limit = 2 * backlog.record.proven.size
+    limit = 2 * unproven.record.proven.size
     while len(balances) <= limit:
         page = await executor.request(methods.GET_PROVEN_BALANCES, ProvenBalancesParams(rollup.name, start))
-        if page.proven_steps != backlog.record.proven_steps:
-            raise ClientError(f"it has {page.proven_steps} final steps instead of {backlog.record.proven_steps}")
+        if page.proven_steps != unproven.record.proven_steps:
+            raise ClientError(f"it has {page.proven_steps} final steps instead of {unproven.record.proven_steps}")
         balances += [(balance.key, balance.amount) for balance in page.balances]
         if page.next is None or not page.balances:
             break

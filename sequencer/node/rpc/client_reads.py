@@ -20,7 +20,7 @@ from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.vm.client.blocks import read_cursor
 
-MAX_BACKLOG_SECONDS = 0.2
+MAX_LAG_SECONDS = 0.2
 """The estimated work that may accumulate while commits wait for a query. The next verdict waits for that work."""
 
 
@@ -59,8 +59,8 @@ class ClientReads:
         while True:
             state = self._get_executed_state()
             has_undecided = state.get_resolved_height(self.rollup.id) < state.height
-            backlog = self.sealed_number - (self.client.head_number or 0)
-            if has_undecided or backlog * self.client.commit_seconds > MAX_BACKLOG_SECONDS:
+            lag_blocks = self.sealed_number - (self.client.head_number or 0)
+            if has_undecided or lag_blocks * self.client.commit_seconds > MAX_LAG_SECONDS:
                 return
             update_count = await self._wait_for_update(update_count)
 

@@ -2,7 +2,7 @@
 
 This module does no I/O. The node's `GroupCommit` and the simulator both submit the replica's effects here, pass each
 group of writes to `Store.perform`, and report when that call has returned. The store orders the syncs within a group,
-also around the start of an epoch (E5).
+also around the start of an epoch (E5b).
 
 For example, the replica returns `Send`, `PersistVote` and `Broadcast`, in this order. `submit` returns the `Send` at
 once, because no write precedes it. `take_group` returns the `PersistVote`. Once the store has written it, `complete(1)`

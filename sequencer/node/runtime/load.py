@@ -1,4 +1,4 @@
-"""Measure how much of its time the event loop needs, so that the replica can pace blocks by the spare CPU (P4)."""
+"""Measure how much of its time the event loop needs, so that the replica can pace blocks by the spare CPU (P4b)."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 A `held` transaction is appended and synced before its client gets the response, so it survives a power cut. The file is
 regularly replaced by a synced one with the local transactions that still wait for a batch. These include accepted ones
-whose batch an epoch has left unordered (E5). After a restart, the node submits them all again.
+whose batch an epoch has left unordered (E5d). After a restart, the node submits them all again.
 
 A transaction that has left its pool for a batch or a block stays in the file until that batch or block is on disk. A
 failed write ends all acknowledgements.

@@ -110,7 +110,7 @@ class ArchivedState(StateTree):
         self._first = heights[0]
         self.height = heights[-1]
         self.resolved_height = resolved_height
-        """The greatest height up to which all items of the namespace were decided at that point (A11)."""
+        """The greatest height up to which all items of the namespace were decided at that point (A11b)."""
         self.overlay: dict[str, bytes] = {}
         """Values that `get` returns instead of the archived ones."""
 

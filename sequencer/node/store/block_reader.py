@@ -131,7 +131,7 @@ class BlockReader:
 
         The peer can verify blocks only up to a finalization. The payload limit `max_bytes` therefore applies only once
         the result contains one. If none of the `count` blocks has one, header-only blocks that lead to the next
-        finalization are appended. A closing block counts as having one, and ends the result (E6).
+        finalization are appended. A closing block counts as having one, and ends the result (E6c).
         """
         blocks: list[FinalizedBlock] = []
         size = 0

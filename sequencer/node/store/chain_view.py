@@ -71,7 +71,7 @@ class ChainView:
         )
 
     def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
-        """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
+        """Return the consecutive proofs from the requested epoch on that fit one message (E6b)."""
         if request.first not in self._epochs:
             return EpochChanges(())
         count = min(MAX_EPOCH_CHANGES_PER_RESPONSE, self._epochs.stop - request.first)

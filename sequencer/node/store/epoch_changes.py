@@ -1,4 +1,4 @@
-"""The proofs of epoch changes, which are never pruned because light clients and new nodes need all of them (E5).
+"""The proofs of epoch changes, which are never pruned because light clients and new nodes need all of them (D1b).
 
 Each proof is one file with one checksummed frame. It is written atomically, and all nodes hold equivalent files.
 """

@@ -305,7 +305,7 @@ class BlockIndex:
         """Delete results and certificates below `query_floor`, and blocks and batches below `block_floor`.
 
         The newest certificate is always retained. The batches that an epoch left unordered are deleted with the first
-        block of a later epoch, which gives their owner the whole retention period to batch the items again (E5).
+        block of a later epoch, which gives their owner the whole retention period to batch the items again (E5d).
         """
         with wrap_sqlite_errors("write"):
             self._db.execute(
@@ -397,7 +397,7 @@ class BlockIndex:
             self._db.execute("UPDATE batches SET height = NULL WHERE height > ?", (height,))
 
     def delete_below(self, height: Height) -> None:
-        """Delete the blocks, batches and results below `height`, after a snapshot has replaced them (R2)."""
+        """Delete the blocks, batches and results below `height`, after a snapshot has replaced them (R2g)."""
         floor = 0
         while floor < height:
             floor = self.limit_floor("blocks", height)

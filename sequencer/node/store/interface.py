@@ -74,7 +74,7 @@ class Store(ServingStore, Protocol):
 
 
 def list_header_only_heights(from_height: Height, count: int, proven_height: Height) -> tuple[Height, ...]:
-    """Return the heights whose headers link `count` blocks to the next finalization, at `proven_height` (R2).
+    """Return the heights whose headers link `count` blocks to the next finalization, at `proven_height` (R2d).
 
     The intermediate heights are truncated to fit one response, but `proven_height` is always included.
     """

@@ -546,7 +546,7 @@ class NodeStore:
         """Index recent writes and prune old data (L7). Call this periodically from a thread other than the writer's.
 
         `min_retention_ms` replaces `retain_seconds` if it is longer. Only `retain_bytes` prunes the blocks from
-        `needed_height` on, which executors still need (A49).
+        `needed_height` on, which executors still need (A49d).
         """
         self.states.check()
         options = self._options
@@ -630,11 +630,11 @@ class NodeStore:
         return self.chain.load_blocks(request)
 
     def load_epoch_changes(self, request: GetEpochChanges) -> EpochChanges:
-        """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
+        """Return the consecutive proofs from the requested epoch on that fit one message (E6b)."""
         return self.chain.load_epoch_changes(request)
 
     def load_snapshot(self, request: GetSnapshot) -> SnapshotOffer:
-        """Return the manifest of the newest certified snapshot above `request.above`, if there is one (R2)."""
+        """Return the manifest of the newest certified snapshot above `request.above`, if there is one (R2e)."""
         manifest = find_provable_snapshot(self._snapshots, self.reader, request.above)
         return SnapshotOffer(*self.chain.get_stored_heights(), manifest)
 
@@ -644,7 +644,7 @@ class NodeStore:
         return SnapshotChunk(request.height, request.index, data)
 
     def load_state_nodes(self, request: GetStateNodes) -> StateNodes:
-        """Return as many of the first requested nodes as are intact and fit one message (R2)."""
+        """Return as many of the first requested nodes as are intact and fit one message (R2i)."""
         self._snapshots.record_read(request.height)
         return StateNodes(request.digest, self.states.read_for_peer(request.namespace, request.nodes))
 

@@ -1,4 +1,4 @@
-"""Snapshots of the execution state, which `NodeStore` loads at startup and serves to peers for state sync (R2).
+"""Snapshots of the execution state, which `NodeStore` loads at startup and serves to peers for state sync (R2h).
 
 A snapshot file contains a checksummed metadata frame followed by the state, and is written atomically. Peers first
 fetch a *manifest*, which lists the digests of the state's chunks and proves the commitment (the Merkle roots) at its
@@ -221,7 +221,7 @@ class SnapshotStore:
         return heights[-RETAINED_SNAPSHOTS] + 1
 
     def get_proof_floor(self, certified_height: Height) -> Height | None:
-        """Return the lowest height whose commitment is needed to prove the newest certified snapshot, if any (R2)."""
+        """Return the lowest height whose commitment is needed to prove the newest certified snapshot, if any (R2h)."""
         newest = max((height for height in self._metadata if height <= certified_height), default=None)
         return None if newest is None else newest + 1
 

@@ -1,4 +1,4 @@
-"""The tree nodes of the states that are too large to be part of a snapshot file (R1, R2, L7).
+"""The tree nodes of the states that are too large to be part of a snapshot file (R1, R2i, L7).
 
 A record's key is a node's namespace, path and digest, and its value is the digest's preimage. Versions of a state thus
 share their unchanged nodes, and saving one never alters another. One more record lists the roots of all versions.
@@ -146,7 +146,7 @@ class StateStore:
         return None
 
     def read_for_peer(self, namespace: RollupId, nodes: Iterable[NodeId]) -> tuple[bytes, ...]:
-        """Return the requested tree nodes in encoded form, as far as they are available and fit one message (R2)."""
+        """Return the requested tree nodes in encoded form, as far as they are available and fit one message (R2i)."""
         found = []
         size = 0
         for path, digest in nodes:

@@ -28,7 +28,7 @@ from sequencer.protocol.host.response_timer import MIN_BYTES_PER_SECOND
 from sequencer.protocol.host.upgrade_messages import (
     GENESIS_CHUNK_BYTES,
     GetSuccessor,
-    SuccessorPart,
+    SuccessorChunk,
     encode_upgrade_message,
 )
 from sequencer.protocol.light.client import ForkError, LightClient, TrustExpiredError
@@ -80,12 +80,12 @@ class SuccessorFetcher:
         self._log = log
         self._archive = _EpochArchive(store.reader.epoch_changes)
         self._height = store.chain.get_stored_heights()[1]
-        self._notices: dict[str, SuccessorPart] = {}
+        self._notices: dict[str, SuccessorChunk] = {}
         """The notice of each connected peer. The peer whose turn is next comes first."""
         self._problems: dict[str, str] = {}
         self._download_seconds: dict[str, float] = {}
         self._asked_peer: str | None = None
-        self._response: SuccessorPart | None = None
+        self._response: SuccessorChunk | None = None
         self._changed = trio.lowlevel.ParkingLot()
 
     @property
@@ -108,11 +108,11 @@ class SuccessorFetcher:
             self._problems.clear()
             self._changed.unpark()
 
-    def on_message(self, peer: str, part: SuccessorPart) -> None:
-        if not (part.changes or part.chunk):
-            self._notices[peer] = part
+    def on_message(self, peer: str, message: SuccessorChunk) -> None:
+        if not (message.changes or message.chunk):
+            self._notices[peer] = message
         elif peer == self._asked_peer:
-            self._response = part
+            self._response = message
         self._changed.unpark()
 
     def on_connection_event(self, event: NetworkEvent) -> None:
@@ -145,7 +145,7 @@ class SuccessorFetcher:
                 self._notices[peer] = self._notices.pop(peer)
             await trio.sleep(RETRY_SECONDS)
 
-    async def _take_turn(self, network: Network, peer: str, notice: SuccessorPart) -> None:
+    async def _take_turn(self, network: Network, peer: str, notice: SuccessorChunk) -> None:
         """Fetch one page of epoch changes from a peer or, if none is missing, the successor."""
         genesis = self._home.genesis
         first_epoch = notice.certificate.epoch
@@ -173,7 +173,7 @@ class SuccessorFetcher:
         if file is not None:
             await self._save(notice.genesis_hash, file, closing)
 
-    def _report_competing_upgrade(self, peer: str, notice: SuccessorPart) -> None:
+    def _report_competing_upgrade(self, peer: str, notice: SuccessorChunk) -> None:
         """Check a notice of another upgrade from the halt that led to this genesis. Both have one first committee."""
         genesis = self._home.genesis
         if self._height > genesis.header.height:
@@ -257,7 +257,7 @@ class SuccessorFetcher:
             raise PeerError("successor: does not have the proven hash", check="successor.hash")
         return bytes(file)
 
-    async def _request(self, network: Network, peer: str, request: GetSuccessor) -> SuccessorPart:
+    async def _request(self, network: Network, peer: str, request: GetSuccessor) -> SuccessorChunk:
         """Return a peer's response, or raise `trio.TooSlowError` if it disconnects or takes too long."""
         self._asked_peer = peer
         self._response = None

@@ -16,7 +16,7 @@ from sequencer.protocol.host.upgrade_messages import (
     FIRST_PROTOCOL_VERSION,
     GENESIS_CHUNK_BYTES,
     GetSuccessor,
-    SuccessorPart,
+    SuccessorChunk,
     encode_upgrade_message,
 )
 from sequencer.protocol.primitives import Digest
@@ -78,25 +78,25 @@ class SuccessorServer:
     async def _serve(self, peer: str) -> None:
         request = self._requests.pop(peer)
         genesis_hash = self._peers[peer]
-        part = await trio.to_thread.run_sync(self._load, genesis_hash, request)
+        message = await trio.to_thread.run_sync(self._load, genesis_hash, request)
         if self._peers.get(peer) != genesis_hash:
             return
-        if part is None:
+        if message is None:
             self._requests.setdefault(peer, request)
             await trio.sleep(CERTIFICATE_POLL_SECONDS)
         else:
-            payload = encode_upgrade_message(part)
+            payload = encode_upgrade_message(message)
             self._network.send(peer, "open", payload)
             await trio.sleep(max(len(payload), MIN_COST_BYTES) / BYTES_PER_SECOND)
 
-    def _load(self, genesis_hash: Digest, request: GetSuccessor | None) -> SuccessorPart | None:
+    def _load(self, genesis_hash: Digest, request: GetSuccessor | None) -> SuccessorChunk | None:
         """Return the response, or None if the successor has no certificate yet. This runs in a worker thread."""
         successor = self._successors[genesis_hash]
         certificate = self._store.earlier_chains.get(successor.hash, self._store.chain).get_first_epoch_certificate()
         if certificate is None:
             return None
         chain = self._store.earlier_chains[genesis_hash]
-        notice = SuccessorPart(
+        notice = SuccessorChunk(
             genesis_hash=successor.hash,
             size=len(self._encode(successor)),
             certificate=certificate,

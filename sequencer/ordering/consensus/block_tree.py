@@ -4,7 +4,7 @@ Consensus adds every header that it receives and calls `finalize` once a finaliz
 Recent finalized headers are retained to serve peers.
 
 A node that misses older headers gets them from block sync. That does not work for the blocks that become final through
-a suffix block, which no store holds. Their headers therefore stay here until the epoch ends (E4).
+a suffix block, which no store holds. Their headers therefore stay here until the epoch ends (E4b).
 """
 
 from __future__ import annotations

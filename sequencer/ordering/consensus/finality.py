@@ -111,13 +111,13 @@ class FinalityTracker:
             self._append(FinalizedHeader(header, self._pending_certificates.get(header.digest)))
         self._pending_certificates.clear()
         # After a restart, the tree holds executed ancestors of the closing block only as unfinalized headers. Block
-        # sync cannot prove them before the epoch ends, so a lagging peer has no other source (E4).
+        # sync cannot prove them before the epoch ends, so a lagging peer has no other source (E4b).
         if self.closing is None:
             self.tree.prune(self.view)
         return None
 
     def extend_chain_to(self, last: FinalizedHeader) -> None:
-        """Queue the headers up to `last`, an older block that block sync has proven final (R2).
+        """Queue the headers up to `last`, an older block that block sync has proven final (R2d).
 
         This allows progress when the gap to the newest finalization is longer than peers can serve from memory. It does
         nothing if a header has been evicted, because the next sync response brings it again.

@@ -101,7 +101,7 @@ class ConsensusState:
         self.records: dict[View, ViewRecord] = {}
         self.effects: OutputQueue[Effect] = OutputQueue()
         self.obtained: OutputQueue[Proposal | Certificate] = OutputQueue()
-        if anchor.finalization is not None:  # A certificate that conflicts with it must still raise the alarm (C2).
+        if anchor.finalization is not None:  # A certificate that conflicts with it must still raise the alarm (C2b).
             self.get_record(self.finality.view).certificates[VoteKind.FINALIZE] = anchor.finalization
         for logged in signer.logged:
             if logged.number > self.finality.view:
@@ -119,19 +119,19 @@ class ConsensusState:
             self.view, self.finality.view, committee, parameters, backoff=0, now_ms=0
         )
         self.min_pace_ms = 0
-        """The shortest time that this leader waits after a block before it proposes new batches (P4)."""
+        """The shortest time that this leader waits after a block before it proposes new batches (P4b)."""
         self.max_pace_ms = parameters.pace_ms
-        """The longest such time, unless `min_pace_ms` is longer (P4)."""
+        """The longest such time, unless `min_pace_ms` is longer (P4b)."""
         self.is_interactive = False
-        """Whether this is a development network, which does not make a lone client wait (P4)."""
+        """Whether this is a development network, which does not make a lone client wait (P4b)."""
         self.is_cut_frozen = False
-        """Whether to propose only empty blocks, because of `is_halted` or because delivery lags (O1)."""
+        """Whether to propose only empty blocks, because of `is_halted` or because delivery lags (O1b)."""
         self.lagging_until_ms = 0
-        """The monotonic time until which this validator's proposals report that execution lags (O1)."""
+        """The monotonic time until which this validator's proposals report that execution lags (O1c)."""
         self.is_halted = False
-        """Whether too many commitments lack a certificate. Unlike delivery lag, this affects all validators (E2)."""
+        """Whether too many commitments lack a certificate. Unlike delivery lag, this affects all validators (E2d)."""
         self.alarm: str | None = None
-        """The safety violation that made this node stop signing (C2)."""
+        """The safety violation that made this node stop signing (C2b)."""
         self.unverified_evidence: OutputQueue[Evidence | SignedDigest] = OutputQueue()
         """Possible misbehaviour, queued for the evidence pool to verify (X1-X4, X7)."""
         self.counters = ConsensusCounters()
@@ -225,7 +225,7 @@ class ConsensusState:
             self._send_request(peer, low, high)
 
     def request_certificates_up_to(self, peer: ValidatorIndex, high: View, now_ms: int) -> None:
-        """Request all missing certificates from a peer that is far ahead, at most once per `retry_ms` (C1)."""
+        """Request all missing certificates from a peer that is far ahead, at most once per `retry_ms` (C1b)."""
         if self.peers.allow_request(peer, now_ms, self.retry_ms):
             self._send_request(peer, self.find_uncertified_view(), high)
 
@@ -239,7 +239,7 @@ class ConsensusState:
         return ADVANCE_TIMEOUT_FACTOR * self.parameters.view_timeout_base_ms
 
     def stop_signing(self, reason: str) -> None:
-        """Stop signing permanently and raise the alarm after a safety violation (C2)."""
+        """Stop signing permanently and raise the alarm after a safety violation (C2b)."""
         if self.alarm is None:
             self.alarm = reason
             self.signer.stop()

@@ -222,7 +222,7 @@ class ViewChange:
             state.clock.is_leader_inactive = True
 
     def _suspend_inclusion_if_costly(self, now: Instant) -> None:
-        """Suspend the inclusion rule if it withheld a vote in this view and the view failed or was delayed (V8)."""
+        """Suspend the inclusion rule if it withheld a vote in this view and the view failed or was delayed (V8b)."""
         state = self._state
         record = state.record
         if record.omitted_lane is None:

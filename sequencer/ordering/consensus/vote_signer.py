@@ -61,11 +61,11 @@ class VoteSigner:
         self.rollback: RollbackDetector | None = None
         """Set by the replica if the validator checks that its vote log is complete (D3)."""
         self.is_paused = False
-        """Whether the process has yet to hear from a quorum, so that its view may be that of an old backup (D3)."""
+        """Whether the process has yet to hear from a quorum, so that its view may be that of an old backup (D3b)."""
 
     @property
     def min_view(self) -> View:
-        """The lowest view in which something new may be signed. No view qualifies while paused (R1, D3)."""
+        """The lowest view in which something new may be signed. No view qualifies while paused (R1, D3b)."""
         return U64_MAX if self.is_paused else self.highest_view
 
     def check_logged(self, certificate: Certificate, record: ViewRecord) -> None:
@@ -76,7 +76,7 @@ class VoteSigner:
                 self.stop()
 
     def raise_highest_view(self, view: View) -> None:
-        """Forbid new signatures below `view`, which the node had reached before state sync (C3, R2)."""
+        """Forbid new signatures below `view`, which the node had reached before state sync (C3, R2g)."""
         self.highest_view = max(self.highest_view, view)
 
     def add_justification(self, certificate: Certificate) -> None:
@@ -91,7 +91,7 @@ class VoteSigner:
             del self._unlogged[key]
 
     def stop(self) -> None:
-        """Stop signing permanently (C2)."""
+        """Stop signing permanently (C2b)."""
         self._signer = None
         self.can_sign = False
 

@@ -1,4 +1,4 @@
-"""Batch dissemination in per-validator lanes, following Autobahn (specs/core/ordering.md).
+"""Batch dissemination in per-validator lanes, following Autobahn (specs/core/lanes.md).
 
 A *lane* is one validator's hash chain of signed batches. Its owner *pushes* each batch to all peers without being
 asked. Peers persist the batches and announce them to everyone with *HAVE* messages, so consensus only has to agree on

@@ -1,4 +1,4 @@
-"""Decide when this validator broadcasts a HAVE, which announces the batches that it holds (L4).
+"""Decide when this validator broadcasts a HAVE, which announces the batches that it holds (L4b).
 
 If every validator announced every lane to every peer, each would receive a quadratic number of entries per block. While
 views succeed, leaders do not wait for HAVEs, and a finalized batch needs none. A batch is therefore *deferred*: it is

@@ -45,7 +45,7 @@ class HaveTracker:
         """The peers that have announced each lane tip, each with the serial number of its announcement."""
         self._serial = 0
         self.holders: frozenset[ValidatorIndex] = frozenset()
-        """Peers that had announced the finalized position when it became final. Delivery fetches from them (L6)."""
+        """Peers that had announced the finalized position when it became final. Delivery fetches from them (L6b)."""
         self._version: int | None
         """The version of the lane for which `_supported` and `_weakly_held` are valid."""
         self._update()
@@ -89,7 +89,7 @@ class HaveTracker:
         Only announced batches on the local chain count, because the ancestry of others is unknown.
         """
         if not self._announcers and not self._is_quorum_alone:
-            return self._lane.floor.position  # This is the usual case, because peers defer their HAVEs (L4).
+            return self._lane.floor.position  # This is the usual case, because peers defer their HAVEs (L4c).
         if self._version != self._lane.version:
             self._update()
         return self._supported.position

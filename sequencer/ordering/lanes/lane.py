@@ -17,7 +17,7 @@ from sequencer.protocol.parameters import BATCH_OVERHEAD_BYTES, MAX_LANES_MEMORY
 from sequencer.protocol.primitives import Digest, Position, Tip
 
 MAX_REORDER_BATCHES = 32
-"""Limit per lane on batches buffered until their parent arrives (L3).
+"""Limit per lane on batches buffered until their parent arrives (L3b).
 
 It exceeds a busy lane's unfinalized batches, so that one gap does not cause later pushes to be dropped as well.
 """
@@ -52,7 +52,7 @@ class Lane:
         self._forked: set[Position] = set()
         """Unfinalized positions at which more than one digest has been stored."""
         self._chosen: dict[Position, Digest] = {}
-        """The only digest allowed on the chain at each forked or restored position (L4)."""
+        """The only digest allowed on the chain at each forked or restored position (L4d)."""
         self._logged: set[Position] = set()
         """Positions whose chosen digest is in the vote log."""
         self._pushed: dict[Digest, tuple[Position, int]] = {}
@@ -100,7 +100,7 @@ class Lane:
         return self.pushed_bytes + _compute_size(batch) + reserve_bytes <= self._max_memory_bytes
 
     def buffer(self, batch: Batch) -> None:
-        """Buffer a pushed batch until its parent arrives. The caller checks the capacity (L3)."""
+        """Buffer a pushed batch until its parent arrives. The caller checks the capacity (L3b)."""
         self.reorder_buffer[batch.digest] = batch
         self.count_pushed(batch)
 
@@ -150,7 +150,7 @@ class Lane:
         return added
 
     def choose(self, position: Position) -> Digest | None:
-        """Fix which batch this node announces at a position with several, and return its digest to be logged (L4).
+        """Fix which batch this node announces at a position with several, and return its digest to be logged (L4d).
 
         Return None if the position is not forked, has no digest yet, or is already logged.
         """

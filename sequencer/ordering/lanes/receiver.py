@@ -83,7 +83,7 @@ class BatchReceiver:
             counters.batches_rejected += 1
 
     def on_batches(self, response: Batches, now: Instant) -> None:
-        """Verify and store the requested batches of a fetch response, which must form a chain, newest first (L6).
+        """Verify and store the requested batches of a fetch response, which must form a chain, newest first (L6c).
 
         Positions are checked too. A batch signed for a far higher position would never be finalized or pruned.
         """

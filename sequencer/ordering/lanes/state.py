@@ -93,7 +93,7 @@ class LanesState:
             self.output.availability_changed = True
 
     def restore(self, batches: Iterable[Batch], log: Iterable[VoteRecord]) -> dict[ValidatorIndex, list[Batch]]:
-        """Load the persisted batches and the choices made at lane forks, and return the batches by lane (L4, R1)."""
+        """Load the persisted batches and the choices made at lane forks, and return the batches by lane (L4d, R1)."""
         stored: dict[ValidatorIndex, list[Batch]] = {}
         choices = self._read_choices(log)
         for batch in batches:
@@ -109,7 +109,7 @@ class LanesState:
         return stored
 
     def _read_choices(self, log: Iterable[VoteRecord]) -> list[dict[Position, Digest]]:
-        """Return, by lane and position, the digests that this node chose to announce where a lane forked (L4)."""
+        """Return, by lane and position, the digests that this node chose to announce where a lane forked (L4d)."""
         choices: list[dict[Position, Digest]] = [{} for _ in self.lanes]
         for record in log:
             lane, position = split_have_number(record.number)
@@ -118,7 +118,7 @@ class LanesState:
         return choices
 
     def _log_choices(self, index: ValidatorIndex, batches: Iterable[Batch]) -> None:
-        """Log the digest to announce at each forked position among `batches` (L4)."""
+        """Log the digest to announce at each forked position among `batches` (L4d)."""
         if not self._has_vote_log:
             return
         for batch in batches:

@@ -5,7 +5,7 @@ by nonce key, and passes them on in sequence order: to this validator's lane, or
 
 A transaction has one `EntryState`, and `Mempool._promote` moves it to the right as far as it can go:
 
-                                          +------------- the backlog ---------------+
+                                          +---------------- active -----------------+
            its gap          every pacer   |       its turn          the batch       |  a block uses
            is filled        admits it     |       has come          is on disk      |  its number
     GAPPED --------> PARKED --------------> READY -------> IN_LANE --------> BATCHED -------------> REMOVED
@@ -19,7 +19,7 @@ A transaction has one `EntryState`, and `Mempool._promote` moves it to the right
   room.
 * A *parked* one has all its predecessors, and waits for a *pacer*. Each pacer guards one kind of capacity: decryption,
   gas, executors or the admission window.
-* The *backlog* is the work that the node has taken on. The pacers keep it small enough to finish quickly.
+* The *active* ones are the work that the node has taken on. The pacers keep them few enough to finish quickly.
 * A transaction is *held* until it enters the lane. In any state, it is also removed if another lane orders it, or if it
   expires, is replaced or is evicted.
 

@@ -5,10 +5,10 @@ The mempool updates these incrementally, so that admission does not slow down as
 1. **Indexes.** Each entry is in the queue of each of its nonces and in the indexes by encoding and by hash. Nothing
    else is, and no queue is empty.
 2. **Cursors.** In each queue, `next_sequence` <= `first_held` <= `first_unready` <= `first_gapped`. The first is the
-   executed state's. No entry below `first_held` is held, and no held entry from `first_unready` on is in the backlog,
+   executed state's. No entry below `first_held` is held, and no held entry from `first_unready` on is active,
    unless only its replacement is parked. `first_gapped` is the first missing or gapped number, and a held entry is
    gapped exactly if it lies beyond such a number.
-3. **Totals.** The windows and pacers count the backlog. The limits on size, the quotas for unpaid transactions and
+3. **Totals.** The windows and pacers count active entries. The limits on size, the quotas for unpaid transactions and
    the fee reservations count all entries of their kinds.
 4. **Waiting lists.** A nonce key whose next parked transaction waits only for capacity is on a waiting list. No key
    is on two lists, and no list names a key without a queue.
@@ -44,7 +44,7 @@ def check_mempool(mempool: Mempool) -> None:
     for compare in (
         _compare_indexes,
         _compare_cursors,
-        _compare_backlog,
+        _compare_active,
         _compare_sizes,
         _compare_reservations,
         _compare_waiting_lists,
@@ -99,32 +99,32 @@ def _compare_cursors(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[
         for key, sequence in entry.nonces:
             queue = queues[key]
             yield "first_held", queue.first_held, min(queue.first_held, sequence)
-            if entry.is_in_backlog and queue.slots[sequence][-1] is entry:
+            if entry.is_active and queue.slots[sequence][-1] is entry:
                 yield "first_unready", queue.first_unready, max(queue.first_unready, sequence + 1)
 
 
-def _compare_backlog(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_Comparison]:
-    backlog = [entry for entry in entries if entry.is_in_backlog]
+def _compare_active(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_Comparison]:
+    active = [entry for entry in entries if entry.is_active]
     for window in (mempool.client_window, mempool.gossip_window):
-        weight = sum(entry.weight for entry in backlog if entry.window is window)
-        yield "a window's backlog", window.backlog, weight
+        weight = sum(entry.weight for entry in active if entry.window is window)
+        yield "a window's active weight", window.active, weight
         yield "a window's usage", window.used, window.checking + weight + window.count_uncertified()
-    demands = [demand for entry in backlog for demand in entry.signed.demands]
+    demands = [demand for entry in active for demand in entry.signed.demands]
     budgets = mempool.pacers.gas.queues.items()
     likely_gas = _add_up((demand.budget, estimate_likely_gas(demand)) for demand in demands)
     yield "likely_gas", _add_up((budget, queue.likely_gas) for budget, queue in budgets), likely_gas
     max_gas = _add_up((demand.budget, demand.certain + demand.possible) for demand in demands)
     yield "max_gas", _add_up((budget, queue.max_gas) for budget, queue in budgets), max_gas
     yield (
-        "the encrypted backlog",
-        mempool.pacers.decryption.backlog,
-        sum(entry.signed.is_encrypted for entry in backlog),
+        "the active encrypted bundles",
+        mempool.pacers.decryption.active,
+        sum(entry.signed.is_encrypted for entry in active),
     )
     pacer = mempool.pacers.executors
-    groups = [get_group(entry) for entry in backlog if entry.needs_verdict]
-    yield "the backlog by group", dict(pacer.backlog), dict(Counter(groups))
+    groups = [get_group(entry) for entry in active if entry.needs_verdict]
+    yield "the active bundles by group", dict(pacer.active), dict(Counter(groups))
     by_rollup = Counter((rollup, is_deferred) for rollups, is_deferred in groups for rollup in rollups)
-    yield "the backlog by rollup", pacer.backlog_by_rollup, by_rollup
+    yield "the active bundles by rollup", pacer.active_by_rollup, by_rollup
 
 
 def _compare_sizes(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_Comparison]:

@@ -13,7 +13,7 @@ MAX_BYTES = 64 << 20
 
 
 def compute_share(count: int, size: int) -> float:
-    """Return the part of the mempool that `count` transactions of together `size` bytes fill."""
+    """Return the fraction of the mempool that `count` transactions of together `size` bytes fill."""
     return max(count / MAX_ENTRIES, size / MAX_BYTES)
 
 

@@ -28,7 +28,7 @@ def check_replacement(entry: MempoolEntry, queues: Queues) -> Rejection | None:
 
 
 def _check_accepted_rivals(entry: MempoolEntry, queues: Queues) -> Rejection | None:
-    """Return a rejection if a gossiped bundle would drop an accepted one that waits for the next epoch's lane (E5).
+    """Return a rejection if a gossiped bundle would drop an accepted one that waits for the next epoch's lane (E5d).
 
     Gossip does not show which of the two the payer has signed last, and the accepted one must be ordered (I22).
     """

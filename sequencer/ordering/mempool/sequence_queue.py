@@ -1,7 +1,7 @@
 """The transactions of one nonce key, by sequence number (nonce).
 
-Four cursors divide the queue of a nonce key. Suppose that 4 has executed, 5 is in the lane, 6 waits for its turn in the
-backlog, 7 waits for gas, and 9 has arrived before 8:
+Four cursors divide the queue of a nonce key. Suppose that 4 has executed, 5 is in the lane, 6 waits for its turn
+active, 7 waits for gas, and 9 has arrived before 8:
 
     sequence number     5               6            7               8              9
     cursor              next_sequence   first_held   first_unready   first_gapped

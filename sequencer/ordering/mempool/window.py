@@ -79,7 +79,7 @@ class BlockShare(NamedTuple):
 
 
 class AdmissionWindow:
-    """The backlog from one source of transactions, and its current limit."""
+    """The active transactions from one source, and their current limit."""
 
     def __init__(self, limit: int = INITIAL_LIMIT) -> None:
         self.limit = limit
@@ -87,7 +87,7 @@ class AdmissionWindow:
         self._base_ms: int | None = None
         self.checking = 0
         """The weight of the items whose stateless checks are in progress."""
-        self.backlog = 0
+        self.active = 0
         """The weight of the unexecuted transactions, other than those parked behind a sequence gap."""
         self._uncertified: deque[BlockShare] = deque()
         self._usage = PayerTotals()
@@ -109,7 +109,7 @@ class AdmissionWindow:
 
     @property
     def retry_after_ms(self) -> int:
-        """The time in which about a quarter of the backlog executes."""
+        """The time in which about a quarter of the active transactions execute."""
         return min(max(self._latency_ms // 4, MIN_RETRY_MS), MAX_RETRY_MS)
 
     def count_uncertified(self) -> int:
@@ -148,9 +148,9 @@ class AdmissionWindow:
             self.checking -= weight
             self._add_usage(payer, -weight)
 
-    def add_backlog(self, payer: Address, weight: int) -> None:
+    def add_active(self, payer: Address, weight: int) -> None:
         """Count an admitted transaction, or stop counting it if `weight` is negative."""
-        self.backlog += weight
+        self.active += weight
         self._add_usage(payer, weight)
 
     def on_executed(self, share: BlockShare) -> None:
@@ -170,7 +170,7 @@ class AdmissionWindow:
                 self._adapt(entered_ms, share.finalized_ms, now_ms)
 
     def _select_samples(self, share: BlockShare) -> Sequence[int]:
-        """Return the arrival times of the transactions whose latency shows how long the backlog queues.
+        """Return the arrival times of the transactions whose latency shows how long the active ones queue.
 
         Small items overtake large ones in gossip, so they say nothing about a window that large ones mostly fill.
         """

@@ -26,7 +26,7 @@ FLAG_SUFFIX = 2
 FLAG_CLOSING = 4
 """Marks the last block of an epoch that is executed (E3)."""
 FLAG_LAGGING = 8
-"""The leader reports that execution lags, so the block hardly advances the deadline clock (O1, A55)."""
+"""The leader reports that execution lags, so the block hardly advances the deadline clock (O1c, A55)."""
 
 
 class BlockHeader(WireStruct, frozen=True, dict=True):
@@ -63,7 +63,7 @@ class BlockHeader(WireStruct, frozen=True, dict=True):
         """Return the header that the next executed block names as its parent, given that block's number of lanes.
 
         This is the header itself, unless it closes its epoch. The next epoch then starts, like the first, from a header
-        in view 0 with empty lanes, which is final by definition and has the closing block's height and time (E5).
+        in view 0 with empty lanes, which is final by definition and has the closing block's height and time (E5c).
         """
         if not self.is_closing:
             return self

@@ -54,7 +54,7 @@ class Commitment(WireStruct, frozen=True, dict=True):
     exec_root: Digest
     """Commits to the state and receipt roots of every rollup and of the system namespace."""
     next_validators_hash: Digest = ZERO_DIGEST
-    """The digest of the next epoch's committee."""
+    """The digest of the next epoch's committee (E1b)."""
     claims_root: Digest = ZERO_DIGEST
     """Commits to the claims on each asset if the block closes its epoch, and is zero otherwise."""
 

@@ -20,14 +20,14 @@ class LinkReport(WireStruct, frozen=True):
     """Asks a validator's peers to forward what it misses, and says how far the validator has come.
 
     The unreachable validators get no HELLO from the author. A peer can pass them this report instead, which is why it
-    is signed (D3).
+    is signed (D3b).
     """
 
     epoch: Epoch
     author: ValidatorIndex
     unreachable_bitmap: SignerBitmap
     needs_reports: bool
-    """Whether the author has yet to hear from a quorum before it may sign (D3)."""
+    """Whether the author has yet to hear from a quorum before it may sign (D3b)."""
     time_ms: U64
     """The author's wall clock, in Unix milliseconds."""
     view: View

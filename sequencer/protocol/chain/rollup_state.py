@@ -1,4 +1,4 @@
-"""What an executor accepts as the state of its rollup after state sync (A49).
+"""What an executor accepts as the state of its rollup after state sync (A49c).
 
 A snapshot from validators omits the external rollups. The executor keeps its own state if the rollup has not changed
 since, and otherwise downloads it from another executor. An *offer* is an executor's signed statement of the state root

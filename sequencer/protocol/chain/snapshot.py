@@ -1,4 +1,4 @@
-"""The manifest with which a peer offers a state snapshot for download in chunks (R2).
+"""The manifest with which a peer offers a state snapshot for download in chunks (R2f).
 
 A quorum certificate authenticates the manifest's block and commitment, but not its size or chunk hashes. The
 downloader must therefore also check the assembled snapshot against the roots in the commitment.

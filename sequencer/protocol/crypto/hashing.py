@@ -14,7 +14,7 @@ ZERO_DIGEST = bytes(DIGEST_BYTES)
 
 
 class Tag(bytes, enum.Enum):
-    """The 8-byte domain tags. specs/core/objects.md lists the input of each."""
+    """The 8-byte domain tags. specs/core/encoding.md and the extensions list the input of each."""
 
     GENESIS = b"ssq-gene"
     GENESIS_BLOCK = b"ssq-gblk"

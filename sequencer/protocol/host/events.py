@@ -54,7 +54,7 @@ class MessageReceived:
 
 @dataclass(frozen=True, slots=True)
 class ResponseArriving:
-    """More bytes of a peer's large response have arrived. `MessageReceived` follows once it is complete (R2)."""
+    """More bytes of a peer's large response have arrived. `MessageReceived` follows once it is complete (R2c)."""
 
     peer: ValidatorId
     size: int
@@ -129,14 +129,14 @@ class StateNodesStored:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotInstalled:
-    """The response to `InstallSnapshot`. The replica restarts from the store's new contents (R1, R2)."""
+    """The response to `InstallSnapshot`. The replica restarts from the store's new contents (R1, R2g)."""
 
     recovery: RecoveredState
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutorVotesReceived:
-    """Executor votes arrived by gossip. They are well-formed, but the replica must verify their signatures (A14)."""
+    """Executor votes arrived by gossip. They are well-formed, but the replica must verify their signatures (A14i)."""
 
     votes: tuple[ExecutorVote, ...]
     """The contents of one gossip message, which has at most 64 KiB."""
@@ -193,7 +193,7 @@ class RollupStateFetched:
 
 @dataclass(frozen=True, slots=True)
 class LoadMeasured:
-    """How busy the driver has been since the previous measurement. Without any, a leader keeps the full pace (P4)."""
+    """How busy the driver has been since the previous measurement. Without any, a leader keeps the full pace (P4b)."""
 
     busy_percent: int
     """The share of the time in which it worked or waited for a core, from 0 to 100."""

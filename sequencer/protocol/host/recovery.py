@@ -32,14 +32,14 @@ class RecordKind(enum.IntEnum):
     OWN_BATCH = 5
     COMMITMENT = 6
     HAVE = 7
-    """Records which of several conflicting batches the validator acknowledged, as it may acknowledge only one (L4)."""
+    """Records which of several conflicting batches the validator acknowledged, as it may acknowledge only one (L4d)."""
     ROLLBACK = 8
     """Records that the log lacks some signatures of the key in `digest`, which must not sign again (D3)."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoteRecord:
-    """A decision that must be durable before the validator sends it (D1, V10, V11, V12, L1)."""
+    """A decision that must be durable before the validator sends it (D1, V10, V11, V12, L1b)."""
 
     kind: RecordKind
     epoch: Epoch
@@ -52,7 +52,7 @@ _POSITION_BITS = 48
 
 
 def compute_have_number(lane: ValidatorIndex, position: Position) -> int:
-    """Pack a 16-bit lane and a 48-bit position into the `number` of a HAVE record (L4)."""
+    """Pack a 16-bit lane and a 48-bit position into the `number` of a HAVE record (L4d)."""
     return lane << _POSITION_BITS | position
 
 
@@ -77,7 +77,7 @@ class RecoveredState:
     votes: tuple[VoteRecord, ...]
     """The records of `vote_log_epoch` that finalization has not made obsolete, and all those of a rollback."""
     batches: tuple[Batch, ...]
-    """The stored batches that no stored block includes, also those of earlier epochs until they are pruned (E5)."""
+    """The stored batches that no stored block includes, also those of earlier epochs until they are pruned (E5d)."""
     commitment: CommitmentCertificate | None
     """The newest commitment certificate."""
     observer_reason: str | None
@@ -91,7 +91,7 @@ class RecoveredState:
     get_admitted_items: Callable[[BlockHeader], Container[int]] = lambda header: ()
     """Returns the indices of the items that this node admitted when it executed a block, as far as they are known."""
     alarm: str | None = None
-    """A safety violation that an earlier run detected and the operator has not cleared (C2, E2)."""
+    """A safety violation that an earlier run detected and the operator has not cleared (C2c, E2c)."""
     epoch_changes: tuple[EpochChange, ...] = ()
     """The newest stored proofs in order of epoch, at most `MAX_RECENT_EPOCHS`."""
     vote_log_epoch: Epoch = 0

@@ -1,4 +1,4 @@
-"""Decide when to repeat a request, by the bytes of its response that have arrived (R2).
+"""Decide when to repeat a request, by the bytes of its response that have arrived (R2c).
 
 A response cannot be cancelled. If it is late because the node's own link is slow, a second one only delays it further.
 Arriving bytes therefore postpone the timer, by the time that they would take at a minimum rate.

@@ -1,4 +1,4 @@
-"""The peer requests that a store answers, for validators and followers alike (R2, L6, E6)."""
+"""The peer requests that a store answers, for validators and followers alike (R2, L6, E6b)."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class ServingStore(Protocol):
         """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
 
     def load_state_nodes(self, request: GetStateNodes) -> StateNodes:
-        """Return as many of the first requested nodes as are intact and fit one message (R2)."""
+        """Return as many of the first requested nodes as are intact and fit one message (R2i)."""
 
 
 def load_requested(store: ServingStore, request: StoreRequest) -> StoredData:

@@ -31,7 +31,7 @@ class GetSuccessor(WireStruct, frozen=True):
     offset: U32
 
 
-class SuccessorPart(WireStruct, frozen=True):
+class SuccessorChunk(WireStruct, frozen=True):
     """The response to `GetSuccessor`. Without `changes` and `chunk`, it is the *notice* that begins the exchange."""
 
     genesis_hash: Digest
@@ -45,8 +45,8 @@ class SuccessorPart(WireStruct, frozen=True):
     chunk: Annotated[bytes, Meta(max_length=GENESIS_CHUNK_BYTES)]
 
 
-UpgradeMessage: TypeAlias = GetSuccessor | SuccessorPart
-_NUMBERS: dict[type[UpgradeMessage], int] = {GetSuccessor: 126, SuccessorPart: 127}
+UpgradeMessage: TypeAlias = GetSuccessor | SuccessorChunk
+_NUMBERS: dict[type[UpgradeMessage], int] = {GetSuccessor: 126, SuccessorChunk: 127}
 
 
 def encode_upgrade_message(message: UpgradeMessage) -> bytes:

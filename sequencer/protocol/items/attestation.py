@@ -48,7 +48,7 @@ _REASON = re.compile(r"[A-Z][A-Z0-9_]*@[a-z0-9_.\[\]]+\Z")
 LegOutput: TypeAlias = tuple[LegIndex, Identifier, U64]
 """The leg, name and amount of a value that later legs can refer to (A15)."""
 AncestorOutcome: TypeAlias = tuple[Digest, Status, Digest]
-"""The id, outcome and assumption of an ancestor, an earlier item on which a verdict directly depends (A9)."""
+"""The id, outcome and assumption of an ancestor, an earlier item on which a verdict directly depends (A9c)."""
 ExecutorBitmap: TypeAlias = Annotated[bytes, Meta(max_length=MAX_EXECUTORS // 8)]
 ExecutorSignatures: TypeAlias = Annotated[tuple[Signature, ...], Meta(max_length=MAX_EXECUTORS)]
 
@@ -85,7 +85,7 @@ class _Attestation(WireStruct, frozen=True, dict=True, tag_field="kind"):
 
 
 class BundleVerdict(WireStruct, frozen=True, dict=True):
-    """A rollup's verdict on a bundle. It may be speculative, and counts only if its assumption proves true (A9)."""
+    """A rollup's verdict on a bundle. It may be speculative, and counts only if its assumption proves true (A9c)."""
 
     rollup: RollupId
     bundle_id: Digest
@@ -113,14 +113,14 @@ class BundleVerdict(WireStruct, frozen=True, dict=True):
 class VerdictList(_Attestation, frozen=True, tag=AttestationKind.VERDICTS.value):
     """An executor's verdicts on the undecided bundles of the block at `height` (A14).
 
-    The height, the part and the revision tell nodes which list this one replaces. Execution ignores them.
+    The height, the group and the revision tell nodes which list this one replaces. Execution ignores them.
     """
 
     KIND = AttestationKind.VERDICTS
-    part: U32
+    group: U32
     """Distinguishes the lists of a block that is too large for one."""
     revision: U32
-    """The number of lists that the executor has signed for this height and part before."""
+    """The number of lists that the executor has signed for this height and group before."""
     verdicts: Annotated[tuple[BundleVerdict, ...], Meta(min_length=1, max_length=MAX_LISTED_VERDICTS)]
 
     @cached_property
@@ -131,7 +131,9 @@ class VerdictList(_Attestation, frozen=True, tag=AttestationKind.VERDICTS.value)
     def compute_digest(self, revision: int, omitted: Iterable[Digest]) -> Digest:
         """Return the digest of a revision that has these verdicts and also those with the `omitted` digests."""
         digests = sorted([verdict.digest for verdict in self.verdicts] + list(omitted))
-        return hash_tagged(Tag.ATTESTATION, encode((self.KIND, self.rollup, self.height, self.part, revision, digests)))
+        return hash_tagged(
+            Tag.ATTESTATION, encode((self.KIND, self.rollup, self.height, self.group, revision, digests))
+        )
 
     def validate(self) -> None:
         if {verdict.rollup for verdict in self.verdicts} - {self.rollup}:
@@ -152,13 +154,13 @@ ListDifferences: TypeAlias = Annotated[tuple[ListDifference, ...], Meta(max_leng
 
 
 class HeartbeatAttestation(_Attestation, frozen=True, tag=AttestationKind.HEARTBEAT.value):
-    """Reports that the executors of a rollup that was suspended for timing out have caught up to `height` (A13)."""
+    """Reports that the executors of a rollup that was suspended for timing out have caught up to `height` (A13c)."""
 
     KIND = AttestationKind.HEARTBEAT
 
 
 class RootAttestation(_Attestation, frozen=True, tag=AttestationKind.ROOT.value):
-    """A rollup's roots at `height`. Once certified, they anchor its state proofs (A11)."""
+    """A rollup's roots at `height`. Once certified, they anchor its state proofs (A11c)."""
 
     KIND = AttestationKind.ROOT
     resolved_height: Height
@@ -293,7 +295,7 @@ class ExecutorCertificate:
 
 
 def make_executor_certificate(votes: Iterable[ExecutorVote]) -> ExecutorCertificate:
-    """Combine the votes of distinct executors. Lists of one height and part certify the verdicts that all contain.
+    """Combine the votes of distinct executors. Lists of one height and group certify the verdicts that all contain.
 
     Raises:
         LocalError: If there are no votes, or if they have nothing in common.
@@ -304,8 +306,8 @@ def make_executor_certificate(votes: Iterable[ExecutorVote]) -> ExecutorCertific
     if len({vote.attestation.digest for vote in ordered}) == 1:
         return ExecutorCertificate(ordered[0].attestation, signers, signatures)
     lists = [vote.attestation for vote in ordered if isinstance(vote.attestation, VerdictList)]
-    if len(lists) < len(ordered) or len({(signed.height, signed.part) for signed in lists}) != 1:
-        raise LocalError("a certificate needs votes on one attestation, or on lists of one height and part")
+    if len(lists) < len(ordered) or len({(signed.height, signed.group) for signed in lists}) != 1:
+        raise LocalError("a certificate needs votes on one attestation, or on lists of one height and group")
     contents = [{verdict.digest for verdict in signed.verdicts} for signed in lists]
     common = set.intersection(*contents)
     if not common:
@@ -319,7 +321,7 @@ def make_executor_certificate(votes: Iterable[ExecutorVote]) -> ExecutorCertific
 
 
 def compute_assumption(ancestors: Iterable[AncestorOutcome], inputs: Iterable[LegOutput]) -> Digest:
-    """Hash the premises of a verdict: the outcomes of its direct ancestors and its inputs from other rollups (A9, A15).
+    """Hash a verdict's premises: the outcomes of its direct ancestors and its inputs from other rollups (A9c, A15).
 
     Each ancestor contributes its own assumption, so the hash also covers all indirect premises. The order of the
     elements does not matter.
@@ -329,10 +331,10 @@ def compute_assumption(ancestors: Iterable[AncestorOutcome], inputs: Iterable[Le
 
 
 def make_certified_key(rollup: RollupId) -> str:
-    """Return the system key of the height of an external rollup's latest certified roots (A11)."""
+    """Return the system key of the height of an external rollup's latest certified roots (A11c)."""
     return f"certified/{rollup}"
 
 
 def make_changed_key(rollup: RollupId) -> str:
-    """Return the system key of the latest height at which an external rollup's state may have changed (A49)."""
+    """Return the system key of the latest height at which an external rollup's state may have changed (A49b)."""
     return f"changed/{rollup}"

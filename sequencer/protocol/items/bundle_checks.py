@@ -1,6 +1,6 @@
 """The checks of a bundle that need neither state nor signatures. `check_item` runs them after decoding.
 
-They ensure that legs use only the outputs of earlier legs (A15), that the bundle mints exactly as much as it burns
+They ensure that legs use only the outputs of earlier legs (A15b), that the bundle mints exactly as much as it burns
 (A20), and that it gives the executors of external rollups enough time to respond (A21).
 """
 
@@ -101,7 +101,7 @@ def _check_leg_format(leg: Leg, rules: ItemRules) -> tuple[str, str] | None:
 
 
 def _check_system_item(bundle: Bundle) -> Rejection | None:
-    """Return a rejection unless a system item is a single operation of its payer that cannot wait (A27)."""
+    """Return a rejection unless a system item is a single operation of its payer that cannot wait (A27b)."""
     leg = bundle.legs[0]
     has_only_windows = all(isinstance(condition, HeightWindow | TimeWindow) for condition in leg.conditions)
     for field, is_valid, requirement in (
@@ -144,7 +144,7 @@ def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:
 
 
 def _check_access(bundle: Bundle, rules: ItemRules) -> Rejection | None:
-    """Check that a bundle which waits for executors says which embedded keys it holds meanwhile (A7)."""
+    """Check that a bundle which waits for executors says which embedded keys it holds meanwhile (A7b)."""
     for index, leg in enumerate(bundle.legs):
         # mutant: access_set_optional
         if leg.access is None and leg.rollup in rules.embedded_rollups:
@@ -216,7 +216,7 @@ def get_asset_and_amount(operation: Operation) -> tuple[str, int | OutputReferen
 
 
 def _check_cycles(bundle: Bundle, external: Mapping[RollupId, ExecutorSet]) -> Rejection | None:
-    """Reject outputs that flow from an external rollup back to it, as its verdict would depend on itself (A15)."""
+    """Reject outputs that flow from an external rollup back to it, as its verdict would depend on itself (A15b)."""
     sources: defaultdict[RollupId, set[RollupId]] = defaultdict(set)
     for leg in bundle.legs:
         for operation in leg.operations:

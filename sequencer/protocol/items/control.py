@@ -1,7 +1,7 @@
 """Test controls, with which anyone can edit the state and the time of a development network's EVM rollups (A44).
 
 A control is a system item. Its operation is `control()`, and its only entry is the encoding of a `Control`. A
-control that does not fit is sent in several items, whose entries are each a `Part`.
+control that does not fit is sent in several items, whose entries are each a `Fragment`.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ MAX_MINED_BLOCKS = 256
 """The blocks that one control seals on each rollup."""
 MAX_MINED_ITEMS = 16_384
 MAX_MINED_ITEM_BYTES = 1 << 20
-MAX_PARTS = 512
-PART_BYTES = 60 << 10
+MAX_FRAGMENTS = 512
+FRAGMENT_BYTES = 60 << 10
 MAX_SECONDS = 2**40
 """The limit on timestamps and durations, about 35,000 years."""
 BALANCE_BYTES = 30
@@ -135,13 +135,13 @@ class Reset(WireStruct, frozen=True, tag=11, tag_field="kind"):
     """Return all EVM rollups to block 0 and the clock to the sequencer's time, and discard all snapshots."""
 
 
-class Part(WireStruct, frozen=True, tag=12, tag_field="kind"):
-    """A piece of a control's encoding. All parts of a control have the same `id`, and the last one applies it."""
+class Fragment(WireStruct, frozen=True, tag=12, tag_field="kind"):
+    """A piece of a control's encoding. All fragments of a control have the same `id`, and the last one applies it."""
 
     id: U64
-    index: Annotated[int, Meta(ge=0, lt=MAX_PARTS)]
+    index: Annotated[int, Meta(ge=0, lt=MAX_FRAGMENTS)]
     is_last: bool
-    data: Annotated[bytes, Meta(max_length=PART_BYTES)]
+    data: Annotated[bytes, Meta(max_length=FRAGMENT_BYTES)]
 
 
 Control: TypeAlias = (
@@ -159,25 +159,25 @@ Control: TypeAlias = (
 )
 
 
-def split_control(control: Control, part_id: int) -> list[Control | Part]:
-    """Return the entries of the items that carry a control. More than `MAX_PARTS` of them are not valid."""
-    if len(data := encode(control)) <= PART_BYTES:
+def split_control(control: Control, fragment_id: int) -> list[Control | Fragment]:
+    """Return the entries of the items that carry a control. More than `MAX_FRAGMENTS` of them are not valid."""
+    if len(data := encode(control)) <= FRAGMENT_BYTES:
         return [control]
-    pieces = [data[start : start + PART_BYTES] for start in range(0, len(data), PART_BYTES)]
-    return [Part(part_id, index, index == len(pieces) - 1, piece) for index, piece in enumerate(pieces)]
+    pieces = [data[start : start + FRAGMENT_BYTES] for start in range(0, len(data), FRAGMENT_BYTES)]
+    return [Fragment(fragment_id, index, index == len(pieces) - 1, piece) for index, piece in enumerate(pieces)]
 
 
-def make_control_leg(payer: Address, control: Control | Part) -> Leg:
+def make_control_leg(payer: Address, control: Control | Fragment) -> Leg:
     """Return the only leg of a control's item."""
     return Leg(SYSTEM_NAMESPACE, payer, (), (Operation(CONTROL, ()),), None, (encode(control),))
 
 
-def read_control(bundle: Bundle) -> Control | Part:
+def read_control(bundle: Bundle) -> Control | Fragment:
     """Return the control of a bundle for which `is_control` holds, or raise `DecodeError`."""
     leg = bundle.legs[0]
     if len(leg.entries) != 1 or leg.operations[0].arguments:
         raise DecodeError("item.body.legs[0]", "must have one entry and no arguments in a test control")
-    control: Control | Part = decode(leg.entries[0], Control | Part, "item.body.legs[0].entries[0]")
+    control: Control | Fragment = decode(leg.entries[0], Control | Fragment, "item.body.legs[0].entries[0]")
     return control
 
 
@@ -190,7 +190,7 @@ def check_control(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     return check_control_rules(control, rules)
 
 
-def check_control_rules(control: Control | Part, rules: ItemRules) -> Rejection | None:
+def check_control_rules(control: Control | Fragment, rules: ItemRules) -> Rejection | None:
     """Return a rejection if a well-formed control does not suit this development network."""
     path = "item.body.legs[0]"
     if isinstance(control, TakeSnapshot | RevertToSnapshot | EditAccounts | Reset) and not rules.allows_state_edits:

@@ -1,6 +1,6 @@
-"""A bundle's lowest fee, and the resources that it reserves at admission (A17, A54).
+"""A bundle's lowest fee, and the resources that it reserves at admission (A17, A54b).
 
-Execution adds what depends on the state: the prices, the fees for waiting (A25) and the fee for state growth (A28).
+Execution adds what depends on the state: the prices, the fees for waiting (A25e) and the fee for state growth (A28).
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def compute_min_fee(header: BundleHeader, item_bytes: int, parameters: Parameter
 
 
 def compute_prepaid_bytes(bundle: Bundle) -> int:
-    """Return the state growth that admission permits. It cannot be refused later, so it is paid in advance (A28)."""
+    """Return the state growth that admission permits. It cannot be refused later, so it is paid in advance (A28b)."""
     return NONCE_KEY_BYTES * (bundle.sequence == 0) + DELIVERY_BYTES * sum(bundle.sends.values())
 
 

@@ -33,11 +33,11 @@ class Reason(str, enum.Enum):
     BAD_DECIDE_WITHIN = "BAD_DECIDE_WITHIN"
     """The timeout is too short for an external rollup, or is not 0 although all rollups are embedded (A21)."""
     BAD_REFERENCE = "BAD_REFERENCE"
-    """An output reference does not point to an earlier leg, or forms a cycle through an external rollup (A15)."""
+    """An output reference does not point to an earlier leg, or forms a cycle through an external rollup (A15b)."""
     UNBALANCED = "UNBALANCED"
     """The burned and minted amounts differ (A20)."""
     ACCESS_REQUIRED = "ACCESS_REQUIRED"
-    """The bundle touches an external rollup, but one of its embedded legs has no access set (A7)."""
+    """The bundle touches an external rollup, but one of its embedded legs has no access set (A7b)."""
     NOT_FINAL = "NOT_FINAL"
     """The bundle would move value or data out of a secured rollup before its step is final (W3)."""
     UNBONDED = "UNBONDED"
@@ -54,9 +54,9 @@ class Reason(str, enum.Enum):
     PENDING_FULL = "PENDING_FULL"
     """A rollup has reached a limit on undecided items."""
     TRANSFERS_FULL = "TRANSFERS_FULL"
-    """Too many transfers are in flight between two rollups (A19)."""
+    """Too many transfers are in flight between two rollups (A19c)."""
     STATE_FULL = "STATE_FULL"
-    """The state has no room for a new nonce key or for the delivery of a transfer (A28)."""
+    """The state has no room for a new nonce key or for the delivery of a transfer (A28b)."""
     STALE = "STALE"
     """An executor certificate concerns an unknown or decided bundle, or is not newer than the last one.
 
@@ -70,7 +70,7 @@ class Reason(str, enum.Enum):
     The same holds for a plaintext and its encrypted bundle (H5).
     """
     UNDERPRICED = "UNDERPRICED"
-    """An item offers less than a price (A54), or too little to replace a pending Ethereum transaction (O10)."""
+    """An item offers less than a price (A54c), or too little to replace a pending Ethereum transaction (O10)."""
     CONDITION_FAILED = "CONDITION_FAILED"
     """An unsigned condition of an Ethereum transaction is false (A31)."""
     GAS_FULL = "GAS_FULL"
@@ -128,7 +128,7 @@ class ItemResult(WireStruct, frozen=True, gc=False):
     For ABORT it is one of the reasons in specs/core/atomicity.md, such as `NO:<rollup>:<code>@<path>` (A8).
     """
     fee: U64
-    """The amount burned from the payer's fee balance, or the amount reserved if the item is PENDING (A17)."""
+    """The amount burned from the payer's fee balance, or the amount reserved if the item is PENDING (A17b)."""
 
 
 class OutcomeLeaf(WireStruct, frozen=True, order=True, gc=False):

@@ -1,4 +1,4 @@
-"""A node's record of the committees, which runs ahead of its execution while it catches up (E6, E13).
+"""A node's record of the committees, which runs ahead of its execution while it catches up (E6b, E13).
 
 For example, a new node starts with the committee of epoch 0. That committee's signatures prove the end of epoch 0,
 which names the committee of epoch 1, and so on. After five such changes the node can verify a snapshot from epoch 5,

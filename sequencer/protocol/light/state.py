@@ -1,7 +1,7 @@
 """Verification of proofs against the exec root, which commits to every rollup's state.
 
 For an external rollup, validators commit to the roots that its executors last certified. Such a proof therefore also
-relies on an honest majority of those executors (A11).
+relies on an honest majority of those executors (A11b).
 """
 
 from __future__ import annotations

@@ -58,7 +58,7 @@ def get_trusting_period_ms(genesis: Genesis) -> float:
 
 
 def count_trusting_epochs(genesis: Genesis) -> int:
-    """Return the trusting period in epochs, by which a node that returns with its own blocks measures it (E13)."""
+    """Return the trusting period in epochs, by which a node that returns with its own blocks measures it (E13b)."""
     return genesis.parameters.unbonding_epochs * 2 // 3
 
 

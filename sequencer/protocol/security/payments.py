@@ -18,10 +18,10 @@ from sequencer.protocol.security.records import read_progress, read_segment
 from sequencer.protocol.validity.state import ProvenState, make_domain
 from sequencer.protocol.validity.step import KEY_BYTES, Payment
 
-MAX_BACKLOG_STEPS = 512
-"""A backlog ends with the segment that reaches this many steps. A proof of it takes a few minutes."""
-EARLIER_STATE_SLOTS = MAX_BACKLOG_STEPS
-"""A backlog has at most this many segments, so its first state is remembered until all of them are final."""
+TARGET_PROOF_STEPS = 512
+"""One proof ends with the segment that reaches this many steps. It takes a few minutes."""
+EARLIER_STATE_SLOTS = TARGET_PROOF_STEPS
+"""One proof covers at most this many segments, so its first state is remembered until all of them are final."""
 
 _EncodedKey: TypeAlias = Annotated[bytes, Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)]
 
@@ -59,7 +59,7 @@ class PaymentRecord(WireStruct, frozen=True):
     """The chain after this step."""
 
 
-class Backlog(NamedTuple):
+class UnprovenSteps(NamedTuple):
     """The oldest closed segments of a validity rollup that are not final."""
 
     record: ValidityRecord
@@ -76,7 +76,7 @@ class Backlog(NamedTuple):
     @property
     def is_full(self) -> bool:
         """Whether these segments have enough steps for one proof, so that no further segment would be added."""
-        return len(self.payments) >= MAX_BACKLOG_STEPS
+        return len(self.payments) >= TARGET_PROOF_STEPS
 
 
 def make_proven_key(rollup: RollupId) -> str:
@@ -116,12 +116,12 @@ def read_payment(read: ReadState, rollup: RollupId, step: int) -> PaymentRecord:
     return decode(value, PaymentRecord, "payment")
 
 
-def read_backlog(read: ReadState, rollup: RollupId) -> Backlog:
+def read_unproven_steps(read: ReadState, rollup: RollupId) -> UnprovenSteps:
     """Return the oldest unproven segments of a validity rollup, which its next proof should cover."""
     progress = read_progress(read, rollup)
     payments = list[Payment]()
     end = progress.final
-    while end < progress.closed and len(payments) < MAX_BACKLOG_STEPS:
+    while end < progress.closed and len(payments) < TARGET_PROOF_STEPS:
         segment = read_segment(read, rollup, end)
         assert segment is not None
         for step in segment.steps:
@@ -130,4 +130,4 @@ def read_backlog(read: ReadState, rollup: RollupId) -> Backlog:
                 Payment(step, int.from_bytes(candidate.payer), int.from_bytes(candidate.recipient), candidate.amount)
             )
         end += 1
-    return Backlog(read_validity(read, rollup), progress.final, end, tuple(payments))
+    return UnprovenSteps(read_validity(read, rollup), progress.final, end, tuple(payments))

@@ -1,4 +1,4 @@
-"""The interface to the database that holds the tree nodes of large states (R1, R2).
+"""The interface to the database that holds the tree nodes of large states (R1, R2i).
 
 The core reads it directly, because a transaction cannot wait for an event, but all writes are effects. Every node is
 checked against the digest in its parent, so a faulty database can stop a replica but cannot change a result.
@@ -13,7 +13,7 @@ from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 
 MAX_INLINE_STATE_BYTES = 2 << 20
-"""A snapshot contains the entries of a state up to this size (A28), and only the root of a larger one."""
+"""A snapshot contains the entries of a state up to this size (A28e), and only the root of a larger one."""
 
 NodeId: TypeAlias = tuple[bytes, Digest]
 """A node's path of child indexes from the root, and its digest."""

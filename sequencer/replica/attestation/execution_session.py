@@ -221,7 +221,7 @@ class ExecutionSession:
 
         Returns:
             Whether the executor should vote now. It should not while further trials are due, since each revision of
-            its verdicts counts against a limit (A14).
+            its verdicts counts against a limit (A14d).
         """
         if response.call is not self._call:
             return False  # The error crossed a call, which will fail too if the client is still broken.

@@ -56,6 +56,6 @@ class RollupNodeIdentity:
         return None
 
     def get_offer_signer(self, amended_genesis: Genesis) -> Signer:
-        """Return the key that signs this node's offers of the rollup's state. Only that of a seat counts (A49)."""
+        """Return the key that signs this node's offers of the rollup's state. Only that of a seat counts (A49c)."""
         seat = self.find_seat(amended_genesis)
         return self.watcher if seat is None else seat.signer

@@ -1,4 +1,4 @@
-"""Choose the heights at which an executor signs its rollup's roots (A13).
+"""Choose the heights at which an executor signs its rollup's roots (A13f).
 
 Every node checks and stores each root certificate, so a rollup signs roots for its own changes and not for those of
 other rollups. A certificate needs several votes for the same height. The schedule therefore depends only on the log,

@@ -21,18 +21,18 @@ class ListId(NamedTuple):
 
     rollup: RollupId
     height: Height
-    part: int
+    group: int
 
 
 def get_list_id(verdicts: VerdictList) -> ListId:
     """Return the id that a list claims to have."""
-    return ListId(verdicts.rollup, verdicts.height, verdicts.part)
+    return ListId(verdicts.rollup, verdicts.height, verdicts.group)
 
 
 def find_list_id(record: PendingRecord, rollup: RollupId) -> ListId:
     """Return the id of the list that holds a rollup's verdict on a pending bundle.
 
-    Each run of `MAX_LISTED_VERDICTS` items of a block shares an even part. A large verdict has an odd part.
+    Each run of `MAX_LISTED_VERDICTS` items of a block shares an even group. A large verdict has an odd group.
     """
     assert record.bundle is not None
     if len(record.bundle.public_outputs.get(rollup, ())) > MAX_SHARED_OUTPUTS:

@@ -49,7 +49,7 @@ MIN_REMAINING_MS = 300_000
 NONCE_KEY = 0
 """The nonce key of the watcher's uploads.
 
-An upload can open this nonce key however full or expensive the system state is (A28, A54).
+An upload can open this nonce key however full or expensive the system state is (A28d, A54).
 """
 
 

@@ -1,4 +1,4 @@
-"""Obtain the proof that the current epoch has ended, by assembling it or from peers (E5, E6).
+"""Obtain the proof that the current epoch has ended, by assembling it or from peers (E5, E6b).
 
 The proof is an `EpochChange`. For example, block 500 closes epoch 3. After executing it, the node waits for a quorum's
 certificate on that block's commitment, and combines both with the committee of epoch 4. A network with an L1 also needs

@@ -1,12 +1,12 @@
-"""Verify, store and spread evidence of validator misbehaviour (X1-X7).
+"""Verify, store and spread evidence of validator misbehaviour (X9, X11).
 
-Evidence proves that a validator equivocated or signed an invalid object. It is verified with its epoch's committee.
-The replica passes in candidates from its own components and evidence from peers.
+Evidence proves that a validator equivocated or signed an invalid object (X1-X7). It is verified with its epoch's
+committee. The replica passes in candidates from its own components (X8) and evidence from peers.
 
 An equivocator may send its two messages to different nodes. A node therefore also reports a lone signature that
-disagrees with its own data, so that a peer with the other signature can build the evidence. To bound the work that
-peers can cause, evidence is verified only if it would be stored, and storage is limited per signer. Evidence expires
-when the node forgets the committee of its epoch, after which it cannot be added again.
+disagrees with its own data, so that a peer with the other signature can build the evidence (X10). To bound the work
+that peers can cause, evidence is verified only if it would be stored, and storage is limited per signer. Evidence
+expires when the node forgets the committee of its epoch, after which it cannot be added again.
 """
 
 from __future__ import annotations

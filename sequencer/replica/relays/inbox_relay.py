@@ -1,4 +1,4 @@
-"""Bring the finalized entries of the L1 inbox into the log (B4, B7).
+"""Bring the finalized entries of the L1 inbox into the log (B4, B4b, B7).
 
 Each validator reads the L1 by itself, cuts the entries into the same ranges and broadcasts its signatures on them.
 A signature covers the whole inbox up to the end of its range, so a quorum's votes on a later range also certify

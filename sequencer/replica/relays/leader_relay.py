@@ -1,4 +1,4 @@
-"""Put the relayed items that this validator holds into the block that it is about to propose (A14, B4, K3).
+"""Put the relayed items that this validator holds into the block that it is about to propose (A14h, B4, K3).
 
 For example, the verdicts on a bundle reach all validators during view 8. The leader of view 9 closes a batch with their
 certificates, and proposes a block that orders it. The leader of view 10 has not executed that block yet. It finds the

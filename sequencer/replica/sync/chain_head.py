@@ -1,4 +1,4 @@
-"""Learn from sync responses how far the chain has come, so that an executor knows when it lags (A13)."""
+"""Learn from sync responses how far the chain has come, so that an executor knows when it lags (A13e)."""
 
 from __future__ import annotations
 

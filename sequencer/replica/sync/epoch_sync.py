@@ -1,4 +1,4 @@
-"""Request the proofs of epoch changes from untrusted peers (E6).
+"""Request the proofs of epoch changes from untrusted peers (E6b).
 
 A node needs them when a peer claims to know a later epoch, and when it has executed its epoch's closing block but could
 not assemble the proof itself. The replica verifies the responses.

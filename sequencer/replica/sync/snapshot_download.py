@@ -1,4 +1,4 @@
-"""Download the chunks of one snapshot in parallel (R2).
+"""Download the chunks of one snapshot in parallel (R2f).
 
 `StateSync` supplies a manifest, which lists the chunk digests, and the providers, which are the peers that offered that
 manifest. A provider whose chunk does not match has contradicted its own offer and is therefore faulty.

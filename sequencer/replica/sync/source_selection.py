@@ -1,4 +1,4 @@
-"""Select the peer from which a node requests finalized blocks, which is called its *source* (R2).
+"""Select the peer from which a node requests finalized blocks, which is called its *source* (R2c).
 
 A node keeps its source for as long as that peer supplies blocks first. Once per second it makes a *comparison*: it
 sends its open request to another peer as well, and continues with whichever delivers first. The node thus ends up with

@@ -1,4 +1,4 @@
-"""Catch up by downloading a state snapshot from untrusted peers (R2).
+"""Catch up by downloading a state snapshot from untrusted peers (R2f).
 
 The step loop polls `StateSync` when the next block has been pruned or the node is far behind. Each round has four
 phases:
@@ -148,7 +148,7 @@ class StateSync:
         """The newest known committee, by whose powers offers are ranked."""
         self._committees = committees
         self.first_trusted_epoch: Epoch | None = 0
-        """Offers of earlier epochs are ignored, and so are all if it is None (E13)."""
+        """Offers of earlier epochs are ignored, and so are all if it is None (E13b)."""
         self._verifier = verifier
         self._retain_heights = retain_heights
         self._others_count = committee.size if own_index is None else committee.size - 1

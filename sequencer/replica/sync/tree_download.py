@@ -1,4 +1,4 @@
-"""Download a large state from the root downwards, verifying each node when it arrives (R2).
+"""Download a large state from the root downwards, verifying each node when it arrives (R2i).
 
 Nodes that are already stored and intact are not requested. A download therefore resumes after a restart, and one of a
 newer root fetches only what has changed.

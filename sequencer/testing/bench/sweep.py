@@ -1,4 +1,4 @@
-"""Search for the peak, the highest throughput that a network sustains without a growing backlog."""
+"""Search for the peak, the highest throughput that a network sustains without a growing queue."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from sequencer.testing.load.tracker import LoadReport
 MAX_STEPS = 10
 RESOLUTION = 0.05
 """The search ends when a sustained rate is within this fraction of one that was not sustained."""
-MAX_BACKLOG_SECONDS = 1.0
+MAX_QUEUE_SECONDS = 1.0
 
 
 def is_sustained(load: LoadReport) -> bool:
     """Return whether everything became final, and at most a second's worth was outstanding when sending ended."""
-    return load.is_clean and not load.rejected and load.sent - load.final_in_time <= load.rate * MAX_BACKLOG_SECONDS
+    return load.is_clean and not load.rejected and load.sent - load.final_in_time <= load.rate * MAX_QUEUE_SECONDS
 
 
 def run_sweep(measure: Callable[[Phase], BenchReport], first: Phase) -> Iterator[BenchReport]:

@@ -1,4 +1,4 @@
-"""A validator that claims to know later epochs and forges proofs of epoch changes, which peers must reject (E6)."""
+"""A validator that claims to know later epochs and forges proofs of epoch changes, which peers must reject (E6b)."""
 
 from __future__ import annotations
 

@@ -78,7 +78,7 @@ class ExecutorBehaviour(Behaviour):
     forges = True
     """Whether validators may receive false attestations from it. The simulator then expects less of its rollup."""
     offers_false_state = False
-    """Whether, in the simulator, it offers an empty state to the executors that download theirs (A49)."""
+    """Whether, in the simulator, it offers an empty state to the executors that download theirs (A49c)."""
 
     @property
     def identity(self) -> RollupNodeIdentity:

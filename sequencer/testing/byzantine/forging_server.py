@@ -1,4 +1,4 @@
-"""A validator that returns invalid data to peers that fetch batches, headers, blocks or snapshots (L6, R2).
+"""A validator that returns invalid data to peers that fetch batches, headers, blocks or snapshots (L6c, R2).
 
 It overstates its finalized height in the HELLO handshake, so that peers choose it as their sync source.
 """

@@ -62,7 +62,7 @@ FORK_SHARE = 0.5
 
 
 class ForkingLane(Behaviour):
-    """A validator that forks its lane (its chain of batches) by signing two batches for one position (L1, X5).
+    """A validator that forks its lane (its chain of batches) by signing two batches for one position (L1b, X5).
 
     It sends each peer the original batch, the conflicting one, both, or an invalid one. It also sends invalid batches,
     which peers must reject (L3, X7).

@@ -20,7 +20,7 @@ class CensoringLeader(RewritingLeader):
 
     It censors the same random peer for a whole epoch. A block's cut names the last ordered batch of every lane. This
     leader never advances the victim's entry (P2). It also hides the executors' votes, the votes on L1 entries and its
-    peers' evidence from its replica, which therefore omits the items that it would build from them (A14).
+    peers' evidence from its replica, which therefore omits the items that it would build from them (A14h).
     """
 
     name = "censoring_leader"

@@ -1,4 +1,4 @@
-"""A small model of execution, which says what a bundle does to a dictionary (specs/core/atomicity.md).
+"""A small model of execution, which says what a bundle does to a dictionary (specs/core/vms.md).
 
 The model runs one bundle at a time, so it has no pending bundles, no speculation and no certificates. It takes only the
 data types of legs from the node, and therefore cannot share a bug with the node's execution. It knows the operations
@@ -99,7 +99,7 @@ class _LegFailed(Exception):
 
 
 class BundleRun:
-    """Runs the legs of one bundle on top of a state, which it does not change (A8)."""
+    """Runs the legs of one bundle on top of a state, which it does not change (A8b)."""
 
     def __init__(self, state: Mapping[Key, Value], position: Position, payer: bytes) -> None:
         self.writes: dict[Key, Value] = {}

@@ -81,7 +81,7 @@ class NodeAudit:
             self._checker.fail("durability", f"{node} must retain {self._retain_heights} blocks, but has {retained}")
 
     def _list_expired_files(self, node: str, height: int, needed_height: int) -> list[str]:
-        """Return the files that are too old, given that executors need the blocks from `needed_height` on (A49)."""
+        """Return the files that are too old, given that executors need the blocks from `needed_height` on (A49d)."""
         home = self._devnet.get_home(node)
         names = sorted(str(path.relative_to(home)) for pattern in PRUNED_FILES for path in home.glob(pattern))
         first_retained = min(height - self._retain_heights, needed_height)

@@ -34,7 +34,7 @@ from sequencer.testing.devnet.ports import find_free_addresses
 from sequencer.testing.rpc import call
 
 BACKUP_AGE_SECONDS = MAX_RESUME_AGE_MS / 1_000 + 1
-"""A validator that starts from a younger backup may vote before it notices (D3)."""
+"""A validator that starts from a younger backup may vote before it notices (D3b)."""
 
 
 class Operator:

@@ -59,7 +59,7 @@ def check_mesh(devnet: Devnet, checker: Checker, attackers: Collection[str]) -> 
 
 
 def _list_recent_members(devnet: Devnet, follower: str) -> set[str]:
-    """Return the validators of a follower's current and previous epoch. It disconnects from earlier ones (E6)."""
+    """Return the validators of a follower's current and previous epoch. It disconnects from earlier ones (E6d)."""
     current = devnet.call(follower, "seq_validators")
     previous = devnet.call(follower, "seq_validators", epoch=max(0, current["epoch"] - 1))
     return {validator["name"] for validator in (*current["validators"], *previous["validators"])}

@@ -18,6 +18,7 @@ from sequencer.testing.conformance.handlers import find_handlers
 from sequencer.testing.conformance.obligations import find_unmet_obligation
 from sequencer.testing.conformance.state_changes import explain_changes
 from sequencer.testing.conformance.vectors import Json, VectorCase, VectorFile
+from sequencer_spec.generators.requirements import list_names
 
 Status: TypeAlias = Literal["passed", "failed", "skipped"]
 Implementation: TypeAlias = Callable[[str, Json, tuple[str, ...]], Json]
@@ -153,13 +154,13 @@ def forbid_skips(implementation: Implementation) -> Implementation:
 def select_checks(checks: Iterable[Check], handlers: list[str], rules: list[str], text: str) -> list[Check]:
     """Apply the filters that are not empty.
 
-    `handlers` has glob patterns. A rule selects itself and, if it is a section, its requirements.
+    `handlers` has glob patterns. A rule also selects its requirements, and the rules that add a letter to its id.
     """
     return [
         check
         for check in checks
         if (not handlers or any(fnmatchcase(check.handler, pattern) for pattern in handlers))
-        and (not rules or any(rule in rules or rule.split(".")[0] in rules for rule in check.rules))
+        and (not rules or any(list_names(rule).intersection(rules) for rule in check.rules))
         and text.lower() in check.name.lower()
     ]
 

@@ -11,6 +11,8 @@ from sequencer_spec.generators.requirements import CORE
 from sequencer_spec.types.extension import Extension
 
 SCOPES = (CORE, *(extension.value for extension in Extension))
+_NEEDING_ENGINE = {Extension.BRIDGE, Extension.ETHEREUM, Extension.DEVELOPMENT, Extension.VALIDITY_PROOFS}
+"""The engine also runs the settlement contract and verifies validity proofs."""
 ScopeStatus: TypeAlias = Literal["passed", "failed", "incomplete", "not supported", "not run"]
 
 
@@ -29,7 +31,8 @@ def judge_scopes(suite: Sequence[Check], results: Sequence[Result]) -> dict[str,
     """Return the result of each scope that has a case in `suite`, which lists the cases before any filter.
 
     A case belongs to every extension that it needs. If the implementation supports no case of an extension, the other
-    extensions can pass without the cases that they share with it.
+    extensions can pass without the cases that they share with it. They can also pass without the cases that this
+    node skips because another extension needs its EVM engine.
     """
     requested: set[str] = set()
     supported: set[str] = set()
@@ -45,12 +48,19 @@ def judge_scopes(suite: Sequence[Check], results: Sequence[Result]) -> dict[str,
         case for case in cases if (case.handler, case.name) not in passed and unsupported.isdisjoint(case.extensions)
     ]
 
+    lacking_engine = {
+        (result.handler, result.name)
+        for result in results
+        if result.lacks_engine and not _NEEDING_ENGINE.isdisjoint(result.extensions)
+    }
+    missing_otherwise = [case for case in missing if (case.handler, case.name) not in lacking_engine]
+
     judged = {}
     for scope in SCOPES:
         if not _list_handlers(scope, suite):
             continue
         if scope in supported:
-            judged[scope] = _judge_supported(scope, results, missing)
+            judged[scope] = _judge_supported(scope, results, missing if scope in _NEEDING_ENGINE else missing_otherwise)
         elif scope in unsupported:
             judged[scope] = ScopeResult("not supported")
         else:

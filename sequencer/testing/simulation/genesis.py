@@ -79,7 +79,7 @@ def make_genesis(
             parameters, retain_heights=SHORTEST_RETENTION, snapshot_interval_heights=SHORTEST_RETENTION
         )
     elif options.has("backward_sync", seed):
-        parameters = replace(parameters, retain_heights=10_000, max_delivery_lag=4)  # Lagging voters then wait (L9).
+        parameters = replace(parameters, retain_heights=10_000, max_delivery_lag=4)  # Lagging voters then wait (L9b).
     if options.has("epochs", seed) and parameters.epoch_ms * MILLISECOND > STOP_US:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
         parameters = replace(parameters, registration_fee=REGISTRATION_FEE)

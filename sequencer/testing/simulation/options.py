@@ -68,7 +68,7 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool
         max_lane_advance=rng.choice((4, 8)),
         retain_heights=retain_heights,
         snapshot_interval_heights=min(retain_heights, 16),
-        lane_window=rng.choice((2, 64, 64, 64)),  # A small window makes lanes wait for finality (L1, L2).
+        lane_window=rng.choice((2, 64, 64, 64)),  # A small window makes lanes wait for finality (L1c, L2).
         lane_window_slack=1,
     )
 

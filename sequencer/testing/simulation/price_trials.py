@@ -169,7 +169,7 @@ class PriceTrial:
         for bundle in self.list_waiting():
             if self.engine.get_deadline(bundle.id) == self.engine.height + 1:
                 verdict = BundleVerdict(_SLOW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
-                signed = VerdictList(_SLOW, self.engine.height, part=0, revision=0, verdicts=(verdict,))
+                signed = VerdictList(_SLOW, self.engine.height, group=0, revision=0, verdicts=(verdict,))
                 signature = self._signer.sign(
                     compute_attestation_signing_bytes(self.engine.amended_genesis.hash, signed)
                 )

@@ -364,7 +364,7 @@ def long_absence(harness: ScenarioHarness) -> bool:
 
 
 def state_sync_without_finality(harness: ScenarioHarness) -> bool:
-    """A validator that installs a snapshot must retain its certificates above the finalized view (R2, F5).
+    """A validator that installs a snapshot must retain its certificates above the finalized view (R2g, F5).
 
     Return whether the scripted run reached the expected state.
     """
@@ -562,7 +562,7 @@ def store_behind_the_log(harness: ScenarioHarness) -> bool:
 
 
 def fork_above_finality(harness: ScenarioHarness) -> bool:
-    """A validator must not announce two batches at one lane position, even across a restart (L4).
+    """A validator must not announce two batches at one lane position, even across a restart (L4d).
 
     Return whether the scripted run reached the expected state.
 
@@ -637,7 +637,7 @@ def restart_below_the_window(harness: ScenarioHarness) -> bool:
 
 
 def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
-    """An accepted item must survive when its epoch ends without it and its validator restarts in a later one (E5).
+    """An accepted item must survive when its epoch ends without it and its validator restarts in a later one (E5d).
 
     Return whether the scripted run reached the expected state.
     """

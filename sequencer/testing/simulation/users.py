@@ -1,7 +1,7 @@
 """The ordinary users of a simulated network, who submit a random workload.
 
 Some transactions go to two validators at once, and sequence numbers must ensure that each takes effect only once. Users
-also submit when a closing block is proposed, which leaves batches unordered when the epoch ends (E5).
+also submit when a closing block is proposed, which leaves batches unordered when the epoch ends (E5d).
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ def _holds_ether(rollup: Rollup) -> bool:
 
 
 def verify_genesis_assets(genesis: Genesis) -> None:
-    """Raise `LocalError` if the genesis could make a later delivery fail (A19)."""
+    """Raise `LocalError` if the genesis could make a later delivery fail (A19e)."""
     for rollup in genesis.rollups:
         for key, value in rollup.state:
             if isinstance(value, bytes) and key.startswith((BALANCE_PREFIX, POOL_PREFIX)):

@@ -49,7 +49,7 @@ class Seat(NamedTuple):
 
 
 def are_roots_due(state: ChainState, rollup: RollupId, parent_ms: int) -> bool:
-    """Return whether the latest block makes a rollup's roots due for a reason other than sealing a block (A13)."""
+    """Return whether the latest block makes a rollup's roots due for a reason other than sealing a block (A13f)."""
     own = make_root_attestation(state, rollup)
     last_change = state.changed.get(rollup, 0)
     has_decided = last_change == state.height or own.receipt_root != compute_root([])
@@ -66,7 +66,7 @@ def are_roots_due(state: ChainState, rollup: RollupId, parent_ms: int) -> bool:
 
 
 class SignedRevision(NamedTuple):
-    """A list that an executor has signed, with the height and the block time at which it did (A14)."""
+    """A list that an executor has signed, with the height and the block time at which it did (A14d)."""
 
     verdict_list: VerdictList
     height: Height
@@ -74,7 +74,7 @@ class SignedRevision(NamedTuple):
 
 
 def is_revision_due(state: ChainState, verdicts: tuple[BundleVerdict, ...], last: SignedRevision) -> bool:
-    """Return whether a list needs a revision, because a verdict is new or has been missing for too long (A14)."""
+    """Return whether a list needs a revision, because a verdict is new or has been missing for too long (A14d)."""
     if any(verdict not in last.verdict_list.verdicts for verdict in verdicts):
         return True
     wait_ms = RESEND_TICKS * state.parameters.idle_ms
@@ -86,7 +86,7 @@ class Attester:
     """What an executor has signed and still has to sign, which it remembers until it restarts (A13, A14)."""
 
     def __init__(self, seat: Seat, client: Client) -> None:
-        """Start as an executor does after a restart, which counts the revisions of its lists from 0 (A14)."""
+        """Start as an executor does after a restart, which counts the revisions of its lists from 0 (A14d)."""
         self.seat = seat
         self.client = client
         self.watcher = Watcher(seat.rollup, seat.secret_key)
@@ -100,7 +100,7 @@ class Attester:
         self._first_assertion: Assertion | None = None
 
     def on_executed(self, state: ChainState, parent_ms: int) -> None:
-        """Note the roots, heartbeat, assertion and upload that the latest block makes due (A13, W10, W13)."""
+        """Note the roots, heartbeat, assertion and upload that the latest block makes due (A13f, W10, W13)."""
         rollup = self.seat.rollup
         height = state.height
         has_sealed = self.client.on_executed(state)
@@ -129,7 +129,7 @@ class Attester:
         return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height - first.height >= ASSERTION_HEIGHTS
 
     def sign_votes(self, state: ChainState, pool: Pool, lag: int) -> list[ExecutorVote]:
-        """Sign the attestations that are due, unless the executor may not attest or has lost its seat (A13, A14, A52).
+        """Sign the attestations that are due, unless the executor may not attest or has lost its seat (A13e, A14, A52).
 
         `lag` is the number of final blocks that the node has not executed.
         """
@@ -148,7 +148,7 @@ class Attester:
         return [self.seat.sign(state.amended_genesis.hash, attestation) for attestation in due]
 
     def _may_attest(self, state: ChainState, lag: int) -> bool:
-        """Return whether the rollup runs and is not frozen, its client works, and the lag is small (A12, A37, A13)."""
+        """Return whether the rollup runs and is not frozen, its client works, and the lag is small (A12, A37, A13e)."""
         has_started = self.seat.rollup in state.base
         is_frozen = self.seat.rollup in state.frozen or self.client.is_contradicted
         is_lagging = lag > state.parameters.max_delivery_lag
@@ -168,9 +168,9 @@ class Attester:
             self._due[roots.KIND] = roots
 
     def _revise_lists(self, state: ChainState, pool: Pool) -> Iterator[VerdictList]:
-        """Predict the verdicts again, and record and yield each list whose first or next revision is due (A14).
+        """Predict the verdicts again, and record and yield each list whose first or next revision is due (A14d).
 
-        Once a part's allowance is used up, its list is revised only if it has a missing final verdict.
+        Once a group's allowance is used up, its list is revised only if it has a missing final verdict.
         """
         predicted = predict_verdicts(state, self.seat.rollup, gossiped=pool.list_believed(), client=self.client)
         for verdict in predicted:
@@ -188,6 +188,6 @@ class Attester:
             revision = 0 if last is None else last.verdict_list.revision + 1
             has_missing_final = count_missing_final(state, verdicts) > 0
             if revision < compute_allowance(state, bundles[0]) or has_missing_final:
-                verdict_list = VerdictList(list_id.rollup, list_id.height, list_id.part, revision, verdicts)
+                verdict_list = VerdictList(list_id.rollup, list_id.height, list_id.group, revision, verdicts)
                 self._revisions[list_id] = SignedRevision(verdict_list, state.height, state.block.time_ms)
                 yield verdict_list

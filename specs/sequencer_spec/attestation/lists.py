@@ -21,7 +21,7 @@ class ListId(NamedTuple):
 
     rollup: RollupId
     height: Height
-    part: int
+    group: int
 
 
 def find_list_id(entry: LogEntry, rollup: RollupId) -> ListId:
@@ -33,8 +33,8 @@ def find_list_id(entry: LogEntry, rollup: RollupId) -> ListId:
             referenced.setdefault(reference.leg, {})[reference.name] = 0
 
     if len(list_verdict_outputs(entry.bundle, rollup, referenced)) > MAX_SHARED_OUTPUTS:
-        return ListId(rollup, entry.block.height, part=2 * entry.index + 1)
-    return ListId(rollup, entry.block.height, part=2 * (entry.index // MAX_LISTED_VERDICTS))
+        return ListId(rollup, entry.block.height, group=2 * entry.index + 1)
+    return ListId(rollup, entry.block.height, group=2 * (entry.index // MAX_LISTED_VERDICTS))
 
 
 def group_undecided(state: ChainState) -> dict[ListId, list[LogEntry]]:
@@ -48,7 +48,7 @@ def group_undecided(state: ChainState) -> dict[ListId, list[LogEntry]]:
 
 
 def compute_allowance(state: ChainState, entry: LogEntry) -> int:
-    """Return the number of revisions that each seat may sign of the list which has this bundle (A14)."""
+    """Return the number of revisions that each seat may sign of the list which has this bundle (A14d)."""
     return INITIAL_ALLOWANCE + state.tick - entry.tick
 
 

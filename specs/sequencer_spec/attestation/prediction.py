@@ -1,4 +1,4 @@
-"""Predict the outcomes of the undecided items, and an executor's verdicts under those predictions (A9, A14)."""
+"""Predict the outcomes of the undecided items, and an executor's verdicts under those predictions (A9c, A14b)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ UNKNOWN_ASSUMPTION = b""
 def predict_verdicts(
     state: ChainState, rollup: RollupId, gossiped: Sequence[BundleVerdict], client: Client
 ) -> list[BundleVerdict]:
-    """Walk the unresolved items in log order, and return the verdicts that an executor of `rollup` can give (A14).
+    """Walk the unresolved items in log order, and return the verdicts that an executor of `rollup` can give (A14b).
 
     `gossiped` has the verdicts on which a threshold of the held lists agree.
     """
@@ -41,10 +41,10 @@ def predict_verdicts(
 
 
 class _Predictions:
-    """What an executor has predicted so far in one walk over the unresolved items (A14)."""
+    """What an executor has predicted so far in one walk over the unresolved items (A14b)."""
 
     def __init__(self, state: ChainState, rollup: RollupId, gossiped: Sequence[BundleVerdict], client: Client) -> None:
-        """Start a walk from copies of the resolved states, so that it changes nothing (A14)."""
+        """Start a walk from copies of the resolved states, so that it changes nothing (A14b)."""
         self.verdicts: list[BundleVerdict] = []
         self._state = state
         self._rollup = rollup
@@ -59,7 +59,7 @@ class _Predictions:
         """An item has no link on a rollup if its effect there depends on something unknown."""
 
     def visit(self, entry: LogEntry) -> None:
-        """Predict an item's outcome and its effect on later items, and give the executor's verdict on it (A14)."""
+        """Predict an item's outcome and its effect on later items, and give the executor's verdict on it (A14b)."""
         results, outputs = self._collect_results(entry)
         status = self._predict_status(entry, results)
         self._statuses[entry.item_id] = status
@@ -78,7 +78,7 @@ class _Predictions:
             self.verdicts.append(self._make_verdict(entry, results[self._rollup].rejection, outputs))
 
     def _collect_results(self, entry: LogEntry) -> tuple[dict[RollupId, LegsResult], dict[int, Outputs]]:
-        """Return the results that the executor can compute or believes for an undecided item, and the outputs (A14)."""
+        """Return the results that the executor computes or believes for an undecided item, and the outputs (A14b)."""
         results: dict[RollupId, LegsResult] = {}
         outputs: dict[int, Outputs] = {}
         if not entry.is_undecided:
@@ -106,7 +106,7 @@ class _Predictions:
         return results, outputs
 
     def _make_verdict(self, entry: LogEntry, rejection: FailureReason, outputs: Mapping[int, Outputs]) -> BundleVerdict:
-        """Return the executor's verdict on a bundle, with its predictions as the assumption (A14)."""
+        """Return the executor's verdict on a bundle, with its predictions as the assumption (A14b)."""
         assert entry.bundle is not None
         return BundleVerdict(
             rollup=self._rollup,
@@ -118,7 +118,7 @@ class _Predictions:
         )
 
     def _predict_assumption(self, entry: LogEntry, rollup: RollupId, outputs: Mapping[int, Outputs] | None) -> Digest:
-        """Return the predicted assumption, or `UNKNOWN_ASSUMPTION`. Without `outputs`, it has no inputs (A14)."""
+        """Return the predicted assumption, or `UNKNOWN_ASSUMPTION`. Without `outputs`, it has no inputs (A14b)."""
         links = []
         for ancestor in entry.direct_ancestors[rollup]:
             if ancestor.is_resolved(rollup):
@@ -136,7 +136,7 @@ class _Predictions:
         return compute_assumption(links, select_outputs(inputs, outputs)) if is_known else UNKNOWN_ASSUMPTION
 
     def _find_result(self, entry: LogEntry, rollup: RollupId, outputs: Mapping[int, Outputs]) -> LegsResult:
-        """Run an item on a rollup's predicted state, or take the believed verdict if the node lacks that (A14)."""
+        """Run an item on a rollup's predicted state, or take the believed verdict if the node lacks that (A14b)."""
         state = self._state
         bundle = entry.bundle
         if rollup not in self._states:
@@ -158,7 +158,7 @@ class _Predictions:
         return run_legs(bundle, rollup, state=before, foreign=outputs, rollups=state.rollups, block=entry.block)
 
     def _find_believed_result(self, entry: LogEntry, rollup: RollupId) -> LegsResult:
-        """Return the result that the executor believes on a rollup that it does not execute (A14).
+        """Return the result that the executor believes on a rollup that it does not execute (A14c).
 
         The result is incomplete if it believes no verdict, or if the item is no bundle.
         """
@@ -170,7 +170,7 @@ class _Predictions:
         return LegsResult({}, outputs=group_outputs(entry.bundle, believed), is_complete=True)
 
     def _find_believed_verdict(self, entry: LogEntry, rollup: RollupId) -> BundleVerdict | None:
-        """Believe a final verdict, or else one in a threshold of the lists, or else the last one stored (A14).
+        """Believe a final verdict, or else one in a threshold of the lists, or else the last one stored (A14c).
 
         Return None if there is no such verdict.
         """
@@ -186,7 +186,7 @@ class _Predictions:
         return stored[-1] if stored else None
 
     def _predict_status(self, entry: LogEntry, results: Mapping[RollupId, LegsResult]) -> Status:
-        """Predict that an item commits, unless it has a NO, waits for a suspended rollup or will lack a dep (A14)."""
+        """Predict that an item commits, unless it has a NO, waits for a suspended rollup or will lack a dep (A14b)."""
         if not entry.is_undecided:
             return entry.status
 

@@ -1,4 +1,4 @@
-"""The executable form of ordering.md.
+"""The executable form of lanes.md, ordering.md and the documents on timers, forwarding, delivery and restarts.
 
 Read the modules in this order:
 
@@ -12,5 +12,5 @@ Read the modules in this order:
 `finality` is a separate model of one rule, with its own vectors.
 
 The code adds two terms. A *confirmation* is a validator's report, in a HELLO or a link report, that it holds no newer
-batch of this validator's lane (D3). The *detector* is the part of a validator that follows "Handling evidence".
+batch of this validator's lane (D3b). The *detector* is the part of a validator that follows "Handling evidence".
 """

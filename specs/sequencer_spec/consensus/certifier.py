@@ -31,7 +31,7 @@ class Certifier:
 
     @property
     def is_halted(self) -> bool:
-        """Whether so many signed heights lack a certificate that leaders propose no new batches (E2)."""
+        """Whether so many signed heights lack a certificate that leaders propose no new batches (E2d)."""
         uncertified = [height for height in self.signed_heights if height > self.certified_height]
         return len(uncertified) >= self.host.genesis.parameters.max_uncertified_commitments
 
@@ -83,6 +83,6 @@ class Certifier:
             self.host.disk.commitment_certificate = certificate
 
     def compare_with_certified(self, height: int) -> None:
-        """Raise the alarm if a quorum has certified a commitment other than the validator's at this height (E2)."""
+        """Raise the alarm if a quorum has certified a commitment other than the validator's at this height (E2c)."""
         if height in self.results and height in self.certified and self.certified[height] != self.results[height]:
             self.host.disk.has_alarm = True

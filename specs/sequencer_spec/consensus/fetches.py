@@ -1,4 +1,4 @@
-"""To whom and when one validator sends requests for missing batches (L6, I14).
+"""To whom and when one validator sends requests for missing batches (L6b, I14).
 
 The model does not limit the number of chains, and it does not fetch ahead of the next block to deliver.
 """
@@ -34,14 +34,14 @@ class Fetch:
     """The receivers of the latest attempt."""
 
     def list_turns(self) -> range:
-        """Return the places of the next attempt's receivers in the endless repetition of the sources (L6)."""
+        """Return the places of the next attempt's receivers in the endless repetition of the sources (L6b)."""
         if self.is_staggered and self.attempts < PEERS_PER_ATTEMPT:
             return range(self.attempts, self.attempts + 1)
         asked_pairs = self.attempts - 1 if self.is_staggered else self.attempts
         return range(PEERS_PER_ATTEMPT * asked_pairs, PEERS_PER_ATTEMPT * (asked_pairs + 1))
 
     def add_sources(self, peers: Iterable[int]) -> None:
-        """Add new peers at the end of those that the fetch asks for its batches (L6)."""
+        """Add new peers at the end of those that the fetch asks for its batches (L6b)."""
         for peer in peers:
             if peer not in self.sources:
                 self.sources.append(peer)
@@ -92,7 +92,7 @@ class Fetches:
         fetch.add_sources(peers)
 
     def update(self) -> None:
-        """End the fetches that have all their batches or no attempts left, and continue the others (L6)."""
+        """End the fetches that have all their batches or no attempts left, and continue the others (L6b)."""
         for fetch in list(self.running):
             missing = self.find_missing(fetch.lane, fetch.missing, fetch.above)
             if missing is None:
@@ -118,19 +118,19 @@ class Fetches:
         fetch.attempts = 0
 
     def has_capacity(self, peer: int) -> bool:
-        """Return whether a further request for batches to this peer may be outstanding (L6)."""
+        """Return whether a further request for batches to this peer may be outstanding (L6b)."""
         outstanding = [fetch for fetch in self.running if peer in fetch.asked and fetch.due_ms > self.host.now_ms]
         return len(outstanding) < MAX_REQUESTS_PER_PEER
 
     def act(self) -> None:
-        """Request the missing batches of every fetch whose next attempt is due (L6)."""
+        """Request the missing batches of every fetch whose next attempt is due (L6b)."""
         self.update()
         for fetch in self.running:
             if self.host.has_passed(fetch.due_ms):
                 self.attempt(fetch)
 
     def attempt(self, fetch: Fetch) -> None:
-        """Request a fetch's batches from its next sources, and schedule the retry (L6)."""
+        """Request a fetch's batches from its next sources, and schedule the retry (L6b)."""
         peers = [fetch.sources[turn % len(fetch.sources)] for turn in fetch.list_turns()]
         fetch.asked = {peer for peer in peers if self.has_capacity(peer)}
         if not fetch.asked:

@@ -76,7 +76,7 @@ class Finality:
             self.has_finalization = True
 
     def add_synced(self, number: int) -> None:
-        """Extend the chain to a higher block whose finalization block sync has verified (R2)."""
+        """Extend the chain to a higher block whose finalization block sync has verified (R2b)."""
         if self.blocks[number].height > self.newest_block.height:
             self.extend_to(number, proven={number})
 

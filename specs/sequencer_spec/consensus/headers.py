@@ -11,11 +11,11 @@ class LaneTip(Protocol):
 
     @property
     def position(self) -> int:
-        """The batch's index in its lane, or 0 before the first batch (L1)."""
+        """The batch's index in its lane, or 0 before the first batch (L1b)."""
 
     @property
     def digest(self) -> bytes:
-        """The digest of the batch's header (L1)."""
+        """The digest of the batch's header (L1b)."""
 
 
 class Header(Protocol):

@@ -16,7 +16,7 @@ from sequencer_spec.types.vote import Certificate, VoteKind
 
 EPOCH = 0
 HAVE_RECORD = 7
-"""The kind of record that names the batch announced at a forked position (L4). Kinds 1 to 6 are signature kinds."""
+"""The kind of record that names the batch announced at a forked position (L4d). Kinds 1 to 6 are signature kinds."""
 
 
 class Record(NamedTuple):
@@ -70,12 +70,12 @@ class Host:
 
     @property
     def wall_ms(self) -> int:
-        """The wall clock in Unix milliseconds, which block timestamps use (G5)."""
+        """The wall clock in Unix milliseconds, which block timestamps use (G5c)."""
         return self.genesis.time_ms + self.now_ms + self.wall_offset_ms
 
     @property
     def can_sign(self) -> bool:
-        """Whether the validator has neither raised the alarm nor become an observer (C2, E2, D3)."""
+        """Whether the validator has neither raised the alarm nor become an observer (C2b, E2c, D3)."""
         return not (self.disk.has_alarm or self.disk.is_observer)
 
     def broadcast(self, message: object) -> None:
@@ -83,12 +83,12 @@ class Host:
         self.send(None, message)
 
     def wake_at(self, deadline_ms: int) -> None:
-        """Set a timer on the monotonic clock, so that the validator acts again at a future deadline (G5)."""
+        """Set a timer on the monotonic clock, so that the validator acts again at a future deadline (G5c)."""
         if deadline_ms > self.now_ms:
             self.deadlines.add(deadline_ms)
 
     def has_passed(self, deadline_ms: int) -> bool:
-        """Return whether the monotonic clock has reached a deadline, and set a timer for it if not (G5)."""
+        """Return whether the monotonic clock has reached a deadline, and set a timer for it if not (G5c)."""
         self.wake_at(deadline_ms)
         return deadline_ms <= self.now_ms
 

@@ -25,9 +25,9 @@ MAX_PENALTY_BLOCKS = 4_096
 REPORT_BLOCKS = 64
 """For this many finalized blocks, a report of a late lane counts towards a penalty (L8)."""
 HAVES_PER_WINDOW = 4
-"""A HAVE is due whenever a finalized position has advanced by a quarter of `lane_window` (L4)."""
+"""A HAVE is due whenever a finalized position has advanced by a quarter of `lane_window` (L4b)."""
 HAVE_WAIT_DIVISOR = 16
-"""A pending HAVE waits for at least a sixteenth of `have_interval_ms` (L4)."""
+"""A pending HAVE waits for at least a sixteenth of `have_interval_ms` (L4b)."""
 POSITIONS_PER_LANE = 2**48
 """The number of a `HAVE_RECORD` is the lane times this, plus the position (store.md)."""
 BATCHES_MESSAGE_TYPE = 12
@@ -64,15 +64,15 @@ class Lane:
     chain: dict[int, bytes] = field(default_factory=dict)
     """The digests of the complete batches above `finalized`, by position (L3)."""
     restored: dict[int, bytes] = field(default_factory=dict)
-    """The only digest that may be announced at each position that was on disk at startup (L4)."""
+    """The only digest that may be announced at each position that was on disk at startup (L4d)."""
     buffer: dict[bytes, Batch] = field(default_factory=dict)
-    """The reorder buffer, which holds the pushed batches whose parent is not complete yet (L3)."""
+    """The reorder buffer, which holds the pushed batches whose parent is not complete yet (L3b)."""
     pushed: dict[bytes, BatchHeader] = field(default_factory=dict)
     """The pushed batches that were stored or buffered. They count towards the lane's share until delivery (L3)."""
     announced: dict[int, list[Tip]] = field(default_factory=dict)
     """The latest unfinalized tips that each peer has named in a HAVE, oldest first."""
     final_holders: set[int] = field(default_factory=set)
-    """The peers that had announced the finalized position or a higher one when it became final (L6)."""
+    """The peers that had announced the finalized position or a higher one when it became final (L6b)."""
     pushed_position: int | None = None
     """How far the owner's pushes have come, or None if it is disconnected (L6)."""
     reports: dict[int, int] = field(default_factory=dict)
@@ -164,7 +164,7 @@ class Lanes:
         self.submitted: set[bytes] = set()
         self.created_ms: int | None = None
         self.confirmations = {host.index}
-        """The validators that hold no batch of the own lane that this validator has forgotten (D3)."""
+        """The validators that hold no batch of the own lane that this validator has forgotten (D3b)."""
         self.receivers: dict[int, Receiver] = {}
         """The peers that have sent a HELLO on their current connection."""
 
@@ -182,7 +182,7 @@ class Lanes:
         self.restore_batches()
 
     def restore_batches(self) -> None:
-        """Choose after a restart which batch may be announced at each position that is on disk (L4).
+        """Choose after a restart which batch may be announced at each position that is on disk (L4d).
 
         It is the one that the vote log names, or else the one that was written first.
         """
@@ -190,7 +190,7 @@ class Lanes:
             lane = self.lanes[batch.header.lane]
             lane.restored.setdefault(batch.header.position, batch.digest)
             self.record_signature(batch)
-            if lane is self.own:  # A crash may have lost the record, which must precede a push (L1).
+            if lane is self.own:  # A crash may have lost the record, which must precede a push (L1b).
                 lane.pushed[batch.digest] = batch.header
                 self.host.log(SignatureKind.BATCH_HEADER, batch.header.position, batch.digest)
 
@@ -245,7 +245,7 @@ class Lanes:
         return self.holds(index, tip, above) or self.committee.is_weak_quorum(self.lanes[index].get_holders(tip))
 
     def find_supported(self) -> dict[int, SupportedTip]:
-        """Return the highest supported tip of each lane that has one and has not forked (L5, L8)."""
+        """Return the highest supported tip of each lane that has one and has not forked (L5, L8b)."""
         supported = {}
         for index, lane in enumerate(self.lanes):
             for position in sorted(lane.chain, reverse=True):
@@ -290,7 +290,7 @@ class Lanes:
     # Inputs
 
     def on_submitted(self, item: bytes) -> None:
-        """Queue an admissible item for the own lane. A resent item gets no second copy (O5)."""
+        """Queue an admissible item for the own lane. A resent item gets no second copy (O5b)."""
         if item not in self.submitted:
             self.submitted.add(item)
             self.waiting.append(item)
@@ -320,7 +320,7 @@ class Lanes:
             self.extend_chains()
 
     def on_batches(self, response: Batches) -> None:
-        """Store the fetched batches that were requested, if they are valid from the tip downwards (L6)."""
+        """Store the fetched batches that were requested, if they are valid from the tip downwards (L6c)."""
         if not response.batches:
             return
 
@@ -376,7 +376,7 @@ class Lanes:
     def update_receiver(self, peer: int, have: Have, is_hello: bool) -> None:
         """Learn from a peer's HAVE which batches of the own lane to push to it, starting with its HELLO (L2, L2b).
 
-        A HELLO that shows no newer batch of that lane also counts as a confirmation (D3).
+        A HELLO that shows no newer batch of that lane also counts as a confirmation (D3b).
         """
         finalized_position = have.delivered[self.host.index]
         announced_positions = [position for index, position, _ in have.entries if index == self.host.index]
@@ -385,7 +385,7 @@ class Lanes:
         if is_hello and peer not in self.receivers:
             self.receivers[peer] = Receiver()
             self.lanes[peer].pushed_position = have.delivered[peer]
-            if held_position <= self.signed_position:  # The peer holds no batch that the owner has forgotten (D3).
+            if held_position <= self.signed_position:  # The peer holds no batch that the owner has forgotten (D3b).
                 self.confirmations.add(peer)
 
         receiver = self.receivers.get(peer)
@@ -499,7 +499,7 @@ class Lanes:
             self.log_announced_forks(index)
 
     def log_announced_forks(self, index: int) -> None:
-        """Log which batch is announced wherever the disk holds several at one position of a lane (L4)."""
+        """Log which batch is announced wherever the disk holds several at one position of a lane (L4d)."""
         chain = self.lanes[index].chain
         for batch in self.host.disk.batches.values():
             position = batch.header.position
@@ -509,7 +509,7 @@ class Lanes:
     # Actions
 
     def act(self) -> None:
-        """Create, push, fetch and announce the batches that are due (L1, L2, L6, L4)."""
+        """Create, push, fetch and announce the batches that are due (L1, L2, L6, L4b)."""
         while self.is_batch_due():
             self.create_batch()
         for peer in sorted(self.receivers):
@@ -533,7 +533,7 @@ class Lanes:
         receiver.held_position = max(receiver.held_position, last)
 
     def is_batch_due(self) -> bool:
-        """Return whether the validator closes a batch of its own lane now (L1, L2, D3)."""
+        """Return whether the validator closes a batch of its own lane now (L1, L2, D3b)."""
         unfinalized = len(self.own.chain)
         may_create = self.host.can_sign and self.committee.is_quorum(self.confirmations)
         has_room = self.get_used_bytes(self.host.index) < self.share_bytes // 2
@@ -574,19 +574,19 @@ class Lanes:
         self.extend_chains()
 
     def schedule_have(self) -> None:
-        """Mark a HAVE as pending from now on, unless one is pending already (L4)."""
+        """Mark a HAVE as pending from now on, unless one is pending already (L4b)."""
         if self.have_pending_ms is None:
             self.have_pending_ms = self.host.now_ms
 
     def is_have_due(self) -> bool:
-        """Return whether a pending HAVE has waited long enough to be sent without a vote (L4)."""
+        """Return whether a pending HAVE has waited long enough to be sent without a vote (L4b)."""
         if self.have_pending_ms is None:
             return False
         wait_end_ms = self.have_pending_ms + self.parameters.have_interval_ms // HAVE_WAIT_DIVISOR
         return self.host.has_passed(max(self.have_allowed_ms, wait_end_ms))
 
     def send_pending_have(self) -> None:
-        """Broadcast a HAVE if one is pending (L4)."""
+        """Broadcast a HAVE if one is pending (L4b)."""
         if self.have_pending_ms is not None:
             self.host.broadcast(self.make_have(tuple(sorted(self.late))))
             self.late = set()

@@ -13,11 +13,11 @@ NOTARIZE = VoteKind.NOTARIZE
 NULLIFY = VoteKind.NULLIFY
 FINALIZE = VoteKind.FINALIZE
 MAX_FUTURE_VIEWS = 16
-"""Votes and proposals are stored for at most this many views above the current one (C1)."""
+"""Votes and proposals are stored for at most this many views above the current one (C1b)."""
 MAX_STABLE_DISTANCE = 3
 """A view is stable if it is at most this far above the finalized view (P2)."""
 FULL_PACE_BATCHES = 3
-"""A leader waits for the whole `pace_ms` after a parent with this many batches (P4)."""
+"""A leader waits for the whole `pace_ms` after a parent with this many batches (P4b)."""
 
 FORBIDDEN_AFTER: dict[int, dict[int, str]] = {
     PROPOSAL: {PROPOSAL: "P5", NULLIFY: "P1"},
@@ -67,7 +67,7 @@ def may_sign(
 def is_stable(view: int, finalized_view: int) -> bool:
     """Return whether a view is close enough to the finalized view for optimistic tips (P2).
 
-    Advances of several batches (L9) and the check for censorship (V8) have the same condition.
+    Advances of several batches (L9b) and the check for censorship (V8) have the same condition.
     """
     return view - finalized_view <= MAX_STABLE_DISTANCE
 
@@ -95,7 +95,7 @@ def list_skipped_views(view: int, parent_view: int) -> range:
 
 
 def compute_pace(parent: Header, grandparent: Header | None, pace_ms: int) -> int:
-    """Return how many milliseconds after receiving `parent` a leader may propose further batches (P4)."""
+    """Return how many milliseconds after receiving `parent` a leader may propose further batches (P4b)."""
     if grandparent is None:
         return pace_ms
     parent_batches = sum(list_advances(parent, grandparent))
@@ -135,7 +135,7 @@ def compute_vote_delay(header: Header, parent: Header, wall_ms: int, max_clock_d
 
 
 def is_conflicting(one: Certificate, other: Certificate) -> bool:
-    """Return whether two valid certificates conflict, which proves that Byzantine power exceeds F (C2)."""
+    """Return whether two valid certificates conflict, which proves that Byzantine power exceeds F (C2b)."""
     if one.view != other.view or {one.kind, other.kind} == {NOTARIZE, NULLIFY}:
         return False
     return one.digest != other.digest  # A nullification has the zero digest, which no finalization has.

@@ -80,7 +80,7 @@ def _histories(name: str, *extensions: Extension) -> list[Draw]:
 def _file(handler: str, query: str, file_type: type) -> Draw:
     """Return a draw of the proof files of one type that answer a query about a random log."""
     make_input = partial(proofs.draw_proof_file, query, file_type)
-    return Draw(handler, "proof from a log", "objects#proof-files", make_input, weight=2)
+    return Draw(handler, "proof from a log", "proofs#proof-files", make_input, weight=2)
 
 
 def _corrupted(handler: str, field: str, rules: str, *extensions: Extension) -> Draw:
@@ -121,7 +121,7 @@ DRAWS = [
         "execution_executor", "executed rollup", "A11 A12", Feature.EXTERNAL | Feature.EXECUTOR, Feature.EPOCHS
     ),
     _minimal_log("execution_prices", "congestion", "A3 A17 A25 A28 A54", _LOAD, Feature.EPOCHS, weight=2),
-    _minimal_log("block_queries", "queries of the core", "objects#proof-files", Feature.QUERIES, _CORE),
+    _minimal_log("block_queries", "queries of the core", "proofs#proof-files", Feature.QUERIES, _CORE),
     # These logs have one extension, and those on which it builds.
     _minimal_log(
         "execution_staking",
@@ -203,12 +203,12 @@ DRAWS = [
     _log(
         handler="block_queries",
         name="queries without an EVM",
-        rules="objects#proof-files",
+        rules="proofs#proof-files",
         features=Feature.QUERIES,
         optional=_LOAD | _CHANGES | Feature.OPTIMISTIC,
     ),
     _log(
-        "block_queries", "queries with an EVM", "objects#proof-files", Feature.QUERIES | Feature.EVM, Feature.DIRECTORY
+        "block_queries", "queries with an EVM", "proofs#proof-files", Feature.QUERIES | Feature.EVM, Feature.DIRECTORY
     ),
     _log(
         handler="block_queries",
@@ -230,9 +230,9 @@ DRAWS = [
         extensions=_ALL,
     ),
     Draw("state_price", "growth", "A54", functions.draw_state_price),
-    Draw("merkle_list", "elements", "objects#merkle-lists", functions.draw_merkle_list),
-    Draw("state_tree", "entries", "objects#state-tree", functions.draw_state_tree),
-    Draw("state_tree_updates", "updates", "objects#state-tree", functions.draw_state_tree_updates),
+    Draw("merkle_list", "elements", "encoding#merkle-lists", functions.draw_merkle_list),
+    Draw("state_tree", "entries", "encoding#state-tree", functions.draw_state_tree),
+    Draw("state_tree_updates", "updates", "encoding#state-tree", functions.draw_state_tree_updates),
     Draw("sum_tree_updates", "updates", "S11", functions.draw_sum_tree_updates, weight=4),
     Draw("inbox_ranges", "entries", "B3 B4", functions.draw_inbox_ranges, extensions=(Extension.BRIDGE,)),
     Draw(
@@ -261,13 +261,13 @@ DRAWS = [
     _file("state_proof", "state", StateProof),
     _file("list_proof", "list", ListProof),
     _file("absence_proof", "list", AbsenceProof),
-    _corrupted("receipt_proof", "file", "objects#proof-files"),
-    _corrupted("absence_proof", "file", "objects#proof-files"),
-    _corrupted("effects_proof", "file", "objects#proof-files", Extension.ETHEREUM),
-    _corrupted("executor_certificate", "file", "objects#proof-files"),
+    _corrupted("receipt_proof", "file", "proofs#proof-files"),
+    _corrupted("absence_proof", "file", "proofs#proof-files"),
+    _corrupted("effects_proof", "file", "proofs#proof-files", Extension.ETHEREUM),
+    _corrupted("executor_certificate", "file", "proofs#proof-files"),
     _corrupted("solvency_proof", "file", "S8"),
     _corrupted("solvency_proof", "file", "S8", *_ALL),
-    _corrupted("data_proof", "proof", "objects#data-proofs"),
+    _corrupted("data_proof", "proof", "proofs#data-proofs"),
     _corrupted("directory_proof", "directory", "A50", Extension.DIRECTORY),
     _corrupted("export", "export", "U2", Extension.UPGRADES),
     _corrupted("export", "export", "U2", *_ALL),
@@ -275,18 +275,18 @@ DRAWS = [
     _corrupted("export", "continuation", "U3", *_ALL),
     _corrupted("snapshot_form", "snapshot", "R2"),
     _corrupted("evidence", "file", "objects#evidence"),
-    _corrupted("merkle_path", "path", "objects#merkle-lists"),
-    _corrupted("tree_proof", "proof", "objects#state-tree"),
+    _corrupted("merkle_path", "path", "encoding#merkle-lists"),
+    _corrupted("tree_proof", "proof", "encoding#state-tree"),
     _corrupted("pvss_verification", "ciphertext", "H1", Extension.ENCRYPTION),
-    _corrupted("genesis", "genesis", "objects#genesis"),
-    _corrupted("extended_genesis", "genesis", "objects#genesis", *_ALL),
+    _corrupted("genesis", "genesis", "genesis#genesis"),
+    _corrupted("extended_genesis", "genesis", "genesis#genesis", *_ALL),
     _corrupted("item_check", "item", "A3"),
     _corrupted("item_check", "item", "A3", *_ALL),
     _corrupted("evm_item_check", "item", "A29", Extension.ETHEREUM),
     _corrupted("evm_item_check", "item", "A29", *_ALL),
-    _corrupted("object_decoding", "bytes", "objects#encoding"),
-    _corrupted("node_object_decoding", "bytes", "objects#encoding"),
-    _corrupted("node_object_decoding", "bytes", "objects#encoding", *_ALL),
+    _corrupted("object_decoding", "bytes", "encoding#encoding"),
+    _corrupted("node_object_decoding", "bytes", "encoding#encoding"),
+    _corrupted("node_object_decoding", "bytes", "encoding#encoding", *_ALL),
     _corrupted("peer_message", "bytes", "messages#peer-messages"),
     _corrupted("peer_message", "bytes", "messages#peer-messages", *_ALL),
 ]

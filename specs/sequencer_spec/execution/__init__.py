@@ -7,12 +7,13 @@ plain dicts and linear scans where a node needs journals and indexes. `layout` h
 
 | Document | Modules, in the order of its rules |
 |---|---|
-| atomicity.md, admission | `admission` (A3, A6, A26), `limits` (A3) |
-| atomicity.md, execution | `access` (A7), `commit_rule`, `verdicts`, `legs` and `decisions` (A8), |
-| | `entry` and `certificates` (A9), `commitment` (A11), `executor` (A12), `dependencies` (A16) |
-| atomicity.md, the rest | `fees` (A17), `growth` and `quotas` (A28), `deliveries` and `transfers` (A19), |
-| | `reserves` (A24), `system_items` (A27), `waiting` (A25), `vm`, `plugins` (A40), |
-| | `meters` and `charges` (A54) |
+| atomicity.md | `access` (A7c), `entry` and `dependencies` (A9b, A16), `admission` (A3b, A26), `limits` (A3c), |
+| | `legs` (A8b), `verdicts` (A8c), `commit_rule` and `decisions` (A8), `commitment` (A11b), `system_items` (A27) |
+| vms.md, plugins.md | `vm`, `plugins` (A40) |
+| verdicts.md, executors.md | `certificates` (A9d), `executor` (A12b) |
+| deadlines.md | `waiting` (A25) |
+| transfers.md | `transfers` and `deliveries` (A19, A19b), `reserves` (A24) |
+| fees.md | `fees` (A17), `waiting` (A25e), `growth` and `quotas` (A28), `meters` and `charges` (A54) |
 | evm.md, wrappers.md, execution-clients.md | The package `evm`, and `client_blocks` (A38) |
 | secured-rollups.md, validity-proofs.md | The package `security` |
 | encryption.md | `decryption` |
@@ -20,7 +21,7 @@ plain dicts and linear scans where a node needs journals and indexes. `layout` h
 | l1-inbox.md, claims.md | `inbox`, `deliveries`, `claims` |
 | directory.md | `directory`, `rollup_table` |
 
-atomicity.md defines the terms. The code adds these:
+Those documents define the terms. The code adds these:
 
 - A *log entry*, usually named `entry`, is what a node tracks about one item. It is not an entry of a state or a leg.
 - *Foreign* outputs are those of a bundle's legs on other rollups (A15).

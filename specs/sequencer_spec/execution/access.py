@@ -34,7 +34,7 @@ REFERENCE_PLACEHOLDER = 1
 
 
 def read_access(bundle: Bundle, rollups: RollupTable) -> dict[RollupId, Access]:
-    """Merge the legs' access sets by rollup. A leg whose keys are unknown claims its whole rollup (A7)."""
+    """Merge the legs' access sets by rollup. A leg whose keys are unknown claims its whole rollup (A7c)."""
     access: dict[RollupId, Access] = {rollup: {} for rollup in bundle.rollups}
     for leg in bundle.legs:
         leg_access = leg.access
@@ -51,7 +51,7 @@ def read_access(bundle: Bundle, rollups: RollupTable) -> dict[RollupId, Access]:
 
 
 def find_implied_access(leg: Leg, rollups: RollupTable) -> tuple[tuple[str, AccessMode], ...] | None:
-    """Return the leg's implied access set, or None if its plug-in cannot determine it (A7)."""
+    """Return the leg's implied access set, or None if its plug-in cannot determine it (A7c)."""
     keys = [*_list_condition_keys(leg), *_list_operation_keys(leg, rollups)]
 
     plugin = rollups.plugins.get(leg.rollup)
@@ -73,7 +73,7 @@ def find_implied_access(leg: Leg, rollups: RollupTable) -> tuple[tuple[str, Acce
 
 
 def _list_condition_keys(leg: Leg) -> Iterator[tuple[str, AccessMode]]:
-    """Yield the keys that a leg's conditions add to its implied access set (A7)."""
+    """Yield the keys that a leg's conditions add to its implied access set (A7c)."""
     for condition in leg.conditions:
         match condition:
             case Equals() | AtLeast() | InRange():
@@ -85,7 +85,7 @@ def _list_condition_keys(leg: Leg) -> Iterator[tuple[str, AccessMode]]:
 
 
 def _list_operation_keys(leg: Leg, rollups: RollupTable) -> Iterator[tuple[str, AccessMode]]:
-    """Yield the keys that a leg's built-in operations with valid arguments add to its implied access set (A7)."""
+    """Yield the keys that a leg's built-in operations with valid arguments add to its implied access set (A7c)."""
     vm = rollups.vms.get(leg.rollup)
     if vm is None or vm not in OPERATIONS:
         return
@@ -115,7 +115,7 @@ def _list_operation_keys(leg: Leg, rollups: RollupTable) -> Iterator[tuple[str, 
 
 
 def _list_keys(name: str, arguments: list[Any], signer: Address) -> list[str]:
-    """Return the implied keys of a built-in operation, which are those that it touches when it succeeds (A7)."""
+    """Return the implied keys of a built-in operation, which are those that it touches when it succeeds (A7c)."""
     match name, arguments:
         case "set" | "delete" | "add" | "read", [key, *_]:
             return [key]

@@ -1,4 +1,4 @@
-"""What a bundle reserves, and what raised prices add to its fees (A34, A36, A54, W4, Z8)."""
+"""What a bundle reserves, and what raised prices add to its fees (A34, A36, A54b, W4, Z8)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ BUDGET_RESERVE_DIVISOR = 8
 
 
 class Use(NamedTuple):
-    """An amount of a resource that has a price in one namespace (A54)."""
+    """An amount of a resource that has a price in one namespace (A54b)."""
 
     namespace: RollupId
     resource: str
@@ -38,7 +38,7 @@ class Use(NamedTuple):
 
 
 def compute_surcharge(state: ChainState, bundle: Bundle, uses: Sequence[Use]) -> int:
-    """Return the surcharges for a bundle's uses, counting no price as higher than the bundle accepts (A54)."""
+    """Return the surcharges for a bundle's uses, counting no price as higher than the bundle accepts (A54c)."""
     parameters = state.parameters
     unit_fees: dict[str, Fraction | int] = {
         "gas": Fraction(parameters.fee_per_work, GAS_PER_WORK_FEE),
@@ -56,13 +56,13 @@ def compute_surcharge(state: ChainState, bundle: Bundle, uses: Sequence[Use]) ->
 
 
 def is_underpriced(state: ChainState, bundle: Bundle, uses: Sequence[Use]) -> bool:
-    """Return whether the bundle uses a resource whose price it does not accept (A54)."""
+    """Return whether the bundle uses a resource whose price it does not accept (A54c)."""
     prices = [get_price(state, namespace, resource) for namespace, resource, amount in uses if amount > 0]
     return any(price > bundle.max_price * MIN_PRICE for price in prices)
 
 
 def list_counted_uses(state: ChainState, bundle: Bundle) -> list[Use]:
-    """Return what the meters count when the bundle is admitted (A54)."""
+    """Return what the meters count when the bundle is admitted (A54b)."""
     uses = [Use(rollup, "gas", gas) for rollup, gas in count_gas(state, bundle).items()]
 
     if bundle.nonce_key != 0 or not bundle.is_upload:
@@ -79,7 +79,7 @@ def list_counted_uses(state: ChainState, bundle: Bundle) -> list[Use]:
 
 
 def count_upload_bytes(bundle: Bundle) -> int:
-    """Return how much of the resource `uploads` a part uses, which is more than its length for a last part (A54)."""
+    """Return how much of the resource `uploads` a part uses, which is more than its length for a last part (A54b)."""
     leg = bundle.legs[0]
     size, offset = leg.operations[0].arguments
     assert isinstance(offset, int)
@@ -91,7 +91,7 @@ def count_upload_bytes(bundle: Bundle) -> int:
 
 
 def list_paid_uses(state: ChainState, bundle: Bundle) -> list[Use]:
-    """Return the uses whose prices a bundle pays in its fee at admission (A54)."""
+    """Return the uses whose prices a bundle pays in its fee at admission (A54b)."""
     uses = list_counted_uses(state, bundle)
     if bundle.is_encrypted:
         uses.append(Use(SYSTEM, "decryptions", 1))
@@ -101,7 +101,7 @@ def list_paid_uses(state: ChainState, bundle: Bundle) -> list[Use]:
 
 
 def list_known_sends(state: ChainState, bundle: Bundle) -> list[tuple[RollupId, int]]:
-    """Return a bundle's sends to existing rollups as uses: one destination and number for each source (A54)."""
+    """Return a bundle's sends to existing rollups as uses: one destination and number for each source (A54b)."""
     known = {rollup.id for rollup in state.amended_genesis.rollups}
     return [(destination, count) for (_, destination), count in count_sends(bundle).items() if destination in known]
 

@@ -95,7 +95,7 @@ class Decryption:
                 self._verify(encrypted)
 
     def _charge(self, state: ChainState, encrypted: EncryptedBundle, capacity: int) -> None:
-        """Take the fee and the sequence number of an admitted encrypted bundle, and count its uses (H6, A54)."""
+        """Take the fee and the sequence number of an admitted encrypted bundle, and count its uses (H6, A54b)."""
         encrypted.fee = compute_admission_fee(state, encrypted.bundle)
         growth = state.accounts.admit(encrypted.bundle, encrypted.fee)
         state.quotas.sizes[SYSTEM] += growth

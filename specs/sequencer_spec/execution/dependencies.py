@@ -1,4 +1,4 @@
-"""What a new item waits for: its direct ancestors and its deps (A9, A16)."""
+"""What a new item waits for: its direct ancestors and its deps (A9b, A16)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LOOK_BACK_OUTCOMES = 65_536
 
 
 def link_ancestors(state: ChainState, entry: LogEntry) -> None:
-    """Find the item's direct ancestors. On a secured rollup it counts as writing every key (A9, W2)."""
+    """Find the item's direct ancestors. On a secured rollup it counts as writing every key (A9b, W2)."""
     for rollup in entry.rollups:
         if rollup in state.secured:
             entry.access[rollup] = None

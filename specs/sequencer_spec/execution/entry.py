@@ -1,4 +1,4 @@
-"""Track an admitted item and its dependencies (A7, A9).
+"""Track an admitted item and its dependencies (A7c, A9b).
 
 An item's ancestors on a rollup are the earlier unresolved items with conflicting keys. The item is resolved on that
 rollup once it and all its ancestors there are decided. An assumption is a digest of the direct ancestors'
@@ -27,7 +27,7 @@ from sequencer_spec.types.transfer import Transfer
 
 @dataclass(eq=False)
 class LogEntry:
-    """An admitted bundle or delivery (A8, A19)."""
+    """An admitted bundle or delivery (A8, A19d)."""
 
     item_id: Digest
     index: int
@@ -40,7 +40,7 @@ class LogEntry:
     tick: int = 0
     """The tick of its block, which is set when it becomes pending (A55)."""
     deadline: int = 0
-    """The tick in whose first block the item is decided at the latest (A8)."""
+    """The tick in whose first block the item is decided at the latest (A8e)."""
     horizons: dict[RollupId, int] = field(default_factory=dict)
     """Per rollup: an upper bound on the deadlines of the item and its ancestors."""
     is_forced: bool = False
@@ -54,7 +54,7 @@ class LogEntry:
     fee: int = 0
     """What the bundle has paid so far (A17)."""
     deposit: int = 0
-    """What is withheld from the payer until the bundle is decided (A17)."""
+    """What is withheld from the payer until the bundle is decided (A17b)."""
     state_fee: int = 0
     """The fee for state growth, which is set when the bundle commits (A28)."""
     direct_ancestors: dict[RollupId, list[LogEntry]] = field(default_factory=dict)
@@ -64,9 +64,9 @@ class LogEntry:
     failed_dep: Digest | None = None
     """The first explicit dependency that was neither committed nor pending at admission."""
     stored_verdicts: dict[tuple[RollupId, Digest], BundleVerdict] = field(default_factory=dict)
-    """Certified verdicts, keyed by rollup and assumption (A9)."""
+    """Certified verdicts, keyed by rollup and assumption (A9d)."""
     verdict_certificates: dict[BundleVerdict, ExecutorCertificate] = field(default_factory=dict)
-    """The certificate from which each verdict was stored. Only executors keep it (A12)."""
+    """The certificate from which each verdict was stored. Only executors keep it (A12b)."""
     has_expired: bool = False
     """Whether the item was still undecided at its deadline."""
     verdicts: dict[RollupId, FailureReason] = field(default_factory=dict)
@@ -76,7 +76,7 @@ class LogEntry:
     local_outputs: dict[int, Outputs] = field(default_factory=dict)
     """All outputs of the committed legs on external rollups, which only their executors know."""
     assumption_known_since: dict[RollupId, int] = field(default_factory=dict)
-    """Per external rollup: the tick since which the final assumption is known (A9, A13)."""
+    """Per external rollup: the tick since which the final assumption is known (A9c, A13)."""
     embedded_writes: dict[RollupId, Writes] = field(default_factory=dict)
     """Writes on the embedded rollups that have given a verdict. They apply only if the item commits (A8)."""
     writes: dict[RollupId, Writes] | None = None
@@ -96,32 +96,32 @@ class LogEntry:
 
     @property
     def is_fully_resolved(self) -> bool:
-        """Whether the item is resolved on all its rollups (A9)."""
+        """Whether the item is resolved on all its rollups (A9b)."""
         return all(self.is_resolved(rollup) for rollup in self.direct_ancestors)
 
     def is_resolved(self, rollup: RollupId) -> bool:
-        """Return whether the item and all its ancestors on the rollup are decided (A9)."""
+        """Return whether the item and all its ancestors on the rollup are decided (A9b)."""
         if rollup not in self._resolved and not self.is_undecided and self.has_resolved_ancestors(rollup):
             self._resolved.add(rollup)
         return rollup in self._resolved
 
     def has_resolved_ancestors(self, rollup: RollupId) -> bool:
-        """Return whether the item's direct ancestors on the rollup are resolved, so that a verdict can count (A9)."""
+        """Return whether the item's direct ancestors on the rollup are resolved, so that a verdict can count (A9b)."""
         return all(ancestor.is_resolved(rollup) for ancestor in self.direct_ancestors[rollup])
 
     def compute_own_assumption(self, rollup: RollupId) -> Digest:
-        """Return the assumption in the links to this resolved ancestor, which has no inputs if it aborted (A9)."""
+        """Return the assumption in the links to this resolved ancestor, which has no inputs if it aborted (A9c)."""
         if rollup not in self._assumptions:
             inputs = get_inputs(self.bundle, rollup) if self.bundle and self.status is Status.COMMIT else []
             self._assumptions[rollup] = self._compute_assumption(rollup, inputs)
         return self._assumptions[rollup]
 
     def compute_assumption(self, rollup: RollupId) -> Digest:
-        """Return the final assumption on a rollup. The ancestors must be resolved and the inputs known (A9)."""
+        """Return the final assumption on a rollup. The ancestors must be resolved and the inputs known (A9c)."""
         return self._compute_assumption(rollup, get_inputs(self.bundle, rollup) if self.bundle else [])
 
     def _compute_assumption(self, rollup: RollupId, inputs: list[tuple[int, str]]) -> Digest:
-        """Hash the links to the direct ancestors on a rollup, and the amounts of the inputs (A9)."""
+        """Hash the links to the direct ancestors on a rollup, and the amounts of the inputs (A9c)."""
         links = []
         for ancestor in self.direct_ancestors[rollup]:
             links.append((ancestor.item_id, ancestor.status, ancestor.compute_own_assumption(rollup)))
@@ -134,7 +134,7 @@ class LogEntry:
 
     @property
     def is_reversed(self) -> bool:
-        """Whether the log stores the opposite of one of the verdicts that count (A25)."""
+        """Whether the log stores the opposite of one of the verdicts that count (A25e)."""
         for rollup, reason in self.verdicts.items():
             is_yes = reason == NO_FAILURE
             for stored in self.list_stored_verdicts(rollup):
@@ -144,7 +144,7 @@ class LogEntry:
         return False
 
     def list_stored_verdicts(self, rollup: RollupId) -> list[BundleVerdict]:
-        """Return a rollup's certified verdicts, oldest first (A9)."""
+        """Return a rollup's certified verdicts, oldest first (A9d)."""
         return [verdict for verdict in self.stored_verdicts.values() if verdict.rollup == rollup]
 
     @property
@@ -159,7 +159,7 @@ class LogEntry:
 
     @property
     def would_wait(self) -> bool:
-        """Whether the item needs executors, is mixed or is contended (A3)."""
+        """Whether the item needs executors, is mixed or is contended (A3b)."""
         return self.needs_executors or len(self.evm_rollups) > 0 or self.is_contended
 
     def limit_deadline(self, tick: int) -> None:
@@ -168,7 +168,7 @@ class LogEntry:
             self.deadline = min(self.deadline, tick)
 
     def set_deadline(self, external: Collection[RollupId], limit: int) -> None:
-        """Set the deadline and horizons of a new pending item. `limit` is its tick plus the blocking limit (A8)."""
+        """Set the deadline and horizons of a new pending item. `limit` is its tick plus the blocking limit (A8e)."""
         inherited = {}
         for rollup, ancestors in self.direct_ancestors.items():
             horizon = max((ancestor.horizons[rollup] for ancestor in ancestors), default=0)
@@ -184,7 +184,7 @@ class LogEntry:
 
 
 def find_direct_ancestors(entries: Sequence[LogEntry], rollup: RollupId, access: Access) -> list[LogEntry]:
-    """Return the direct ancestors on a rollup of a new item with this access set (A9).
+    """Return the direct ancestors on a rollup of a new item with this access set (A9b).
 
     For each key, these are the last writer and, if the new item writes the key, all later readers. `entries` must be in
     log order. An item without an access set writes every key, including keys that no other item declares.

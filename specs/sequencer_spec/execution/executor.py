@@ -1,4 +1,4 @@
-"""Find the certificates that an executor of an external rollup disputes (A12)."""
+"""Find the certificates that an executor of an external rollup disputes (A12b)."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from sequencer_spec.types.primitives import Height, RollupId
 
 
 def make_root_attestation(state: ChainState, rollup: RollupId) -> RootAttestation:
-    """Return the roots that a correct executor signs after the latest block (A11)."""
+    """Return the roots that a correct executor signs after the latest block (A11b)."""
     _, resolved_height, state_root, receipt_root = compute_execution_entry(state, rollup)
     return RootAttestation(rollup, state.height, resolved_height, state_root, receipt_root)
 
 
 class Executor:
-    """Compares the certificates of one rollup with the results of executing it (A12)."""
+    """Compares the certificates of one rollup with the results of executing it (A12b)."""
 
     def __init__(self, state: ChainState, rollup: RollupId) -> None:
-        """Start without disputes, and without roots to compare certificates with (A12)."""
+        """Start without disputes, and without roots to compare certificates with (A12b)."""
         self.disputes: list[ExecutorCertificate] = []
         self._state = state
         self._rollup = rollup
         self._roots: dict[Height, RootAttestation] = {}
 
     def audit_block(self, admitted: Iterable[ExecutorCertificate]) -> None:
-        """Dispute the false roots that the latest block has admitted, and the false verdicts that counted (A12)."""
+        """Dispute the false roots that the latest block has admitted, and the false verdicts that counted (A12b)."""
         state = self._state
         rollup = self._rollup
 
@@ -47,7 +47,7 @@ class Executor:
         self._roots.pop(state.height - AUDITED_HEIGHTS, None)
 
     def _has_false_roots(self, certificate: ExecutorCertificate) -> bool:
-        """Return whether certified roots differ from the executor's own at a recent height (A12)."""
+        """Return whether certified roots differ from the executor's own at a recent height (A12b)."""
         certified = certificate.attestation
         if not isinstance(certified, RootAttestation) or certified.rollup != self._rollup:
             return False

@@ -1,4 +1,4 @@
-"""Sequence numbers, fees, and the sizes that fees and limits count (A3, A6, A17, A28)."""
+"""Sequence numbers, fees, and the sizes that fees and limits count (A3c, A6, A17, A28)."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ BYTES_PER_SIGNER = 64
 BYTES_PER_DECODED_ELEMENT = 32
 MAX_SIZE_WITHOUT_EXCESS = 4_096
 OPERATION_WEIGHT = 4
-"""The weight of an operation or a condition. A reference or a declared key has the weight 1 (A3)."""
+"""The weight of an operation or a condition. A reference or a declared key has the weight 1 (A3c)."""
 WEIGHT_PER_WORK = 16
 CIPHERTEXT_BYTES_PER_WORK = 128
 DECLARED_GAS_PER_WORK = 8_000
 
 
 class FeeAccounts:
-    """Sequence numbers and fees. The sum of fee balances, stakes, held and burned fees is constant (A6, A17)."""
+    """Sequence numbers and fees. The sum of fee balances, stakes, held and burned fees is constant (A6, A17b)."""
 
     def __init__(self, genesis: Genesis) -> None:
         """Start with the fee balances of the genesis, and with nothing held or burned (A17)."""
@@ -57,7 +57,7 @@ class FeeAccounts:
     def check_admission(
         self, bundle: Bundle, height: Height, time_ms: int, is_decrypted: bool = False
     ) -> FailureReason:
-        """Reject a bundle for its validity window or, unless it is a plaintext, its sequence number (A3, H8)."""
+        """Reject a bundle for its validity window or, unless it is a plaintext, its sequence number (A3b, H8)."""
         if not is_decrypted:
             next_sequence = self.sequences.get((bundle.payer, bundle.nonce_key), 0)
             if bundle.sequence < next_sequence:
@@ -81,19 +81,19 @@ class FeeAccounts:
         return NONCE_KEY_BYTES if bundle.sequence == 0 else 0
 
     def withhold(self, payer: Address, deposit: int) -> None:
-        """Move the deposit of a bundle that has to wait from its payer's fee balance to `held` (A17)."""
+        """Move the deposit of a bundle that has to wait from its payer's fee balance to `held` (A17b)."""
         self.fee_balances[payer] -= deposit
         self.held += deposit
 
     def settle(self, payer: Address, deposit: int, charges: int) -> None:
-        """Refund a bundle's deposit, and burn the charges that have become due since its admission (A17)."""
+        """Refund a bundle's deposit, and burn the charges that have become due since its admission (A17b)."""
         self.held -= deposit
         self.burned += charges
         self.fee_balances[payer] += deposit - charges
 
 
 def count_excess_bytes(bundle: Bundle | None) -> int:
-    """Return the excess size of a bundle, or 0 for a delivery (A3)."""
+    """Return the excess size of a bundle, or 0 for a delivery (A3c)."""
     if bundle is None:
         return 0
 
@@ -114,7 +114,7 @@ def count_bytes(bundle: Bundle) -> int:
 
 
 def count_prepaid_bytes(bundle: Bundle) -> int:
-    """Return a bundle's prepaid bytes, which are the state that it pays for at admission (A28)."""
+    """Return a bundle's prepaid bytes, which are the state that it pays for at admission (A28b)."""
     nonce_key_bytes = NONCE_KEY_BYTES if bundle.sequence == 0 else 0
     return nonce_key_bytes + DELIVERY_BYTES * count_sends(bundle).total()
 
@@ -139,7 +139,7 @@ def count_paid_work(bundle: Bundle) -> int:
 
 
 def count_work(bundle: Bundle | None) -> int:
-    """Return the work of a bundle, or that of a delivery if `bundle` is None (A3, A36, H4)."""
+    """Return the work of a bundle, or that of a delivery if `bundle` is None (A3c, A36, H4)."""
     if bundle is None:
         return 1
 

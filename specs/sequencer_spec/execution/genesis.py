@@ -23,16 +23,19 @@ from sequencer_spec.execution.stored_size import record_stored_sizes
 from sequencer_spec.execution.transfers import TransferQueues
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.state_tree import compute_state_root
-from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup, Security
+from sequencer_spec.types.directory import OPERATION_VMS
+from sequencer_spec.types.genesis import DATA_VM, EVM_VM, Genesis, Rollup, Security
 
 
 def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState:
-    """Return the state at height 0, or raise `InvalidError` if no node may start from it (A19, A40, K1, U4)."""
+    """Return the state at height 0, or raise `InvalidError` if no node may start from it (A19e, A40, K1, U4)."""
     require(genesis.predecessor is None, "a continuation resumes from an export (U4)")
     for rollup in genesis.rollups:
         if rollup.plugin is not None and not rollup.executors:
             plugin = environment.plugins.get(rollup.vm)
-            require(plugin and plugin.version == rollup.plugin.version, "the plug-in has this version (A40)")
+            require(plugin and plugin.version == rollup.plugin.version, "the plug-in has this version (A40b)")
+        elif not rollup.executors:
+            require(rollup.vm in (*OPERATION_VMS, DATA_VM, EVM_VM), "the VM of an embedded rollup is known")
 
     accounts = FeeAccounts(genesis)
     state = ChainState(

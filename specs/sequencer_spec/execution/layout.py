@@ -25,18 +25,18 @@ ACCOUNT_CODE_HASH = slice(40, None)
 
 
 def make_balance_key(asset: str, owner: Address) -> str:
-    """Return the state key of an account's balance of an asset (atomicity.md, "Built-in VMs")."""
+    """Return the state key of an account's balance of an asset (vms.md, "Built-in VMs")."""
     return f"balance/{asset}/{owner.hex()}"
 
 
 def make_pool_key(asset: str, other_asset: str) -> str:
-    """Return the state key of the reserve of `asset` in the pool of two assets (atomicity.md, "Built-in VMs")."""
+    """Return the state key of the reserve of `asset` in the pool of two assets (vms.md, "Built-in VMs")."""
     lower, higher = sorted((asset, other_asset))
     return f"pool/{lower}-{higher}/{asset}"
 
 
 def get_asset(key: str) -> str:
-    """Return the asset that the key of a balance or of a pool's reserve names (atomicity.md, "Built-in VMs")."""
+    """Return the asset that the key of a balance or of a pool's reserve names (vms.md, "Built-in VMs")."""
     kind, *names = key.split("/")
     return names[0] if kind == "balance" else names[-1]
 

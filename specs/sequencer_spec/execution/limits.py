@@ -1,4 +1,4 @@
-"""The pending limits, which bound each rollup's backlog of unresolved items (A3, A48)."""
+"""The pending limits, which bound each rollup's backlog of unresolved items (A3c, A48)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DELIVERY_SHARE_DIVISOR = 4
 
 
 def check_pending_limits(state: ChainState, entry: LogEntry) -> FailureReason:
-    """Reject an item that would wait and hits a pending limit on one of its rollups, unless it is forced (A3, B8)."""
+    """Reject an item that would wait and hits a pending limit on one of its rollups, unless it is forced (A3c, B8)."""
     if entry.is_forced or not entry.would_wait:
         return NO_FAILURE
 
@@ -30,19 +30,19 @@ def check_pending_limits(state: ChainState, entry: LogEntry) -> FailureReason:
 
 
 def list_backlog(state: ChainState, entry: LogEntry, rollup: RollupId) -> list[LogEntry]:
-    """Return the rollup's unresolved items before the newest one, `entry` (A3)."""
+    """Return the rollup's unresolved items before the newest one, `entry` (A3c)."""
     earlier = [other for other in state.entries if other is not entry and rollup in other.access]
     return [other for other in earlier if not other.is_resolved(rollup)]
 
 
 def hits_limit(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
-    """Return whether one of the five pending limits both applies to the item and is hit (A3)."""
+    """Return whether one of the five pending limits both applies to the item and is hit (A3c)."""
     backlog = list_backlog(state, entry, rollup)
     max_items = state.parameters.max_pending_items_per_rollup
 
     deliveries = sum(1 for other in backlog if other.transfer is not None)
     if entry.transfer is not None and deliveries < max_items // DELIVERY_SHARE_DIVISOR:
-        return False  # Bundles cannot take this room from deliveries (A19).
+        return False  # Bundles cannot take this room from deliveries (A19b).
 
     reached = list_reached_limits(backlog, rollup, max_items)
     return (
@@ -55,7 +55,7 @@ def hits_limit(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
 
 
 def list_reached_limits(backlog: Sequence[LogEntry], rollup: RollupId, max_items: int) -> list[str]:
-    """Return the names of the pending limits that a backlog reaches if N is `max_items` (A3)."""
+    """Return the names of the pending limits that a backlog reaches if N is `max_items` (A3c)."""
     reached = []
     if len(backlog) >= max_items:
         reached.append("items")
@@ -69,7 +69,7 @@ def list_reached_limits(backlog: Sequence[LogEntry], rollup: RollupId, max_items
 
 
 def hits_partner_share(state: ChainState, entry: LogEntry, rollup: RollupId, backlog: Sequence[LogEntry]) -> bool:
-    """Return whether the backlog has so many bundles with this bundle's partner that `partner_share` is hit (A3)."""
+    """Return whether the backlog has so many bundles with this bundle's partner that `partner_share` is hit (A3c)."""
     partners = list_partners(state, entry, rollup)
     if not partners:
         return False
@@ -85,7 +85,7 @@ def hits_partner_share(state: ChainState, entry: LogEntry, rollup: RollupId, bac
 
 
 def list_partners(state: ChainState, entry: LogEntry, rollup: RollupId) -> list[RollupId]:
-    """Return the external rollups other than `rollup` that the item touches (A3)."""
+    """Return the external rollups other than `rollup` that the item touches (A3c)."""
     return [other for other in entry.rollups if other != rollup and other in state.rollups.external]
 
 

@@ -105,7 +105,7 @@ def count_use(state: ChainState, namespace: RollupId, resource: str, amount: int
 
 
 def count_duration(state: ChainState, namespace: RollupId, resource: str, count: int, duration_ms: int) -> None:
-    """Count slots or keys for each millisecond of a duration, but at most since their meter's time (A54)."""
+    """Count slots or keys for each millisecond of a duration, but at most since their meter's time (A54b)."""
     age_ms = state.block.time_ms - state.meters.get((namespace, resource), Meter()).time_ms
     count_use(state, namespace, resource, count * min(duration_ms, age_ms))
 

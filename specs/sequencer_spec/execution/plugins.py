@@ -31,9 +31,9 @@ class PluginVm:
     operations: Mapping[str, Callable[..., None]] = field(default_factory=dict)
     """Each takes the leg's view and the arguments."""
     implied_keys: Mapping[str, Callable[..., Iterable[tuple[str, AccessMode]]]] = field(default_factory=dict)
-    """The keys that an operation adds to an implied access set, given its arguments (A7)."""
+    """The keys that an operation adds to an implied access set, given its arguments (A7c)."""
     dynamic_operations: Collection[str] = ()
-    """Those whose keys the VM cannot determine (A7)."""
+    """Those whose keys the VM cannot determine (A7c)."""
 
 
 def run_plugin_operation(run: Callable[..., None], view: LegView, arguments: Sequence[Any]) -> None:
@@ -89,7 +89,7 @@ def are_valid_outputs(outputs: Outputs) -> bool:
 
 
 def compute_max_growth(leg: Leg, is_plugin: bool) -> int:
-    """Return the bytes that the leg's share of the state deposit covers (A28)."""
+    """Return the bytes that the leg's share of the state deposit covers (A28c)."""
     nonce_conditions = [condition for condition in leg.conditions if isinstance(condition, NonceIs)]
     growth = GROWTH_PER_STEP * (len(leg.operations) + len(nonce_conditions))
 

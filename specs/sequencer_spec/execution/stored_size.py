@@ -1,4 +1,4 @@
-"""The stored sizes, which decide whether a snapshot has the entries of a state or only its root (A28)."""
+"""The stored sizes, which decide whether a snapshot has the entries of a state or only its root (A28e)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from sequencer_spec.execution.vm import measure
 
 
 def record_stored_sizes(state: ChainState) -> None:
-    """Record the stored size of each embedded rollup, and then that of the system state (A28)."""
+    """Record the stored size of each embedded rollup, and then that of the system state (A28e)."""
     embedded = [rollup.id for rollup in state.amended_genesis.rollups if not rollup.executors]
     state.stored_sizes = {
         f"stored_bytes/{rollup}": measure(state.get_state(rollup, before=None)) for rollup in embedded

@@ -141,7 +141,7 @@ def measure_draft(state: ChainState, draft: Draft) -> int:
 
 
 def is_exit(state: ChainState, bundle: Bundle) -> bool:
-    """Return whether the growth of a system item needs no room (A28)."""
+    """Return whether the growth of a system item needs no room (A28d)."""
     operation = bundle.legs[0].operations[0]
     if operation.name == "set_executor":
         return state.directory.is_first_change(operation)

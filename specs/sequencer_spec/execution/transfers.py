@@ -27,14 +27,14 @@ class TransferQueues:
     """The queue of transfers to each destination (A19)."""
 
     def __init__(self) -> None:
-        """Start with no transfer in flight (A19)."""
+        """Start with no transfer in flight (A19c)."""
         self.queues: dict[RollupId, Queue] = {}
         self.in_flight: Counter[tuple[RollupId, RollupId]] = Counter()
         """The queued transfers and the sends of undecided bundles, by source and destination."""
 
     @property
     def entries(self) -> State:
-        """The system keys of the transfers in flight, where zero stands for an absent key (A19)."""
+        """The system keys of the transfers in flight, where zero stands for an absent key (A19c)."""
         entries: State = {f"in_flight/{source}/{to}": count for (source, to), count in self.in_flight.items()}
         for queue in self.queues.values():
             entries |= queue.entries
@@ -47,14 +47,14 @@ class TransferQueues:
         self.in_flight[transfer.source, transfer.destination] += 1
 
     def check_capacity(self, bundle: Bundle, would_wait: bool) -> FailureReason:
-        """Reject a bundle whose sends would put too many transfers in flight between two rollups (A19)."""
+        """Reject a bundle whose sends would put too many transfers in flight between two rollups (A19c)."""
         limit = MAX_IN_FLIGHT_IF_WAITING if would_wait else MAX_IN_FLIGHT
         is_full = any(self.in_flight[pair] + count > limit for pair, count in count_sends(bundle).items())
         return "TRANSFERS_FULL" if is_full else NO_FAILURE
 
 
 def count_sends(bundle: Bundle) -> Counter[tuple[RollupId, RollupId]]:
-    """Count a bundle's sends, which are its `send` operations to an integer, by source and destination (A19)."""
+    """Count a bundle's sends, which are its `send` operations to an integer, by source and destination (A19c)."""
     sends: Counter[tuple[RollupId, RollupId]] = Counter()
     for leg in bundle.legs:
         for operation in leg.operations:
@@ -102,6 +102,6 @@ def list_queued(system: State) -> list[Transfer]:
 
 
 def compute_credit(transfer: Transfer, destination_state: State) -> Writes:
-    """Return the write with which a delivery credits the recipient of its transfer (A19)."""
+    """Return the write with which a delivery credits the recipient of its transfer (A19d)."""
     key = make_balance_key(transfer.asset, transfer.to)
     return {key: int(destination_state.get(key, 0)) + transfer.amount}

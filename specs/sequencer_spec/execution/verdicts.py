@@ -1,4 +1,4 @@
-"""The verdict of each rollup on a bundle (A8, A9, A12, A15)."""
+"""The verdict of each rollup on a bundle (A8c, A9c, A12, A15)."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from sequencer_spec.types.primitives import RollupId
 
 
 def collect_verdicts(state: ChainState, entry: LogEntry) -> None:
-    """Collect verdicts up to a fixed point, since one rollup's outputs can be another's inputs (A8, A15)."""
+    """Collect verdicts up to a fixed point, since one rollup's outputs can be another's inputs (A8c, A15)."""
     rollups = [rollup for rollup in entry.rollups if entry.has_resolved_ancestors(rollup)]
     is_plain_or_escape = entry.rollups[0] in state.rollups.external and not entry.needs_executors
     if entry.bundle is None or is_plain_or_escape:
-        # A delivery, a plain wrapper and an escape wait only for their ancestors (A19, A36, W3).
+        # A delivery, a plain wrapper and an escape wait only for their ancestors (A19d, A36, W3).
         entry.verdicts = dict.fromkeys(rollups, NO_FAILURE)
         return
 
@@ -37,7 +37,7 @@ def collect_verdicts(state: ChainState, entry: LogEntry) -> None:
 
 
 def collect_embedded_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> None:
-    """Run a bundle on an embedded rollup, which gives NO as soon as a leg fails and YES once all have run (A8)."""
+    """Run a bundle on an embedded rollup, which gives NO as soon as a leg fails and YES once all have run (A8c)."""
     run = run_on_rollup(state, entry, bundle, rollup)
     entry.outputs.update(run.outputs)
     if run.rejection or run.is_complete:
@@ -46,9 +46,9 @@ def collect_embedded_verdict(state: ChainState, entry: LogEntry, bundle: Bundle,
 
 
 def collect_external_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> None:
-    """Take the verdict of the certificate that carries the final assumption (A9).
+    """Take the verdict of the certificate that carries the final assumption (A9c).
 
-    This also records since when that assumption is known (A13), and compares the verdict with the executor's own (A12).
+    It also records since when that assumption is known (A13), and compares the verdict with the executor's own (A12b).
     """
     if any(leg not in entry.outputs for leg, _ in get_inputs(bundle, rollup)):
         return
@@ -75,7 +75,7 @@ def group_outputs(bundle: Bundle, verdict: BundleVerdict) -> dict[int, Outputs]:
 
 
 def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> LegsResult:
-    """Run the bundle's legs on one rollup against the resolved state at its position (A8, A47, W2).
+    """Run the bundle's legs on one rollup against the resolved state at its position (A8b, A47, W2).
 
     On a rollup with an execution client, nothing runs, and the result is complete with an unchanged state.
     """
@@ -98,7 +98,7 @@ def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: Ro
 
 
 def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, certified: BundleVerdict) -> None:
-    """Record a certified verdict that differs from the executor's own, so that it can be disputed (A12)."""
+    """Record a certified verdict that differs from the executor's own, so that it can be disputed (A12b)."""
     rollup = certified.rollup
     if state.rollups.vms[rollup] in VMS_WITH_CLIENTS:  # Only its execution client can tell.
         return

@@ -87,7 +87,7 @@ def limit_blocking_ancestors(state: ChainState, entry: LogEntry) -> None:
 
 
 def find_stalled_rollups(state: ChainState) -> set[RollupId]:
-    """Return the external rollups that have owed a verdict for the blocking limit, and been silent as long (A25)."""
+    """Return the external rollups that have owed a verdict for the blocking limit, and been silent as long (A25c)."""
     stalled = set()
     for entry in state.undecided:
         for rollup, known_tick in entry.assumption_known_since.items():
@@ -98,7 +98,7 @@ def find_stalled_rollups(state: ChainState) -> set[RollupId]:
 
 
 def expire_stalled(state: ChainState) -> None:
-    """Make the bundles due that keep a bystander on an external rollup waiting for a stalled rollup (A25)."""
+    """Make the bundles due that keep a bystander on an external rollup waiting for a stalled rollup (A25c)."""
     for stalled in find_stalled_rollups(state):
         for entry in state.undecided:
             if stalled not in entry.access or (stalled in entry.verdicts and not entry.waits_for_dep):
@@ -109,7 +109,7 @@ def expire_stalled(state: ChainState) -> None:
 
 
 def is_liable(state: ChainState, entry: LogEntry) -> bool:
-    """Return whether a bundle that is decided now pays for all its keys (A25)."""
+    """Return whether a bundle that is decided now pays for all its keys (A25e)."""
     assert entry.bundle is not None
     if entry.bundle.deps and any(has_pending_descendant(state, entry, rollup) for rollup in entry.rollups):
         return True
@@ -119,13 +119,13 @@ def is_liable(state: ChainState, entry: LogEntry) -> bool:
 
 
 def is_prompt(state: ChainState, entry: LogEntry) -> bool:
-    """Return whether a bundle that is decided now has waited for no more blocks than the protocol needs (A25)."""
+    """Return whether a bundle that is decided now has waited for no more blocks than the protocol needs (A25e)."""
     free_heights = FREE_HEIGHTS_WITH_CLIENT if state.list_rollups_with_clients(entry.rollups) else FREE_HEIGHTS
     return not entry.has_expired and state.height - entry.block.height <= free_heights
 
 
 def recover_from_timeout(state: ChainState, expired: LogEntry) -> None:
-    """Leave the executors time for the new verdicts that the bundles behind a timeout need (A25).
+    """Leave the executors time for the new verdicts that the bundles behind a timeout need (A25d).
 
     If the expired bundle itself left them less than the grace period, each bundle behind it whose deadline is less
     than a grace period away times out at once.
@@ -145,7 +145,7 @@ def recover_from_timeout(state: ChainState, expired: LogEntry) -> None:
 
 
 def list_waiting_descendants(state: ChainState, ancestor: LogEntry) -> list[LogEntry]:
-    """Return the undecided bundles that need a verdict and queue behind this ancestor on an external rollup (A25)."""
+    """Return the undecided bundles that need a verdict and queue behind this ancestor on an external rollup (A25d)."""
     descendants = set()
     for rollup in ancestor.rollups:
         if rollup in state.rollups.external:
@@ -154,7 +154,7 @@ def list_waiting_descendants(state: ChainState, ancestor: LogEntry) -> list[LogE
 
 
 def find_ancestors(state: ChainState, descendant: LogEntry, rollup: RollupId) -> set[LogEntry]:
-    """Return the direct and indirect ancestors of an item on a rollup (A9)."""
+    """Return the direct and indirect ancestors of an item on a rollup (A9b)."""
     ancestors = set(descendant.direct_ancestors[rollup])
     for entry in reversed(state.entries):
         if entry in ancestors:
@@ -163,7 +163,7 @@ def find_ancestors(state: ChainState, descendant: LogEntry, rollup: RollupId) ->
 
 
 def find_descendants(state: ChainState, ancestor: LogEntry, rollup: RollupId) -> set[LogEntry]:
-    """Return the items that have this one as a direct or indirect ancestor on a rollup (A9)."""
+    """Return the items that have this one as a direct or indirect ancestor on a rollup (A9b)."""
     descendants: set[LogEntry] = set()
     for entry in state.entries:
         direct_ancestors = entry.direct_ancestors.get(rollup, [])
@@ -173,7 +173,7 @@ def find_descendants(state: ChainState, ancestor: LogEntry, rollup: RollupId) ->
 
 
 def renew(state: ChainState, entry: LogEntry) -> None:
-    """Restart the blocking limit of an undecided bundle, if it touches only external rollups (A25).
+    """Restart the blocking limit of an undecided bundle, if it touches only external rollups (A25d).
 
     The deadline never falls, and rises neither beyond `decide_within` nor beyond three blocking limits in total.
     """
@@ -184,14 +184,14 @@ def renew(state: ChainState, entry: LogEntry) -> None:
 
 
 def list_deposit_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
-    """Return the most ticks that a bundle can pay for, on each rollup where it waits elsewhere (A25)."""
+    """Return the most ticks that a bundle can pay for, on each rollup where it waits elsewhere (A25f)."""
     return {
         rollup: state.amended_genesis.blocking_ticks for rollup in entry.access if waits_elsewhere(state, entry, rollup)
     }
 
 
 def list_paid_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
-    """Return the ticks that a bundle pays for if it is decided now, on each rollup where it waits elsewhere (A25)."""
+    """Return the ticks that a bundle pays for if it is decided now, on each rollup where it waits elsewhere (A25e)."""
     assert entry.bundle is not None
     ticks_pending = state.tick - entry.tick
     is_quick = is_prompt(state, entry) or ticks_pending <= FREE_TICKS
@@ -213,7 +213,7 @@ def list_paid_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
 
 
 def compute_due_key_fee(state: ChainState, entry: LogEntry) -> int:
-    """Return the key fee of a bundle that is decided now. It is at most the deposit (A25)."""
+    """Return the key fee of a bundle that is decided now. It is at most the deposit (A25e)."""
     if not entry.was_pending:
         return 0
     uses = list_key_uses(state, entry, list_paid_ticks(state, entry), pays_for_all=is_liable(state, entry))
@@ -221,14 +221,14 @@ def compute_due_key_fee(state: ChainState, entry: LogEntry) -> int:
 
 
 def list_deposit_uses(state: ChainState, entry: LogEntry) -> list[Use]:
-    """Return the most that a bundle can use of keys, for which it makes its key deposit (A25)."""
+    """Return the most that a bundle can use of keys, for which it makes its key deposit (A25f)."""
     assert entry.bundle is not None
     can_be_liable = entry.needs_executors or len(entry.bundle.deps) > 0
     return list_key_uses(state, entry, list_deposit_ticks(state, entry), pays_for_all=can_be_liable)
 
 
 def compute_key_fee(state: ChainState, entry: LogEntry, uses: list[Use]) -> int:
-    """Return the fee for a bundle's uses of keys (A25)."""
+    """Return the fee for a bundle's uses of keys (A25e)."""
     assert entry.bundle is not None
     if not uses:
         return 0
@@ -241,7 +241,7 @@ def compute_key_fee(state: ChainState, entry: LogEntry, uses: list[Use]) -> int:
 def list_key_uses(
     state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, int], *, pays_for_all: bool
 ) -> list[Use]:
-    """Return the keys times ticks in a bundle's key fee, as a use on each rollup where it waits elsewhere (A25)."""
+    """Return the keys times ticks in a bundle's key fee, as a use on each rollup where it waits elsewhere (A25e)."""
     assert entry.bundle is not None
     key_ticks = 0
     embedded_keys = 0
@@ -269,7 +269,7 @@ def list_key_uses(
 
 
 def count_held_keys(state: ChainState, entry: LogEntry) -> None:
-    """Count the time for which a bundle pays a key fee, on the rollups where it has blocked an item (A54)."""
+    """Count the time for which a bundle pays a key fee, on the rollups where it has blocked an item (A54b)."""
     for rollup, ticks in list_paid_ticks(state, entry).items():
         if has_pending_descendant(state, entry, rollup):
             duration_ms = ticks * state.parameters.idle_ms
@@ -277,12 +277,12 @@ def count_held_keys(state: ChainState, entry: LogEntry) -> None:
 
 
 def has_pending_descendant(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
-    """Return whether an item has become pending with this one as a direct ancestor on the rollup (A54)."""
+    """Return whether an item has become pending with this one as a direct ancestor on the rollup (A54b)."""
     return any(other.was_pending and entry in other.direct_ancestors.get(rollup, ()) for other in state.entries)
 
 
 def count_slots(state: ChainState, entries: Sequence[LogEntry], rollup: RollupId) -> int:
-    """Return the slots that some items take on a rollup, apart from their dependency edges (A54)."""
+    """Return the slots that some items take on a rollup, apart from their dependency edges (A54b)."""
     work = 0
     excess_bytes = 0
     sends = 0
@@ -302,7 +302,7 @@ def count_slots(state: ChainState, entries: Sequence[LogEntry], rollup: RollupId
 
 
 def list_slot_uses(state: ChainState, entry: LogEntry, bundle: Bundle) -> list[Use]:
-    """Return the slots that a bundle pays for when it becomes pending (A54)."""
+    """Return the slots that a bundle pays for when it becomes pending (A54b)."""
     periods = max(1, bundle.decide_within // state.amended_genesis.blocking_ticks)
     uses = []
     for rollup in bundle.rollups:
@@ -314,7 +314,7 @@ def list_slot_uses(state: ChainState, entry: LogEntry, bundle: Bundle) -> list[U
 
 
 def find_touched_rollups(state: ChainState) -> set[RollupId]:
-    """Return the rollups whose slots can be occupied, which are those of the items that the log still holds (A54)."""
+    """Return the rollups whose slots can be occupied, which are those of the items that the log still holds (A54b)."""
     rollups: set[RollupId] = set()
     for entry in state.entries:
         rollups.update(entry.rollups)
@@ -322,14 +322,14 @@ def find_touched_rollups(state: ChainState) -> set[RollupId]:
 
 
 def count_backlog_slots(state: ChainState, rollup: RollupId) -> int:
-    """Return the slots that a rollup's unresolved items take, including those that have aborted (A54)."""
+    """Return the slots that a rollup's unresolved items take, including those that have aborted (A54b)."""
     backlog = [entry for entry in state.entries if rollup in entry.access and not entry.is_resolved(rollup)]
     edges = sum(len(entry.direct_ancestors[rollup]) for entry in backlog)
     return max(count_slots(state, backlog, rollup), edges // EDGES_PER_ITEM)
 
 
 def shorten_long_waits(state: ChainState) -> None:
-    """Before the timeouts, bound the waits on the rollups that are congested or have a raised price (A25, A54)."""
+    """Before the timeouts, bound the waits on the rollups that are congested or have a raised price (A25b, A54d)."""
     blocking_ticks = state.amended_genesis.blocking_ticks
     for rollup in find_touched_rollups(state):
         is_congested = 2 * count_backlog_slots(state, rollup) > state.parameters.max_pending_items_per_rollup
@@ -346,7 +346,7 @@ def shorten_long_waits(state: ChainState) -> None:
 
 
 def count_occupied_slots(state: ChainState) -> None:
-    """At the start of a block, count the backlog of each rollup that is at least a quarter full (A54)."""
+    """At the start of a block, count the backlog of each rollup that is at least a quarter full (A54b)."""
     capacity = state.parameters.max_pending_items_per_rollup
     for rollup in find_touched_rollups(state):
         slots = count_backlog_slots(state, rollup)

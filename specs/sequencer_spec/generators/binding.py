@@ -22,10 +22,9 @@ from functools import cache
 from sequencer_spec.encoding import decode
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex
 from sequencer_spec.generators.consensus.steps import write_message
-from sequencer_spec.generators.coverage import Coverage, read_exclusions
 from sequencer_spec.generators.extensions import list_needed
 from sequencer_spec.generators.replication.scenario import NO_OFFER
-from sequencer_spec.generators.requirements import read_sections
+from sequencer_spec.generators.requirements import THIS_NODE, read_sections
 from sequencer_spec.peer_messages import MESSAGES, Batches, EpochChanges, SnapshotOffer, SyncResponse
 from sequencer_spec.types.attestation import ExecutorVote, VerdictList
 from sequencer_spec.types.genesis import Genesis
@@ -59,13 +58,13 @@ _DEFINITIONS = {"T2": "V11.1", "T3": "V11.1", "T5": "V11.1", "T6": "T1.1", "P4":
 """The requirement that a case tests if it cites one of these sections, which define the requirement's terms."""
 
 _REQUIRED_BY = {
-    "banned": "B4.5 C1.2 C2.2 E5.3 E6.1 E6.6 F7.5 F8.7 F8.10 H7.9 H10.5 R2.5 messages#evidencemessage.2",
-    "block_headers": "E4.6",
-    "certificate": "E4.5 F1.1 F4.1 F6.1 F8.2 F8.3",
-    "changes": "E6.6 E13.1",
-    "commitment_certificate": "E5.2 F8.2",
-    "hello": "E6.2 E6.3 E6.8 F5.1 U1.1",
-    "lane": "A13.9 A14.11 A14.12 A14.14 A14.17 A14.18 A14.20",
+    "banned": "B4.5 C1.2 C2.2 E5e.3 E6.1 E6b.3 F7.5 F8c.2 F8d.2 H7.9 H10.4 R2b.5 messages#evidencemessage.2",
+    "block_headers": "E4b.3",
+    "certificate": "E4b.2 F1.1 F4.1 F6.1 F8.2 F8b.1",
+    "changes": "E6b.3 E13.1",
+    "commitment_certificate": "E5e.2 F8.2",
+    "hello": "E6.2 E6.3 E6c.1 F5.1 U1.1",
+    "lane": "A13g.1 A14f.1 A14f.2 A14h.1 A14h.4 A14h.5 A14i.1",
     "pings": "p2p#keepalive-and-closing.1",
 }
 """Outputs that bind only in a case that cites one of these requirements."""
@@ -73,35 +72,35 @@ _REQUIRED_BY = {
 _FORBIDDEN_BY = {
     "assertion": "W10.4",
     "evidence": "I9.4 messages#evidencemessage.1",
-    "get_batches": "L6.1 L6.2 L6.6",
-    "get_snapshot_chunk": "R2.6",
-    "sync_request": "E13.2 E13.4",
+    "get_batches": "L6.1 L6.2 L6.3",
+    "get_snapshot_chunk": "R2f.1",
+    "sync_request": "E13.2 E13b.2",
 }
 """Outputs that a node is free to omit. A case tests one of these requirements only if it expects no such output."""
 
 _FREE = {
     "answers": "I14.2",
     "asked": "I12.1 I12.2",
-    "batch": "L1 L2 L2b",
+    "batch": "L1b L1c L2 L2b",
     "batches": "I14.1",
     "chunks": "",
     "epoch_changes": "",
     "fetch": "",
     "get_certificates": "",
-    "get_epoch_changes": "E6.4 E6.5",
-    "get_snapshot": "H10.6 p2p#requesting-blocks.1",
+    "get_epoch_changes": "E6b.1 E6b.2",
+    "get_snapshot": "H10.5 p2p#requesting-blocks.1",
     "get_state_nodes": "",
-    "have": "L4",
+    "have": "L4 L4b L4d",
     "signed_digest": "",
-    "sync_response": "H10.3 H10.4",
+    "sync_response": "H10.2 H10.3",
     "upload": "W13",
 }
 """Outputs whose time, size or recipient is a choice, with the rules that the cases observe only through them."""
 
-_UNOBSERVED = "B4.1 B4.3 H10.2 I14.3 K3.6 R2.8 messages#hello.2 p2p#requesting-blocks.2"
+_UNOBSERVED = "B4.1 B4.3 H10.1 I14.3 K3.6 R2g.2 messages#hello.2 p2p#requesting-blocks.2"
 """Further requirements that the cases observe only through a message, a ban or a delay of this node's choosing."""
 
-_SNAPSHOT_CHECKS = {"E6.11", "E13.3", "R2.6", "R2.7", "R2.11", "messages#snapshotmanifest.1"}
+_SNAPSHOT_CHECKS = {"E6c.4", "E13b.1", "R2f.1", "R2g.1", "R2i.1", "messages#snapshotmanifest.1"}
 """These forbid the installation of a snapshot, which binds a node however it would download one."""
 
 
@@ -129,7 +128,7 @@ def _describe_binding(handler: str, case: Case, expected: Json) -> dict[str, Jso
         return {"choice": choice}
     ignored = _list_ignored(transcript, set(rules))
     at_least = {"certificate", "commitment_certificate"}  # Any peer may send a certificate (G4).
-    if "A13.8" in rules:
+    if "A13f.1" in rules:
         at_least.add("roots")  # Nothing forbids roots that are not due.
     at_least &= transcript.possible_outputs.difference(ignored)
     binding = {"rules": rules, "ignored": ignored, "at_least": sorted(at_least)}
@@ -186,7 +185,7 @@ def _list_tested_requirements(cited: list[str], transcript: _Transcript) -> list
     if "bounds" not in transcript.observed:
         untested.add("I14.4")
     if "sync_response" in transcript.outputs:
-        untested.update(("E6.9", "E6.10"))
+        untested.update(("E6c.2", "E6c.3"))
     if "lane" in transcript.outputs:
         untested.add("B7.2")
     requirements = dict.fromkeys(_DEFINITIONS.get(rule, rule) for rule in cited)
@@ -217,7 +216,7 @@ def _list_choices(transcript: _Transcript, cited: set[str]) -> Iterator[str]:
             yield OPERATION
         if "flood" in step:
             yield RESOURCES
-        if "holders" in step and "C4.3" not in cited:
+        if "holders" in step and "C4.2" not in cited:
             yield REQUESTS
         if "connect" in step and "E2.1" in cited:
             yield UNSPECIFIED  # Nothing obliges a validator to repeat its commitment votes.
@@ -239,7 +238,7 @@ def _list_choices_of_response(step: Json, transcript: _Transcript, cited: set[st
     kind = next((types[number] for types in MESSAGES.values() if number in types), None)
     if kind is Batches or (kind in (SyncResponse, EpochChanges) and not step.get("on_request")):
         yield REQUESTS
-    if kind is SyncResponse and "validator" in transcript.input and "H10.5" not in cited:
+    if kind is SyncResponse and "validator" in transcript.input and "H10.4" not in cited:
         yield REQUESTS  # A validator can also catch up by fetching headers and batches.
     if kind is SnapshotOffer and step["message"] != write_message(NO_OFFER):
         is_installed = any(result["height"] for result in transcript.results)
@@ -264,5 +263,5 @@ def _has_choice_of_certificate(transcript: _Transcript) -> bool:
 @cache
 def _read_local_ids() -> set[str]:
     """Return the ids of the sections and requirements that bind only this node."""
-    coverage = Coverage(list(read_sections()), read_exclusions())
-    return {rule for group in coverage.exclusions.values() for rule in (*group.ids, *coverage.list_excluded(group))}
+    sections = (section for section in read_sections() if section.scope == THIS_NODE)
+    return {rule for section in sections for rule in (section.id, *section.requirements)}

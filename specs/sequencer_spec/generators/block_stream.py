@@ -152,9 +152,9 @@ def _add_position_examples(examples: Examples) -> None:
             rules="rpc#verifying-finality.5 rpc#block-stream.1",
         )
         unproven = tamper(without_posts, index, DATA, data=None)
-        examples.reject(f"{subject} has no entries and lacks its data proof", unproven, rules="A23.2")
+        examples.reject(f"{subject} has no entries and lacks its data proof", unproven, rules="A23b.1")
         censored = tamper(with_posts, index, DATA, data=without_posts[index].data)
-        examples.reject(f"{subject} has the data proof of an empty block", censored, rules="A23.2")
+        examples.reject(f"{subject} has the data proof of an empty block", censored, rules="A23b.1")
     for index, position in name_positions(3).items():
         stream = _link(blocks, faulty=index + 1, parent=fill(9))
         examples.reject(
@@ -203,16 +203,16 @@ def _add_data_streams(examples: Examples) -> None:
     """Add streams of a data rollup, whose blocks need data proofs."""
     ordering = _make_block(DATA, ordered=[COMMITTED, COMMITTED, ABORTED, LATE], decided=[COMMITTED, ABORTED])
     stream = _link([ordering, _make_block(DATA), _make_block(DATA, decided=[LATE])])
-    examples.accept("A data stream with a duplicate, an abort and a late commit", _give(stream, DATA), rules="A23.3")
+    examples.accept("A data stream with a duplicate, an abort and a late commit", _give(stream, DATA), rules="A23b.2")
     examples.accept(
         "A data stream without a data proof before the rollup's first height",
         _give_registered(first_proof=1),
-        rules="A23.2",
+        rules="A23b.1",
     )
     examples.reject(
         "A data stream without a data proof at the rollup's first height",
         _give_registered(first_proof=2),
-        rules="A23.2",
+        rules="A23b.1",
     )
 
 

@@ -92,10 +92,10 @@ def list_certificate_rows(
     _add_false_signatures(examples, subject, signature_rules)
     if has_bitmap:
         examples.reject(
-            f"{subject} whose bitmap ends with a zero byte", Draft(padding=b"\0"), rules="objects#signer-bitmaps.1"
+            f"{subject} whose bitmap ends with a zero byte", Draft(padding=b"\0"), rules="encoding#signer-bitmaps.1"
         )
         examples.reject(
-            f"{subject} with signatures in descending order", Draft(keys=(3, 1, 0)), rules="objects#signer-bitmaps.2"
+            f"{subject} with signatures in descending order", Draft(keys=(3, 1, 0)), rules="encoding#signer-bitmaps.2"
         )
     else:
         examples.reject(f"{subject} with signers in descending order", Draft(signers=(3, 1, 0)))

@@ -134,7 +134,7 @@ def _list_assignments() -> Iterator[Case]:
     )
     yield _case(
         "Without an L1, only the assets of the genesis have trees",
-        rules="S2.2 S5.2",
+        rules="S2b.1 S5.2",
         states={EVM: _make_evm_state()},
         genesis=_make_genesis(_EVM_ROLLUP),
     )
@@ -149,19 +149,19 @@ def _list_payee_cases() -> Iterator[Case]:
     holders: State = {f"balance/eth/{fill(number).hex()}": 1 for number in range(20)}
     yield _case(
         "Ether is payable to the exit address, or else to the recovery address",
-        rules="S2.1 S2.3 S4.7 S11.1",
+        rules="S2.1 S2.2 S4.7 S11.1",
         states={SYSTEM: BOB_EXIT | _deposit(ALPHA, gwei=24), ALPHA: {BOB_ETHER: 4, **holders}},
         genesis=_WITH_L1,
     )
     yield _case(
         "An exit address does not apply to other assets",
-        rules="S2.1 S2.3 S4.1",
+        rules="S2.1 S2.2 S4.1",
         states={SYSTEM: BOB_EXIT, ALPHA: {ALICE_USD: 60, BOB_USD: 40}},
         genesis=_WITH_L1,
     )
     yield _case(
         "Without a recovery address, a pool and an unregistered balance have the zero payee",
-        rules="S2.4 S3.1",
+        rules="S2.3 S3.1",
         states={
             SYSTEM: {"reserve/1/usd": 0, "reserve/2/usd": 100},
             ALPHA: {ALICE_USD: 0},
@@ -175,7 +175,7 @@ def _list_transit_cases() -> Iterator[Case]:
     sent: State = {ALICE_USD: 95}
     admitted: State = {"reserve/1/usd": 95, "in_transit/usd": 5}
     queued: State = admitted | {f"transfer/{BETA}/0": encode(TRANSFER), f"transfer/{BETA}/tail": 1}
-    yield _case("A queued transfer belongs to its recipient", rules="S2.1 S2.3", states={SYSTEM: queued, ALPHA: sent})
+    yield _case("A queued transfer belongs to its recipient", rules="S2.1 S2.2", states={SYSTEM: queued, ALPHA: sent})
     yield _case(
         "A transfer whose delivery is pending counts once",
         rules="S2.1",
@@ -187,7 +187,7 @@ def _list_transit_cases() -> Iterator[Case]:
     )
     yield _case(
         "A pending deposit is in transit",
-        rules="S2.1 S2.3 S11.1",
+        rules="S2.1 S2.2 S11.1",
         states={SYSTEM: BOB_EXIT | {"ether_deposited": 9}},
         deliveries=[deposit],
         genesis=_WITH_L1,
@@ -208,7 +208,7 @@ def _list_vm_cases() -> Iterator[Case]:
     """Yield cases for EVM rollups, and for rollups whose state gives no claims."""
     yield _case(
         "An EVM rollup leaves contracts, dust, burned fees and the zero address to the remainder",
-        rules="S2.1 S2.2 S3.1",
+        rules="S2.1 S2b.1 S3.1",
         states={SYSTEM: _deposit(EVM, gwei=20), EVM: _make_evm_state()},
         genesis=_WITH_L1_AND_EVM,
     )

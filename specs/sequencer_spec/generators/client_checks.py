@@ -211,7 +211,7 @@ def _add_changed_requests(examples: Examples, exchange: _Exchange) -> None:
 
 def _list_request_cases() -> list[Case]:
     honest = _make_honest_exchanges()
-    examples = Examples(rules="objects#proof-files.31")
+    examples = Examples(rules="proofs#proof-files.27")
     examples.accept("A state of any height", honest["state"]._replace(request={"rollup": "alpha", "key": "kv/a"}))
     _add_substituted_answers(examples, honest)
     _add_requests_by_leg(examples)
@@ -392,7 +392,7 @@ def _list_committee_cases() -> list[Case]:
 HANDLERS = [
     Handler(
         "proof_request",
-        """Verify a proof file of any format, and compare it with the request for it (objects.md, "Proof files").
+        """Verify a proof file of any format, and compare it with the request for it (proofs.md, "Proof files").
         Input: {genesis (encoded), request, file (encoded)}. Output: {valid}.
         The request has a `kind`, an optional `height`, and these members for each kind: state {rollup (its name), key},
         sequence {address, nonce_key}, fee_balance {address}, outcome {id}, inclusion {id}, list {rollup},

@@ -1,7 +1,7 @@
 """Build the table that says what checks each requirement.
 
 Vectors name their requirements themselves. The files in `specs/coverage/` list the other checks by requirement id, as
-`simulator: MODULE`, `rpc: CHECK` or `test: PATH::NAME`. `specs/implementation.toml` lists the requirements that are not
+`simulator: MODULE`, `rpc: CHECK` or `test: PATH::NAME`. The requirements in `specs/node/` are not
 part of the protocol.
 """
 
@@ -14,7 +14,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from sequencer_spec.generators.extensions import list_for_rule
-from sequencer_spec.generators.requirements import CORE, SPECS, Section, read_sections
+from sequencer_spec.generators.requirements import CORE, SPECS, THIS_NODE, Section, list_names, read_sections
 from sequencer_spec.types.extension import Extension
 
 KINDS = ("vector", "regression", "simulator", "rpc", "test", "uncovered")
@@ -23,20 +23,10 @@ _LINK = re.compile(r"\[([^][]*)\]\([^)]*\)")
 
 
 @dataclass(frozen=True)
-class Exclusion:
-    """A group of requirements that bind only this node."""
-
-    reason: str
-    ids: list[str]
-    """Names of documents, sections and requirements."""
-
-
-@dataclass(frozen=True)
 class Coverage:
     """The requirements and their checks."""
 
     sections: list[Section]
-    exclusions: dict[str, Exclusion]
     vectors: dict[str, Counter[str]] = field(default_factory=dict)
     """For each requirement or section id, the number of cases in each file that test it in any implementation."""
     regressions: dict[str, Counter[str]] = field(default_factory=dict)
@@ -45,17 +35,13 @@ class Coverage:
     tested_alone: set[str] = field(default_factory=set)
     """The ids with a binding case that needs no extension beyond their own and those on which that builds."""
 
-    def list_excluded(self, exclusion: Exclusion) -> list[str]:
-        """Return the ids of the requirements in a group."""
-        return self.list_requirements(exclusion.ids)
-
     def list_requirements(self, names: list[str]) -> list[str]:
         """Return the ids of the requirements that `names` has, directly or through their document or section."""
         return [
             requirement
             for section in self.sections
             for requirement in section.requirements
-            if {section.document, section.id, requirement} & set(names)
+            if {section.document, *list_names(requirement)} & set(names)
         ]
 
     def _list_all(self) -> list[str]:
@@ -63,9 +49,7 @@ class Coverage:
 
     def list_protocol(self) -> list[str]:
         """Return the ids of the requirements that every implementation must meet."""
-        excluded: set[str] = set()
-        for exclusion in self.exclusions.values():
-            excluded.update(self.list_excluded(exclusion))
+        excluded = set(self.list_in_scope(THIS_NODE))
         return [requirement for requirement in self._list_all() if requirement not in excluded]
 
     def _list_weakly_checked(self) -> list[str]:
@@ -77,7 +61,7 @@ class Coverage:
         ]
 
     def list_in_scope(self, scope: str) -> list[str]:
-        """Return the ids of the requirements of the core or of one extension."""
+        """Return the ids of the requirements of the core, of one extension or of this node."""
         return [
             requirement for section in self.sections if section.scope == scope for requirement in section.requirements
         ]
@@ -99,8 +83,7 @@ class Coverage:
         known: set[str] = set()
         for section in self.sections:
             known.update((section.document, section.id, *section.requirements))
-        excluded = (identifier for exclusion in self.exclusions.values() for identifier in exclusion.ids)
-        return sorted({*self.vectors, *self.regressions, *self.checks, *excluded} - known)
+        return sorted({*self.vectors, *self.regressions, *self.checks} - known)
 
     def render(self) -> str:
         """Return the contents of `specs/coverage.md`."""
@@ -132,15 +115,7 @@ class Coverage:
             if counts:
                 cells = " | ".join(str(counts[kind]) for kind in KINDS)
                 lines.append(f"| [{document}]({paths[document]}) | {cells} |")
-        lines += [
-            "",
-            "These further requirements bind only this node. They are not counted above, and are marked with † below.",
-        ]
-        lines += ["", "| Group | Requirements | Subject |", "|---|--:|---|"]
-        lines += [
-            f"| {name} | {len(self.list_excluded(exclusion))} | {exclusion.reason} |"
-            for name, exclusion in self.exclusions.items()
-        ]
+        lines += ["", "The requirements that bind only this node are not counted above, and are marked with † below."]
         lines += self._render_index()
         for document, requirements in documents.items():
             lines += ["", f"## {document}", "", "| Id | Requirement | Checked by |", "|---|---|---|"]
@@ -178,15 +153,9 @@ class Coverage:
         return self.checks.get(requirement, "**uncovered**")
 
 
-def read_exclusions() -> dict[str, Exclusion]:
-    """Read the groups of requirements that bind only this node."""
-    groups = tomllib.loads((SPECS / "implementation.toml").read_text())
-    return {name: Exclusion(**group) for name, group in groups.items()}
-
-
 def read_coverage() -> Coverage:
     """Read the documents, the vectors and the lists of other checks."""
-    coverage = Coverage(list(read_sections()), read_exclusions())
+    coverage = Coverage(list(read_sections()))
     for path in sorted(SPECS.glob("vectors/*.json")):
         for case in json.loads(path.read_text())["cases"]:
             binding = [] if "choice" in case else case.get("binding", case)["rules"]

@@ -133,8 +133,8 @@ def _add_client_constraints(constraints: Constraints) -> None:
     }
     for text, condition in conditions.items():
         constraints.add(f"A leg with {text}", "objects#condition", make_leg(conditions=(condition,)))
-    constraints.add("A commitment", "objects#commitment", COMMITMENT)
-    constraints.add("An abort", "objects#outcomeleaf", ABORT)
+    constraints.add("A commitment", "commitment-roots#commitment", COMMITMENT)
+    constraints.add("An abort", "commitment-roots#outcomeleaf", ABORT)
 
 
 def _add_block_constraints(constraints: Constraints) -> None:
@@ -149,21 +149,21 @@ def _add_block_constraints(constraints: Constraints) -> None:
     constraints.add("A list", "objects#verdictlist", samples.make_list(no, replace(no, bundle_id=fill(3))))
     root = RootAttestation(EXTERNAL, height=5, resolved_height=4, state_root=fill(1), receipt_root=fill(2))
     constraints.add("A root", "objects#rootattestation", root)
-    constraints.add("An assertion", "objects#assertion W10", ASSERTION)
+    constraints.add("An assertion", "secured-rollups#assertion W10", ASSERTION)
     constraints.add("A transfer", "objects#transfer", samples.TRANSFER)
 
 
 def _add_upload_constraints(constraints: Constraints) -> None:
     """Add samples of what challengers and provers upload."""
     step = Step(bundle=None, transfer=samples.TRANSFER, height=5, time_ms=6, inputs=((0, "a", 1),))
-    constraints.add("A step", "objects#step W6", step)
+    constraints.add("A step", "secured-rollups#step W6", step)
     challenge = Challenge(ASSERTION, step_digests=(fill(1),), index=0, step=step, witness=(b"a",))
-    constraints.add("A challenge", "objects#challenge W8", challenge)
+    constraints.add("A challenge", "secured-rollups#challenge W8", challenge)
     segments = tuple(
         ProvenSegments(rollup, first_segment=0, end_segment=1, root=fill(1), size=2, void_steps=(0, 1, 2, 3))
         for rollup in range(1, 5)
     )
-    constraints.add("A validity proof", "objects#validityproof W8", ValidityProof(segments, b"proof"))
+    constraints.add("A validity proof", "validity-proofs#validityproof W8", ValidityProof(segments, b"proof"))
 
 
 def _add_system_constraints(constraints: Constraints) -> None:
@@ -203,8 +203,8 @@ def _add_encoding_examples(examples: Examples) -> None:
         """Return the operation `put` with one argument, whose encoding is given in hex."""
         return _RawObject("Operation", bytes.fromhex("92 a3707574 91" + encoding))
 
-    type_rule = "objects#encoding.1"
-    form_rule = "objects#encoding.2"
+    type_rule = "encoding#encoding.1"
+    form_rule = "encoding#encoding.2"
     examples.accept("An operation without arguments", _make_put(), rules="objects#operation")
     examples.accept("An operation with one small integer", _make_put(7), rules="objects#operation")
     examples.accept("The largest integer", _make_put(U64_MAX), rules=f"{type_rule} {form_rule}")
@@ -219,7 +219,7 @@ def _add_encoding_examples(examples: Examples) -> None:
     examples.reject("A text that is not UTF-8", argument("a1ff"), rules=type_rule)
     examples.reject("A text with a surrogate", argument("a3eda080"), rules=type_rule)
 
-    canonical_rules = "objects#encoding.2 objects#encoding.6"
+    canonical_rules = "encoding#encoding.2 encoding#encoding.6"
     examples.reject("The integer 127 in two bytes", argument("cc7f"), rules=f"{canonical_rules} G2.2")
     examples.reject("The integer 65,535 in five bytes", argument("ce0000ffff"), rules=canonical_rules)
     examples.reject("A positive integer in a signed format", argument("d10100"), rules=canonical_rules)
@@ -227,12 +227,12 @@ def _add_encoding_examples(examples: Examples) -> None:
     examples.reject("A short byte string with a 16-bit length", argument("c5000161"), rules=canonical_rules)
     examples.reject("A short array with a 16-bit length", argument("dc000200a161"), rules=canonical_rules)
 
-    examples.reject("An object with a trailing byte", argument("00c0"), rules="objects#encoding.3 G2.2")
-    examples.reject("A truncated object", argument("c40261"), rules="objects#encoding.6")
-    examples.reject("An empty input", _RawObject("Operation", b""), rules="objects#encoding.6")
+    examples.reject("An object with a trailing byte", argument("00c0"), rules="encoding#encoding.3 G2.2")
+    examples.reject("A truncated object", argument("c40261"), rules="encoding#encoding.6")
+    examples.reject("An empty input", _RawObject("Operation", b""), rules="encoding#encoding.6")
     long_list = ListProof(CHAIN, ALPHA, leaves=(b"",) * 65_537, entry_path=MerklePath(0, 1, ()))
-    examples.reject("An array of 65,537 elements", long_list, rules="objects#encoding.4")
-    examples.reject("A text of 1,025 bytes", replace(ABORT, reason="x" * 1_025), rules="objects#encoding.5")
+    examples.reject("An array of 65,537 elements", long_list, rules="encoding#encoding.4")
+    examples.reject("A text of 1,025 bytes", replace(ABORT, reason="x" * 1_025), rules="encoding#encoding.5")
 
 
 def _add_leg_examples(examples: Examples) -> None:
@@ -262,8 +262,10 @@ def _add_node_object_examples(examples: Examples) -> None:
     """Add objects that validators and executors produce."""
     examples.accept("A batch header", BATCH.header, rules="objects#batchheader")
     examples.accept("A block header with flags 15", replace(HEADER, flags=15), rules="objects#blockheader")
-    examples.accept("A commitment", COMMITMENT, rules="objects#commitment")
-    examples.reject("A pending outcome", replace(ABORT, status=Status.PENDING, reason=""), rules="objects#outcomeleaf")
+    examples.accept("A commitment", COMMITMENT, rules="commitment-roots#commitment")
+    examples.reject(
+        "A pending outcome", replace(ABORT, status=Status.PENDING, reason=""), rules="commitment-roots#outcomeleaf"
+    )
 
     rule = "objects#bundleverdict"
     yes = replace(YES, outputs=((0, "b", 1), (1, "a", 0)))
@@ -278,14 +280,14 @@ def _add_node_object_examples(examples: Examples) -> None:
     examples.accept("A nullify and a finalize vote for the zero digest", offence, rules="K3")
     examples.reject("A range with 17 forced items", replace(RANGE, entries=(b"\2",) * 17), rules="B4")
     assertion = replace(ASSERTION, results=(Applied(fill(2), samples.TRANSFER), Void(fill(3))))
-    examples.accept("An assertion", assertion, rules="objects#assertion W10")
+    examples.accept("An assertion", assertion, rules="secured-rollups#assertion W10")
     long_assertion = replace(ASSERTION, results=(Void(fill(3)),) * 257)
-    examples.reject("An assertion with 257 results", long_assertion, rules="objects#assertion W10")
+    examples.reject("An assertion with 257 results", long_assertion, rules="secured-rollups#assertion W10")
 
 
 @cache
 def _list_object_cases() -> list[Case]:
-    examples = Examples(rules="objects#encoding")
+    examples = Examples(rules="encoding#encoding")
     _add_encoding_examples(examples)
     _add_leg_examples(examples)
     _add_node_object_examples(examples)
@@ -413,52 +415,58 @@ def _add_valid_features(examples: Examples) -> None:
     examples.accept(
         "A genesis with every kind of rollup of the core",
         GENESIS,
-        rules="objects#genesis.1 objects#genesis.3 objects#genesis.5 objects#genesis.6 objects#genesis.7",
+        rules="genesis#validity.3 genesis#validity.5 genesis#validity.12 genesis#validity.13 genesis#validity.8",
     )
     examples.accept(
         "An upgrade whose committees differ from its founders",
         _make_upgrade(second_committee_size=63),
-        rules="objects#genesis.15 objects#genesis.23 objects#genesis.24 U3",
+        rules="genesis#validity.18 genesis#validity.1 upgrades#genesis.2 U3",
     )
     examples.accept("A genesis with EVM rollups and a geth rollup", samples.GETH_GENESIS)
     examples.accept("A genesis with encryption keys", samples.add_encryption(GENESIS))
-    examples.accept("A continuation within an epoch", _continue(GENESIS), rules="objects#genesis.19 U3")
+    examples.accept("A continuation within an epoch", _continue(GENESIS), rules="upgrades#genesis.1 U3")
     examples.accept(
         "A continuation after a closing block",
         _continue(_with_security(), is_closing=True),
-        rules="objects#genesis.19 U3",
+        rules="upgrades#genesis.1 U3",
     )
-    examples.accept("An optimistic rollup", _with_security(), rules="objects#genesis.20 objects#genesis.22")
     examples.accept(
-        "An optimistic rollup with a plug-in", _with_security(vm="counter", plugin=PLUGIN), rules="objects#genesis.20"
+        "An optimistic rollup", _with_security(), rules="secured-rollups#genesis.1 secured-rollups#genesis.2"
     )
-    examples.accept("A validity rollup", _with_security(security=Security.VALIDITY), rules="objects#genesis.21")
     examples.accept(
-        "A genesis with initial state", _with_rollup(ALPHA, state=(("B", 1), ("a", b"blue"))), rules="objects#genesis.2"
+        "An optimistic rollup with a plug-in",
+        _with_security(vm="counter", plugin=PLUGIN),
+        rules="secured-rollups#genesis.1",
+    )
+    examples.accept("A validity rollup", _with_security(security=Security.VALIDITY), rules="validity-proofs#genesis.1")
+    examples.accept(
+        "A genesis with initial state",
+        _with_rollup(ALPHA, state=(("B", 1), ("a", b"blue"))),
+        rules="genesis#validity.4",
     )
     examples.accept(
         "A genesis with fee balances",
         replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0))),
-        rules="objects#genesis.4",
+        rules="genesis#validity.6",
     )
     examples.accept("A genesis with a plug-in", _with_rollup(ALPHA, vm="counter", plugin=PLUGIN))
     examples.accept(
         "A rollup with 16 executors",
         _with_rollup(EXTERNAL, executors=samples.list_executors("x", 16)),
-        rules="objects#genesis.5",
+        rules="genesis#validity.12",
     )
     examples.accept(
         "A second external rollup with its own executor key",
         _with_second_external(samples.ALICE),
-        rules="objects#genesis.7",
+        rules="genesis#validity.8",
     )
     examples.accept("A genesis with open staking", replace(GENESIS, allowed_validators=None))
     examples.accept(
         "A genesis with allowed validators",
         replace(GENESIS, allowed_validators=(fill(1), fill(2))),
-        rules="objects#genesis.17",
+        rules="genesis#validity.7",
     )
-    examples.accept("A genesis with an L1", _with_l1(), rules="objects#genesis.16")
+    examples.accept("A genesis with an L1", _with_l1(), rules="l1-contract#genesis.1")
     examples.accept(
         "A validator with its own stake account", _with_validator(account=fill(7)), rules="objects#validator"
     )
@@ -469,18 +477,18 @@ def _add_valid_limits(examples: Examples) -> None:
     examples.accept(
         "A pace of twice the base timeout, which is also the longest",
         _with_parameters(pace_ms=600, max_view_timeout_ms=300),
-        rules="objects#genesis.14",
+        rules="genesis#validity.17",
     )
     examples.accept(
         "A validator's account with a seat of an attested rollup",
         _with_rollup(EXTERNAL, executors=(SEAT_OF_VALIDATOR,)),
-        rules="objects#genesis.22",
+        rules="secured-rollups#genesis.2",
     )
     examples.accept("A committee whose faulty leaders have exactly F", _with_powers(2, 1, 1, 1, 1, 1), rules="A21")
     examples.accept(
         "A client rollup with the highest gas rate",
         _with_client_rollup(gas_per_second=50_000_000),
-        rules="objects#genesis.12",
+        rules="genesis#validity.15",
     )
     examples.accept("A committee of ten", _with_powers(*[1] * 10), rules="A21")
     examples.accept("A committee with unequal powers", _with_powers(9, 1, 1, 1, 1, 1, 1), rules="A21")
@@ -491,141 +499,150 @@ def _add_valid_limits(examples: Examples) -> None:
         rules="A21",
     )
     largest_quota = _with_rollup(EVM, state_quota=1 << 40)
-    examples.accept("An EVM rollup with the largest state quota and no L1", largest_quota, rules="objects#genesis.18")
+    examples.accept("An EVM rollup with the largest state quota and no L1", largest_quota, rules="genesis#validity.16")
     examples.accept(
         "An EVM rollup with that quota and an L1",
         replace(_with_l1(), rollups=largest_quota.rollups),
-        rules="objects#genesis.18",
+        rules="genesis#validity.16",
     )
 
 
 def _add_invalid_lists(examples: Examples) -> None:
     """Add networks with a list that does not ascend strictly, or has the wrong length."""
     examples.reject(
-        "A genesis with descending rollups", replace(GENESIS, rollups=GENESIS.rollups[::-1]), rules="objects#genesis.1"
+        "A genesis with descending rollups", replace(GENESIS, rollups=GENESIS.rollups[::-1]), rules="genesis#validity.3"
     )
     examples.reject(
         "A repeated allowed validator",
         replace(GENESIS, allowed_validators=(fill(1), fill(1))),
-        rules="objects#genesis.17",
+        rules="genesis#validity.7",
     )
     repeated_group = replace(GENESIS, registration=RegistrationRules(call_groups=(1, 1)))
-    examples.reject("A repeated open call group", repeated_group, rules="objects#genesis.17")
-    examples.reject("A repeated rollup id", _with_rollup(BETA, id=ALPHA), rules="objects#genesis.1")
-    examples.reject("A repeated state key", _with_rollup(ALPHA, state=(("a", 1), ("a", 2))), rules="objects#genesis.2")
+    examples.reject("A repeated open call group", repeated_group, rules="genesis#validity.7")
+    examples.reject("A repeated rollup id", _with_rollup(BETA, id=ALPHA), rules="genesis#validity.3")
+    examples.reject("A repeated state key", _with_rollup(ALPHA, state=(("a", 1), ("a", 2))), rules="genesis#validity.4")
     examples.reject(
         "A rollup with descending executors",
         _with_rollup(EXTERNAL, executors=EXECUTORS[::-1]),
-        rules="objects#genesis.3",
+        rules="genesis#validity.5",
     )
     examples.reject(
-        "A repeated fee account", replace(GENESIS, fee_balances=((fill(1), 5), (fill(1), 6))), rules="objects#genesis.4"
+        "A repeated fee account",
+        replace(GENESIS, fee_balances=((fill(1), 5), (fill(1), 6))),
+        rules="genesis#validity.6",
     )
     examples.reject(
-        "An external rollup without executors", _with_rollup(EXTERNAL, executors=()), rules="objects#genesis.5"
+        "An external rollup without executors", _with_rollup(EXTERNAL, executors=()), rules="genesis#validity.12"
     )
     examples.reject(
         "A rollup with 17 executors",
         _with_rollup(EXTERNAL, executors=samples.list_executors("x", 17)),
-        rules="objects#genesis.5",
+        rules="genesis#validity.12",
     )
     examples.reject(
-        "An embedded rollup with executors", _with_rollup(EXTERNAL, kind=RollupKind.EMBEDDED), rules="objects#genesis.6"
+        "An embedded rollup with executors",
+        _with_rollup(EXTERNAL, kind=RollupKind.EMBEDDED),
+        rules="genesis#validity.13",
     )
 
 
 def _add_invalid_identities(examples: Examples) -> None:
     """Add networks with a key, a name or an id that is shared, weak or reserved."""
     examples.reject(
-        "A key that two validators share", _with_validator(public_key=VALIDATOR_KEY), rules="objects#genesis.7"
+        "A key that two validators share", _with_validator(public_key=VALIDATOR_KEY), rules="genesis#validity.8"
     )
     executor = replace(EXECUTORS[0], public_key=VALIDATOR_KEY)
     examples.reject(
-        "An executor with a validator's key", _with_rollup(EXTERNAL, executors=(executor,)), rules="objects#genesis.7"
+        "An executor with a validator's key", _with_rollup(EXTERNAL, executors=(executor,)), rules="genesis#validity.8"
     )
     examples.reject(
         "A key that executors of two rollups share",
         _with_second_external(EXECUTORS[-1].public_key),
-        rules="objects#genesis.7",
+        rules="genesis#validity.8",
     )
-    examples.reject("A key of small order", _with_validator(public_key=SMALL_ORDER_KEY), rules="objects#genesis.8 G3.3")
-    examples.reject("A repeated validator name", _with_validator(name="v0"), rules="objects#genesis.9")
-    examples.reject("A repeated rollup name", _with_rollup(BETA, name="alpha"), rules="objects#genesis.9")
+    examples.reject(
+        "A key of small order", _with_validator(public_key=SMALL_ORDER_KEY), rules="genesis#validity.9 G3.3"
+    )
+    examples.reject("A repeated validator name", _with_validator(name="v0"), rules="genesis#validity.10")
+    examples.reject("A repeated rollup name", _with_rollup(BETA, name="alpha"), rules="genesis#validity.10")
     evm = samples.EVM_GENESIS.get_rollup(EVM)
     twins = replace(GENESIS, rollups=(evm, replace(evm, id=99, name="twin")))
-    examples.reject("A repeated Ethereum chain id", twins, rules="objects#genesis.9")
-    examples.reject("A rollup with id 0", _with_rollup(ALPHA, id=0), rules="objects#genesis.10")
-    examples.reject("A rollup called system", _with_rollup(ALPHA, name="system"), rules="objects#genesis.10")
+    examples.reject("A repeated Ethereum chain id", twins, rules="genesis#validity.10")
+    examples.reject("A rollup with id 0", _with_rollup(ALPHA, id=0), rules="genesis#validity.11")
+    examples.reject("A rollup called system", _with_rollup(ALPHA, name="system"), rules="genesis#validity.11")
 
 
 def _add_invalid_vm_settings(examples: Examples) -> None:
     """Add rollups with a setting that their VM does not allow."""
-    examples.reject("An external data rollup", _with_rollup(EXTERNAL, vm="data"), rules="objects#genesis.11")
+    examples.reject("An external data rollup", _with_rollup(EXTERNAL, vm="data"), rules="genesis#validity.14")
     examples.reject(
         "A geth rollup below the lowest gas rate",
         _with_rollup(GETH, gas_per_second=3_999_999),
-        rules="objects#genesis.12",
+        rules="genesis#validity.15",
     )
     examples.reject(
         "A geth rollup above its highest gas rate",
         _with_rollup(GETH, gas_per_second=35_000_001),
-        rules="objects#genesis.12",
+        rules="genesis#validity.15",
     )
     examples.reject(
-        "An embedded rollup with a gas rate", _with_rollup(EVM, gas_per_second=4_000_000), rules="objects#genesis.12"
+        "An embedded rollup with a gas rate", _with_rollup(EVM, gas_per_second=4_000_000), rules="genesis#validity.15"
     )
     examples.reject(
         "An embedded client rollup",
         _with_client_rollup(kind=RollupKind.EMBEDDED, executors=()),
-        rules="objects#genesis.11",
+        rules="genesis#validity.14",
     )
     examples.reject(
-        "A client rollup with a state", _with_client_rollup(state=(("kv/a", 1),)), rules="objects#genesis.11"
+        "A client rollup with a state", _with_client_rollup(state=(("kv/a", 1),)), rules="genesis#validity.14"
     )
-    examples.reject("A client rollup with a chain id", _with_client_rollup(chain_id=903), rules="objects#genesis.12")
+    examples.reject("A client rollup with a chain id", _with_client_rollup(chain_id=903), rules="genesis#validity.15")
     examples.reject(
         "A client rollup below the lowest gas rate",
         _with_client_rollup(gas_per_second=3_999_999),
-        rules="objects#genesis.12",
+        rules="genesis#validity.15",
     )
     examples.reject(
-        "A secured client rollup", _with_client_rollup(security=Security.OPTIMISTIC), rules="objects#genesis.20 W1.1"
+        "A secured client rollup",
+        _with_client_rollup(security=Security.OPTIMISTIC),
+        rules="secured-rollups#genesis.1 W1.1",
     )
-    examples.reject("An embedded geth rollup", _with_rollup(EVM, vm="geth"), rules="objects#genesis.11")
-    examples.reject("An evm rollup without a chain id", _with_rollup(EVM, chain_id=0), rules="objects#genesis.12")
-    examples.reject("A transfer rollup in a call group", _with_rollup(ALPHA, call_group=1), rules="objects#genesis.12")
+    examples.reject("An embedded geth rollup", _with_rollup(EVM, vm="geth"), rules="genesis#validity.14")
+    examples.reject("An evm rollup without a chain id", _with_rollup(EVM, chain_id=0), rules="genesis#validity.15")
+    examples.reject("A transfer rollup in a call group", _with_rollup(ALPHA, call_group=1), rules="genesis#validity.15")
     examples.reject("A transfer rollup with a fee recipient", _with_rollup(ALPHA, fee_recipient=bytes(20)))
+    examples.reject("A short recovery address", _with_rollup(ALPHA, recovery_address=bytes(19)))
     examples.reject("A short fee recipient", _with_rollup(EVM, fee_recipient=bytes(19)))
-    examples.reject("A transfer rollup with a chain id", _with_rollup(ALPHA, chain_id=5), rules="objects#genesis.12")
+    examples.reject("A transfer rollup with a chain id", _with_rollup(ALPHA, chain_id=5), rules="genesis#validity.15")
 
 
 def _add_invalid_security(examples: Examples) -> None:
     """Add rollups that cannot be secured as they ask, or by the executors that they have."""
     examples.reject("An unknown security setting", _with_security(security="trusted"))
     examples.reject(
-        "A secured rollup without a gas rate", _with_security(gas_per_second=0), rules="objects#genesis.12 W1.1"
+        "A secured rollup without a gas rate", _with_security(gas_per_second=0), rules="genesis#validity.15 W1.1"
     )
-    examples.reject("A secured embedded rollup", _with_security(ALPHA), rules="objects#genesis.20 W1.1")
-    examples.reject("A secured geth rollup", _with_security(GETH), rules="objects#genesis.20 W1.1")
+    examples.reject("A secured embedded rollup", _with_security(ALPHA), rules="secured-rollups#genesis.1 W1.1")
+    examples.reject("A secured geth rollup", _with_security(GETH), rules="secured-rollups#genesis.1 W1.1")
     examples.reject(
         "A validity rollup with the VM amm",
         _with_security(security=Security.VALIDITY, vm="amm"),
-        rules="objects#genesis.21",
+        rules="validity-proofs#genesis.1",
     )
     examples.reject(
         "A validity rollup with a plug-in",
         _with_security(security=Security.VALIDITY, plugin=PLUGIN),
-        rules="objects#genesis.21",
+        rules="validity-proofs#genesis.1",
     )
     examples.reject(
         "A validator's account with a seat of a secured rollup",
         _with_security(executors=(SEAT_OF_VALIDATOR,)),
-        rules="objects#genesis.22 W1.1",
+        rules="secured-rollups#genesis.2 W1.1",
     )
     staked_by_executor = replace(_with_validator(account=EXECUTORS[0].public_key), rollups=_with_security().rollups)
-    examples.reject("A separate stake account with such a seat", staked_by_executor, rules="objects#genesis.22")
+    examples.reject("A separate stake account with such a seat", staked_by_executor, rules="secured-rollups#genesis.2")
     examples.reject(
-        "An executor's key of small order", _with_second_external(SMALL_ORDER_KEY), rules="objects#genesis.8"
+        "An executor's key of small order", _with_second_external(SMALL_ORDER_KEY), rules="genesis#validity.9"
     )
 
 
@@ -633,44 +650,46 @@ def _add_invalid_network_settings(examples: Examples) -> None:
     """Add networks with a value beyond its limits, an unsuitable predecessor or wrong L1 addresses."""
     examples.reject("A standard state with an amount", replace(GENESIS, ethereum_state=(("c/0", 1),)))
     examples.reject("A name of 33 characters in 66 bytes", replace(GENESIS, name="é" * 33))
-    examples.reject("A challenge window of no time", _with_parameters(challenge_ms=0), rules="objects#genesis.14")
-    examples.reject("Another signature scheme", replace(GENESIS, scheme="ed25519-zip215"), rules="objects#genesis.13")
-    examples.reject("A state quota above 1 TiB", _with_rollup(ALPHA, state_quota=2**40 + 1), rules="objects#genesis.18")
+    examples.reject("A challenge window of no time", _with_parameters(challenge_ms=0), rules="genesis#validity.17")
+    examples.reject("Another signature scheme", replace(GENESIS, scheme="ed25519-zip215"), rules="genesis#validity.2")
+    examples.reject(
+        "A state quota above 1 TiB", _with_rollup(ALPHA, state_quota=2**40 + 1), rules="genesis#validity.16"
+    )
 
     too_early = replace(_continue(GENESIS), time_ms=GENESIS.time_ms - 1)
-    examples.reject("A continuation that precedes its predecessor", too_early, rules="objects#genesis.19")
+    examples.reject("A continuation that precedes its predecessor", too_early, rules="upgrades#genesis.1")
     examples.reject(
         "An upgrade within an epoch",
         _make_upgrade(second_committee_size=1, is_closing=False),
-        rules="objects#genesis.24",
+        rules="upgrades#genesis.2",
     )
     examples.reject(
         "An upgrade whose second committee is too large for its batches",
         _make_upgrade(second_committee_size=64),
-        rules="objects#genesis.15",
+        rules="genesis#validity.18",
     )
     examples.reject(
         "A later protocol version",
         replace(GENESIS, protocol_version=GENESIS.protocol_version + 1),
-        rules="objects#genesis.23",
+        rules="genesis#validity.1",
     )
 
-    examples.reject("A lane advance of 17", _with_parameters(max_lane_advance=17), rules="objects#genesis.14")
-    examples.reject("A pace above twice the base timeout", _with_parameters(pace_ms=601), rules="objects#genesis.14")
+    examples.reject("A lane advance of 17", _with_parameters(max_lane_advance=17), rules="genesis#validity.17")
+    examples.reject("A pace above twice the base timeout", _with_parameters(pace_ms=601), rules="genesis#validity.17")
     many_lanes = replace(_with_powers(*[1] * 64), parameters=Parameters(max_batch_bytes=1 << 20))
-    examples.reject("A batch limit above a lane's share of memory", many_lanes, rules="objects#genesis.15")
-    examples.reject("A gas cap below 2^24", _with_parameters(evm_max_item_gas=2**24 - 1), rules="objects#genesis.14")
-    examples.reject("An epoch of 499 ms", _with_parameters(epoch_ms=499), rules="objects#genesis.14")
+    examples.reject("A batch limit above a lane's share of memory", many_lanes, rules="genesis#validity.18")
+    examples.reject("A gas cap below 2^24", _with_parameters(evm_max_item_gas=2**24 - 1), rules="genesis#validity.17")
+    examples.reject("An epoch of 499 ms", _with_parameters(epoch_ms=499), rules="genesis#validity.17")
 
     examples.reject(
         "A genesis with an L1 and a validator without an L1 address",
         _with_l1((*L1_ADDRESSES[:3], b"")),
-        rules="objects#genesis.16",
+        rules="l1-contract#genesis.1",
     )
     examples.reject(
         "An L1 address that two validators share",
         _with_l1((*L1_ADDRESSES[:3], L1_ADDRESSES[0])),
-        rules="objects#genesis.16",
+        rules="l1-contract#genesis.1",
     )
 
 
@@ -726,11 +745,11 @@ def _derive_genesis_constraints() -> Constraints:
 
     # The longest encryption key would make the one case with all upper limits need that extension.
     constraints = Constraints(is_valid=lambda genesis: Extension.ENCRYPTION not in genesis.extensions)
-    constraints.add("A genesis", "objects#genesis", core)
-    constraints.add_rules("A core genesis of longer lists", "objects#genesis", longer_core)
+    constraints.add("A genesis", "genesis#genesis", core)
+    constraints.add_rules("A core genesis of longer lists", "genesis#genesis", longer_core)
     for subject, genesis in subjects.items():
-        constraints.add(subject, "objects#genesis", genesis)
-    constraints.add_rules("A genesis of longer lists", "objects#genesis", longer)
+        constraints.add(subject, "genesis#genesis", genesis)
+    constraints.add_rules("A genesis of longer lists", "genesis#genesis", longer)
     return constraints
 
 
@@ -770,7 +789,7 @@ def _list_extension_cases() -> list[Case]:
 
 @cache
 def _list_genesis_cases() -> list[Case]:
-    examples = Examples(rules="objects#genesis")
+    examples = Examples(rules="genesis#genesis")
     _add_valid_features(examples)
     _add_valid_limits(examples)
     _add_invalid_lists(examples)
@@ -996,9 +1015,9 @@ HANDLERS = [
     ),
     Handler(
         "genesis",
-        """Decode and validate a genesis (objects.md, "Genesis"). Input: {genesis (encoded)}. Output: {valid: false}, or
+        """Decode and validate a genesis (genesis.md, "Genesis"). Input: {genesis (encoded)}. Output: {valid: false}, or
         {valid: true, genesis_hash, network_id, validators_hash, block_digest (of the genesis block),
-        min_decide_within (A21)}.""",
+        min_decide_within (A21)}. The checks of the initial state belong to the handler execution_genesis.""",
         _describe_genesis,
         lambda: [case for case in _list_genesis_cases() if not case.extensions],
     ),

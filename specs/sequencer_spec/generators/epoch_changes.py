@@ -138,35 +138,35 @@ def _list_changes() -> list[Case]:
     first = network.end(0)
     second = network.end(1)
     examples = Examples()
-    examples.accept("An empty list of changes", [], rules="E5.13")
+    examples.accept("An empty list of changes", [], rules="E5c.2")
     examples.accept(
         "A change that a new committee signs by its own powers",
         [first, second, network.end(2, signers=(0, 1, 2))],
-        rules="E5.4 E5.5 E5.6 E5.7 E5.13",
+        rules="E5.1 E5.2 E5.3 E5.4 E5c.2",
     )
 
-    examples.reject("A skipped epoch", [second], rules="E5.4")
-    examples.reject("A repeated epoch", [first, first], rules="E5.4")
+    examples.reject("A skipped epoch", [second], rules="E5.1")
+    examples.reject("A repeated epoch", [first, first], rules="E5.1")
     change = network.end(0, validators_hash=committees[1].digest)
-    examples.reject("A commitment with another validators hash", [change], rules="E5.4")
+    examples.reject("A commitment with another validators hash", [change], rules="E5.1")
 
     change = network.end(2, signers=(1, 2, 3, 4))
-    examples.reject("A change with four of five signers but too little power", [first, second, change], rules="E5.6")
+    examples.reject("A change with four of five signers but too little power", [first, second, change], rules="E5.3")
     change = network.end(2, keys=committees[1])
-    examples.reject("A change that the retired committee signs", [first, second, change], rules="E5.6")
+    examples.reject("A change that the retired committee signs", [first, second, change], rules="E5.3")
     change = network.end(1, keys=committees[2])
-    examples.reject("A change that the next committee signs", [first, change], rules="E5.6")
+    examples.reject("A change that the next committee signs", [first, change], rules="E5.3")
     change = replace(first, commitment=replace(first.commitment, parent=fill(9)))
-    examples.reject("A certificate of another commitment", [change], rules="E5.6")
+    examples.reject("A certificate of another commitment", [change], rules="E5.3")
     change = replace(first, certificate=replace(first.certificate, epoch=1))
-    examples.reject("A certificate with another epoch", [change], rules="E5.6")
+    examples.reject("A certificate with another epoch", [change], rules="E5.3")
     change = replace(first, certificate=replace(first.certificate, height=11))
-    examples.reject("A certificate with another height", [change], rules="E5.6")
+    examples.reject("A certificate with another height", [change], rules="E5.3")
 
     change = replace(first, next_validators=first.next_validators[::-1])
-    examples.reject("A next committee in another order", [change], rules="E5.7")
+    examples.reject("A next committee in another order", [change], rules="E5.4")
     change = network.end(0, next_validators_hash=committees[0].digest)
-    examples.reject("A next validators hash for the wrong epoch", [change], rules="E5.7")
+    examples.reject("A next validators hash for the wrong epoch", [change], rules="E5.4")
     examples.reject("An L1 certificate in a network without an L1", [network.sign_for_l1(first)], rules="E5")
     return examples.to_cases(_follow, lambda changes: network.give(*changes))
 
@@ -185,23 +185,23 @@ def _list_l1_changes() -> list[Case]:
         signatures = (r + s.to_bytes(32) + bytes([v]), *other_signatures)
         return network.give(replace(first, l1_certificate=replace(certificate, signatures=signatures)))
 
-    examples = Examples(rules="E5.9")
+    examples = Examples(rules="E5e.5")
     examples.accept(
         "The first checkpoints of a continuation",
         continuation.give(continuation.end(5), continuation.end(6)),
-        rules="E5.9 U3",
+        rules="E5e.5 U3",
     )
     examples.accept(
         "A sequence of changes with L1 certificates",
         network.give(first, network.end(1), network.end(2, signers=(0, 2, 4))),
-        rules="E5.8 E5.9",
+        rules="E5e.4 E5e.5",
     )
     examples.accept(
         "An L1 certificate of another quorum than the commitment's",
         network.give(network.sign_for_l1(first, signers=(1, 2, 3))),
     )
     examples.reject(
-        "A change without its L1 certificate", network.give(replace(first, l1_certificate=None)), rules="E5.8"
+        "A change without its L1 certificate", network.give(replace(first, l1_certificate=None)), rules="E5e.4"
     )
     examples.reject("An L1 signature with a high s", with_signature(r=r, s=SECPK1_N - s, v=28 if v == 27 else 27))
     examples.reject("An L1 signature with v below 27", with_signature(r=r, s=s, v=v - 27))
@@ -250,16 +250,16 @@ def _add_faulty_histories(examples: Examples) -> None:
     for epoch, position in name_positions(3).items():
         subject = f"A history whose {position} change"
         change = network.end(epoch, genesis_hash=fill(9))
-        examples.reject(f"{subject} belongs to another network", substitute(change), rules="E5.4")
+        examples.reject(f"{subject} belongs to another network", substitute(change), rules="E5.1")
         change = network.end(epoch, claims_root=ZERO_DIGEST)
-        examples.reject(f"{subject} does not close its epoch", substitute(change), rules="E5.5")
+        examples.reject(f"{subject} does not close its epoch", substitute(change), rules="E5.2")
         change = network.end(epoch, signers=(0, 1))
-        examples.reject(f"{subject} lacks a quorum", substitute(change), rules="E5.6")
+        examples.reject(f"{subject} lacks a quorum", substitute(change), rules="E5.3")
         change = network.end(epoch, next_validators_hash=fill(9))
-        examples.reject(f"{subject} names other next validators", substitute(change), rules="E5.7")
+        examples.reject(f"{subject} names other next validators", substitute(change), rules="E5.4")
         change = with_l1.sign_for_l1(checkpoints[epoch], signers=(0, 1))
         examples.reject(
-            f"{subject} lacks a quorum for the L1", with_l1.give(*put(checkpoints, [epoch], change)), rules="E5.9"
+            f"{subject} lacks a quorum for the L1", with_l1.give(*put(checkpoints, [epoch], change)), rules="E5e.5"
         )
     signed = ("EpochChange.commitment", "EpochChange.certificate")
     examples.extend(invalid=list_tamperings("A change", "E5", history[0], *signed), convert=network.give)
@@ -291,11 +291,11 @@ def _add_elections(examples: Examples) -> None:
 def _list_derived_changes() -> list[Case]:
     examples = Examples()
     signed, unsigned = list_certificate_rows(
-        "A change with a certificate", quorum_rules="E5.6", signature_rules="E5.6", build=_sign_commitment
+        "A change with a certificate", quorum_rules="E5.3", signature_rules="E5.3", build=_sign_commitment
     )
     examples.extend(signed, unsigned)
     signed, unsigned = list_certificate_rows(
-        "A change with an L1 certificate", quorum_rules="E5.9", signature_rules="E5.9", build=_sign_checkpoint
+        "A change with an L1 certificate", quorum_rules="E5e.5", signature_rules="E5e.5", build=_sign_checkpoint
     )
     examples.extend(signed, unsigned)
     _add_faulty_histories(examples)
@@ -322,7 +322,7 @@ def _list_bases() -> list[Case]:
     )
     closing = to_wire(header)
     return [
-        Case(f"A committee of {lanes} starts with as many empty lanes", "E5.12", {"closing": closing, "lanes": lanes})
+        Case(f"A committee of {lanes} starts with as many empty lanes", "E5c.1", {"closing": closing, "lanes": lanes})
         for lanes in (1, 4, 5)
     ]
 
@@ -339,7 +339,7 @@ HANDLERS = [
     Handler(
         "base_header",
         """Return {header (encoded), digest} of the base header that follows the encoded BlockHeader `closing`, for a
-        committee with `lanes` validators (E5).""",
+        committee with `lanes` validators (E5c).""",
         _make_base,
         _list_bases,
     ),

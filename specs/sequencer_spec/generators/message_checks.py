@@ -93,7 +93,7 @@ def _list_manifests() -> list[Case]:
             "manifest": to_wire(messages.SnapshotManifest(header, size, (fill(1),), chain)),
         }
 
-    examples = Examples(rules="R2")
+    examples = Examples(rules="R2f")
     examples.accept("A manifest of one byte", give(size=1))
     examples.accept("A manifest of one full chunk", give(size=_CHUNK_BYTES))
     examples.reject("A manifest that lacks a chunk", give(size=_CHUNK_BYTES + 1))
@@ -135,7 +135,7 @@ HANDLERS = [
     ),
     Handler(
         "snapshot_manifest",
-        """Verify a manifest of epoch 0 (R2). Input: {genesis, manifest}, both encoded. Output: {valid}.""",
+        """Verify a manifest of epoch 0 (R2f). Input: {genesis, manifest}, both encoded. Output: {valid}.""",
         _verify_manifest,
         _list_manifests,
     ),

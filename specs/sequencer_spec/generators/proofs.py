@@ -176,26 +176,26 @@ def add_longer_chains(examples: Examples, good: Any, genesis: Genesis = GENESIS,
         return replace(good, chain=_certify(commitments, genesis=genesis))
 
     examples.accept(
-        "A file with a chain of four commitments", build(), rules="objects#proof-files.3 objects#proof-files.4"
+        "A file with a chain of four commitments", build(), rules="proofs#proof-files.3 proofs#proof-files.4"
     )
     for parent, position in name_positions(3).items():
         child = parent + 1
         parent_height = first.height + parent
         subject = f"A chain whose {position} link"
-        examples.reject(f"{subject} names another parent", build(child, parent=fill(1)), rules="objects#proof-files.4")
+        examples.reject(f"{subject} names another parent", build(child, parent=fill(1)), rules="proofs#proof-files.4")
         if is_complete:
             examples.reject(
-                f"{subject} skips a height", build(child, height=parent_height + 2), rules="objects#proof-files.3"
+                f"{subject} skips a height", build(child, height=parent_height + 2), rules="proofs#proof-files.3"
             )
             examples.reject(
-                f"{subject} repeats a height", build(child, height=parent_height), rules="objects#proof-files.3"
+                f"{subject} repeats a height", build(child, height=parent_height), rules="proofs#proof-files.3"
             )
     if is_complete:
         false_fields = {"genesis_hash": fill(1), "validators_hash": fill(1), "epoch": 1}
         for index, position in name_positions(4).items():
             for field, value in false_fields.items():
                 subject = f"A chain whose {position} commitment has another {field}"
-                examples.reject(subject, build(index, **{field: value}), rules="objects#proof-files.2")
+                examples.reject(subject, build(index, **{field: value}), rules="proofs#proof-files.2")
 
 
 def _compute_root(elements: Iterable[object]) -> bytes:
@@ -306,8 +306,8 @@ def _list_receipts() -> Examples:
     late = prove_outcome(TIMED_OUT, decided_after=6)
     signed, unsigned = list_certificate_rows(
         "A receipt with a certificate",
-        quorum_rules="objects#proof-files.6",
-        signature_rules="objects#proof-files.7",
+        quorum_rules="proofs#proof-files.6",
+        signature_rules="proofs#proof-files.7",
         build=_sign_receipt,
     )
     examples = Examples()
@@ -321,73 +321,71 @@ def _list_receipts() -> Examples:
     examples.reject(
         "A receipt of epoch 2, whose committee is unknown",
         _sign_receipt(Draft(), epoch=2),
-        rules="objects#proof-files.2",
+        rules="proofs#proof-files.2",
     )
     _add_false_commits(examples, good, late)
     examples.extend(invalid=unsigned)
     all_but_chain = [f"Receipt.{field.name}" for field in fields(Receipt) if field.name != "chain"]
-    examples.extend(invalid=list_tamperings("A receipt", "objects#proof-files", prove_outcome(SYSTEM), *all_but_chain))
+    examples.extend(invalid=list_tamperings("A receipt", "proofs#proof-files", prove_outcome(SYSTEM), *all_but_chain))
     return examples
 
 
 def _add_valid_receipts(examples: Examples, good: Receipt, late: Receipt) -> None:
     """Add a receipt for each kind of item and each shape of chain."""
-    examples.accept("A receipt of epoch 1", _sign_receipt(Draft(), epoch=1), rules="objects#proof-files.2")
+    examples.accept("A receipt of epoch 1", _sign_receipt(Draft(), epoch=1), rules="proofs#proof-files.2")
     examples.accept(
         "A receipt of a committed bundle with three legs",
         good,
-        rules="objects#proof-files.1 objects#proof-files.8 objects#proof-files.11 "
-        "objects#proof-files.12 objects#proof-files.14",
+        rules="proofs#proof-files.1 proofs#proof-files.8 proofs#proof-files.11 "
+        "proofs#proof-files.12 proofs#proof-files.14",
     )
     examples.accept(
         "A receipt of a bundle that timed out six heights later",
         late,
-        rules="objects#proof-files.3 objects#proof-files.4 objects#proof-files.14",
+        rules="proofs#proof-files.3 proofs#proof-files.4 proofs#proof-files.14",
     )
     examples.accept(
         "A receipt that a later height's certificate covers",
         replace(good, chain=_certify(_extend([FIRST], added=2))),
-        rules="objects#proof-files.3 objects#proof-files.4 objects#proof-files.5",
+        rules="proofs#proof-files.3 proofs#proof-files.4 proofs#proof-files.5",
     )
-    examples.accept("A receipt of a system item without legs", prove_outcome(SYSTEM), rules="objects#proof-files.10")
+    examples.accept("A receipt of a system item without legs", prove_outcome(SYSTEM), rules="proofs#proof-files.10")
     examples.accept(
-        "A receipt of a delivery", prove_outcome(DELIVERY), rules="objects#proof-files.9 objects#proof-files.11"
+        "A receipt of a delivery", prove_outcome(DELIVERY), rules="proofs#proof-files.9 proofs#proof-files.11"
     )
     examples.accept(
         "A receipt of an Ethereum bundle",
         _make_input(move_to_evm_network(prove_outcome(EVM_BUNDLE)), EVM_GENESIS),
-        rules="objects#proof-files.9 objects#proof-files.11",
+        rules="proofs#proof-files.9 proofs#proof-files.11",
     )
 
 
 def _add_receipts_without_position(examples: Examples, good: Receipt, late: Receipt) -> None:
     """Add receipts that prove an outcome, but not where the item was ordered."""
     bare = replace(good, kind=INVALID_ITEM_KIND, envelope=None, legs=())
-    examples.accept("A receipt without a position", bare, rules="objects#proof-files.12 objects#proof-files.14")
+    examples.accept("A receipt without a position", bare, rules="proofs#proof-files.12 proofs#proof-files.14")
+    examples.reject("A receipt with legs but no position", replace(bare, legs=good.legs), rules="proofs#proof-files.12")
     examples.reject(
-        "A receipt with legs but no position", replace(bare, legs=good.legs), rules="objects#proof-files.12"
-    )
-    examples.reject(
-        "A receipt with a kind but no position", replace(bare, kind=good.kind), rules="objects#proof-files.12"
+        "A receipt with a kind but no position", replace(bare, kind=good.kind), rules="proofs#proof-files.12"
     )
     examples.reject(
         "A receipt without a position that starts early",
         replace(late, kind=INVALID_ITEM_KIND, envelope=None, legs=()),
-        rules="objects#proof-files.12",
+        rules="proofs#proof-files.12",
     )
     examples.reject(
-        "A false outcome without a position", replace(bare, outcome=FALSE_COMMIT), rules="objects#proof-files.14"
+        "A false outcome without a position", replace(bare, outcome=FALSE_COMMIT), rules="proofs#proof-files.14"
     )
     examples.reject(
         "An uncertified outcome without a position",
         replace(bare, chain=_certify([FIRST], height=6)),
-        rules="objects#proof-files.5",
+        rules="proofs#proof-files.5",
     )
 
 
 def _add_malformed_receipts(examples: Examples, good: Receipt) -> None:
     """Add files that do not decode as receipts."""
-    rule = "objects#proof-files.1"
+    rule = "proofs#proof-files.1"
     examples.reject("A receipt with a trailing byte", encode(good) + b"\0", rules=rule)
     examples.reject("A receipt with a longer array header than necessary", b"\xdc\0\x08" + encode(good)[1:], rules=rule)
     examples.reject("A receipt with another format string", ("ssq-receipt-1", *to_array(good)[1:]), rules=rule)
@@ -397,15 +395,13 @@ def _add_malformed_receipts(examples: Examples, good: Receipt) -> None:
 def _add_uncertified_receipts(examples: Examples, good: Receipt) -> None:
     """Add receipts for which a quorum has signed something other than their commitment."""
     chain = _certify([FIRST], height=6)
-    examples.reject(
-        "A certificate that names another height", replace(good, chain=chain), rules="objects#proof-files.5"
-    )
+    examples.reject("A certificate that names another height", replace(good, chain=chain), rules="proofs#proof-files.5")
     chain = _certify([FIRST], epoch=1)
-    examples.reject("A certificate of epoch 1", replace(good, chain=chain), rules="objects#proof-files.5")
+    examples.reject("A certificate of epoch 1", replace(good, chain=chain), rules="proofs#proof-files.5")
     chain = replace(CHAIN, commitments=(replace(FIRST, time_ms=1),))
-    examples.reject("An uncertified commitment", replace(good, chain=chain), rules="objects#proof-files.5")
+    examples.reject("An uncertified commitment", replace(good, chain=chain), rules="proofs#proof-files.5")
     chain = _certify([FIRST], kind=SignatureKind.FINALIZE)
-    examples.reject("A certificate of FINALIZE signatures", replace(good, chain=chain), rules="objects#proof-files.7")
+    examples.reject("A certificate of FINALIZE signatures", replace(good, chain=chain), rules="proofs#proof-files.7")
 
 
 def _add_false_positions(examples: Examples, good: Receipt, late: Receipt) -> None:
@@ -413,20 +409,20 @@ def _add_false_positions(examples: Examples, good: Receipt, late: Receipt) -> No
     examples.reject(
         "A receipt that omits the last leg",
         replace(good, legs=good.legs[:2]),
-        rules="objects#proof-files.11 objects#proof-files.12",
+        rules="proofs#proof-files.11 proofs#proof-files.12",
     )
     examples.reject(
-        "A receipt that omits all legs", replace(good, legs=()), rules="objects#proof-files.9 objects#proof-files.12"
+        "A receipt that omits all legs", replace(good, legs=()), rules="proofs#proof-files.9 proofs#proof-files.12"
     )
     examples.reject(
         "A receipt that passes a bundle off as a system item",
         replace(good, kind=SYSTEM_ITEM_KIND, legs=()),
-        rules="objects#proof-files.8 objects#proof-files.12",
+        rules="proofs#proof-files.8 proofs#proof-files.12",
     )
     examples.reject(
         "A receipt with another item's position",
         replace(good, envelope=late.envelope, legs=late.legs),
-        rules="objects#proof-files.12",
+        rules="proofs#proof-files.12",
     )
 
 
@@ -435,9 +431,9 @@ def _add_false_outcomes(examples: Examples, good: Receipt, late: Receipt) -> Non
     examples.reject(
         "A receipt of a decision after 257 heights",
         prove_outcome(TIMED_OUT, decided_after=257),
-        rules="objects#proof-files.13",
+        rules="proofs#proof-files.13",
     )
-    rule = "objects#proof-files.14"
+    rule = "proofs#proof-files.14"
     examples.reject("An abort that is changed to a commit", replace(late, outcome=FALSE_COMMIT), rules=rule)
     examples.reject("An abort with another fee", replace(late, outcome=replace(TIMEOUT, fee=999)), rules=rule)
     examples.reject(
@@ -452,7 +448,7 @@ def _add_false_commits(examples: Examples, good: Receipt, late: Receipt) -> None
     outcome = OutcomeLeaf(IDS[SWAP], Status.COMMIT, reason="TIMEOUT:gamma", fee=1_000)
     chain = _certify([replace(FIRST, outcome_root=_compute_root([outcome]))])
     receipt = replace(good, chain=chain, outcome=outcome, outcome_path=SINGLE_PATH)
-    examples.reject("A certified COMMIT with a reason", receipt, rules="objects#proof-files.1")
+    examples.reject("A certified COMMIT with a reason", receipt, rules="proofs#proof-files.1")
 
     # A forged start with a genuine end and certificate breaks only the link between them.
     genuine = _link(replace(FIRST, outcome_root=_compute_root([TIMEOUT])))
@@ -461,7 +457,7 @@ def _add_false_commits(examples: Examples, good: Receipt, late: Receipt) -> None
         chain = _certify(forged[: index + 1] + genuine[index + 1 :])
         receipt = replace(late, chain=chain, decided_after=index, outcome=FALSE_COMMIT)
         examples.reject(
-            f"An abort that is forged into a commit before the {position} link", receipt, rules="objects#proof-files.4"
+            f"An abort that is forged into a commit before the {position} link", receipt, rules="proofs#proof-files.4"
         )
 
 
@@ -474,53 +470,51 @@ def _list_inclusions() -> Examples:
     examples.accept(
         "The inclusion of a bundle with two legs on one rollup",
         good,
-        rules="objects#proof-files.8 objects#proof-files.9 objects#proof-files.11",
+        rules="proofs#proof-files.8 proofs#proof-files.9 proofs#proof-files.11",
     )
     examples.accept(
         "The inclusion of an Ethereum bundle",
         _make_input(ethereum, EVM_GENESIS),
-        rules="objects#proof-files.9 objects#proof-files.11",
+        rules="proofs#proof-files.9 proofs#proof-files.11",
     )
     examples.accept(
-        "The inclusion of a malformed item with kind 0", garbage, rules="objects#proof-files.8 objects#proof-files.10"
+        "The inclusion of a malformed item with kind 0", garbage, rules="proofs#proof-files.8 proofs#proof-files.10"
     )
     examples.accept(
         "The inclusion of an assertion, which has the highest kind",
         prove_layout(kind=Assertion.KIND),
-        rules="objects#proof-files.8 objects#proof-files.10",
+        rules="proofs#proof-files.8 proofs#proof-files.10",
     )
 
-    examples.reject("A certified envelope of kind 11", prove_layout(kind=11), rules="objects#proof-files.1")
-    examples.reject(
-        "The inclusion of another item id", replace(garbage, item_id=fill(1)), rules="objects#proof-files.8"
-    )
+    examples.reject("A certified envelope of kind 11", prove_layout(kind=11), rules="proofs#proof-files.1")
+    examples.reject("The inclusion of another item id", replace(garbage, item_id=fill(1)), rules="proofs#proof-files.8")
     examples.reject(
         "An envelope outside namespace 0",
         prove_layout(envelope_namespace=BETA, leg_namespaces=[ALPHA]),
-        rules="objects#proof-files.8",
+        rules="proofs#proof-files.8",
     )
     examples.reject(
-        "A delivery without legs", replace(_prove_inclusion(DELIVERY), legs=()), rules="objects#proof-files.9"
+        "A delivery without legs", replace(_prove_inclusion(DELIVERY), legs=()), rules="proofs#proof-files.9"
     )
     examples.reject(
         "An Ethereum bundle without legs",
         _make_input(replace(ethereum, legs=()), EVM_GENESIS),
-        rules="objects#proof-files.9",
+        rules="proofs#proof-files.9",
     )
     examples.reject(
         "An executor certificate with a leg",
         prove_layout(kind=VerdictList.KIND, leg_namespaces=[ALPHA]),
-        rules="objects#proof-files.10",
+        rules="proofs#proof-files.10",
     )
 
     for index, position in name_positions(3).items():
         proof = prove_layout(leg_namespaces=put((ALPHA,) * 3, [index], 0))
-        examples.reject(f"A {position} leg in namespace 0", proof, rules="objects#proof-files.11")
-    examples.reject("A proof with reordered legs", replace(good, legs=good.legs[::-1]), rules="objects#proof-files.11")
+        examples.reject(f"A {position} leg in namespace 0", proof, rules="proofs#proof-files.11")
+    examples.reject("A proof with reordered legs", replace(good, legs=good.legs[::-1]), rules="proofs#proof-files.11")
     leg_digest, leg_position = good.legs[0]
     moved_leg = (leg_digest, replace(leg_position, namespace=BETA))
     examples.reject(
-        "A leg on another rollup", replace(good, legs=(moved_leg, *good.legs[1:])), rules="objects#proof-files.11"
+        "A leg on another rollup", replace(good, legs=(moved_leg, *good.legs[1:])), rules="proofs#proof-files.11"
     )
     return examples
 
@@ -533,25 +527,25 @@ def _list_lists() -> Examples:
 
     good = prove(ALPHA)
     envelopes = prove(namespace=0)
-    examples = Examples(rules="objects#proof-files.16")
-    examples.accept("The list of a rollup's legs", good, rules="objects#proof-files.15 objects#proof-files.16")
-    examples.accept("The list of all envelopes", envelopes, rules="objects#proof-files.15 objects#proof-files.16")
+    examples = Examples(rules="proofs#proof-files.16")
+    examples.accept("The list of a rollup's legs", good, rules="proofs#proof-files.15 proofs#proof-files.16")
+    examples.accept("The list of all envelopes", envelopes, rules="proofs#proof-files.15 proofs#proof-files.16")
 
     empty_entry = NamespaceEntry(ALPHA, length=0, root=EMPTY_ROOT)
     chain = _certify([_make_commitment(batch_root=_compute_root([empty_entry]))])
     proof = ListProof(chain, ALPHA, leaves=(), entry_path=SINGLE_PATH)
-    examples.reject("An empty list under a certified root", proof, rules="objects#proof-files.15")
+    examples.reject("An empty list under a certified root", proof, rules="proofs#proof-files.15")
     for index, position in name_positions(len(good.leaves)).items():
         leaves = put(good.leaves, [index], envelopes.leaves[0])
         proof = ListProof(_certify_leaves({ALPHA: leaves}), ALPHA, leaves, SINGLE_PATH)
         examples.reject(
-            f"A certified list of legs whose {position} leaf is an envelope", proof, rules="objects#proof-files.1"
+            f"A certified list of legs whose {position} leaf is an envelope", proof, rules="proofs#proof-files.1"
         )
     examples.reject("A list without its last leaf", replace(good, leaves=good.leaves[:-1]))
     examples.reject("A list in reverse order", replace(good, leaves=good.leaves[::-1]))
     examples.reject("A list that is attributed to another rollup", replace(good, namespace=BETA))
     examples.reject(
-        "A list without a quorum", replace(good, chain=_certify([FIRST], signers=(0, 1))), rules="objects#proof-files.6"
+        "A list without a quorum", replace(good, chain=_certify([FIRST], signers=(0, 1))), rules="proofs#proof-files.6"
     )
     return examples
 
@@ -569,34 +563,34 @@ def _list_absences() -> Examples:
     good = gap(before=3, after=5)
     from_three = {namespace: leaves for namespace, leaves in LEAVES.items() if namespace >= 3}
     examples = Examples()
-    examples.accept("The absence of all namespaces from an empty block", gap(leaves={}), rules="objects#proof-files.21")
+    examples.accept("The absence of all namespaces from an empty block", gap(leaves={}), rules="proofs#proof-files.21")
     examples.accept(
         "A gap between consecutive entries",
         good,
-        rules="objects#proof-files.17 objects#proof-files.18 objects#proof-files.22",
+        rules="proofs#proof-files.17 proofs#proof-files.18 proofs#proof-files.22",
         is_sample=True,
     )
     examples.accept(
         "A gap before the first entry",
         gap(after=3, leaves=from_three),
-        rules="objects#proof-files.17 objects#proof-files.19",
+        rules="proofs#proof-files.17 proofs#proof-files.19",
     )
-    examples.accept("A gap after the last entry", gap(before=6), rules="objects#proof-files.17 objects#proof-files.20")
+    examples.accept("A gap after the last entry", gap(before=6), rules="proofs#proof-files.17 proofs#proof-files.20")
 
     renamed = replace(_prove_entry(3), namespace=2)
     examples.reject(
-        "A gap that is widened by renaming an entry", replace(good, before=renamed), rules="objects#proof-files.17"
+        "A gap that is widened by renaming an entry", replace(good, before=renamed), rules="proofs#proof-files.17"
     )
-    examples.reject("A gap that hides an entry", gap(before=2, after=5), rules="objects#proof-files.18")
-    examples.reject("A gap before an entry that is not the first", gap(after=2), rules="objects#proof-files.19")
+    examples.reject("A gap that hides an entry", gap(before=2, after=5), rules="proofs#proof-files.18")
+    examples.reject("A gap before an entry that is not the first", gap(after=2), rules="proofs#proof-files.19")
     examples.reject(
-        "A gap that hides only the first entry", gap(after=5, leaves=from_three), rules="objects#proof-files.19"
+        "A gap that hides only the first entry", gap(after=5, leaves=from_three), rules="proofs#proof-files.19"
     )
-    examples.reject("A gap after an entry that is not the last", gap(before=5), rules="objects#proof-files.20")
-    examples.reject("A claim that a block with items is empty", gap(), rules="objects#proof-files.21")
-    examples.reject("A gap that contains no rollup", gap(before=1, after=2), rules="objects#proof-files.22")
+    examples.reject("A gap after an entry that is not the last", gap(before=5), rules="proofs#proof-files.20")
+    examples.reject("A claim that a block with items is empty", gap(), rules="proofs#proof-files.21")
+    examples.reject("A gap that contains no rollup", gap(before=1, after=2), rules="proofs#proof-files.22")
     examples.reject(
-        "A gap without a quorum", replace(good, chain=_certify([FIRST], signers=(0, 1))), rules="objects#proof-files.6"
+        "A gap without a quorum", replace(good, chain=_certify([FIRST], signers=(0, 1))), rules="proofs#proof-files.6"
     )
     return examples
 
@@ -643,8 +637,8 @@ def _prove_state(key: str, state: Mapping[str, int | bytes] = STATE, **changes: 
 
 def _list_states() -> Examples:
     """Return proofs of the value or the absence of a state key."""
-    bucket_rule = "objects#proof-files.23"
-    root_rule = "objects#proof-files.24"
+    bucket_rule = "proofs#proof-files.23"
+    root_rule = "proofs#proof-files.24"
     good = _prove_state("kv/3")
     examples = Examples(rules=f"{bucket_rule} {root_rule}")
     examples.accept("A proof of an amount", good)
@@ -663,7 +657,7 @@ def _list_states() -> Examples:
     )
     examples.reject("A proof with a later resolved height", _prove_state("kv/3", resolved_height=5), rules=root_rule)
     chain = _certify(list(good.chain.commitments), signers=(0, 1))
-    examples.reject("A state without a quorum", replace(good, chain=chain), rules="objects#proof-files.6")
+    examples.reject("A state without a quorum", replace(good, chain=chain), rules="proofs#proof-files.6")
     return examples
 
 
@@ -716,13 +710,11 @@ def _list_effects() -> Examples:
     def forge_remote(**changes: Any) -> EffectsProof:
         return replace(good, blocks=(source, replace(remote, **changes)))
 
-    examples = Examples(
-        rules="objects#proof-files.27 objects#proof-files.28 objects#proof-files.29 objects#proof-files.30"
-    )
+    examples = Examples(rules="evm#effects-proofs.1 evm#effects-proofs.2 evm#effects-proofs.3 evm#effects-proofs.4")
     examples.accept(
         "A transaction at whose height the other chain sealed no block",
         _prove_effects(source),
-        rules="objects#proof-files.28",
+        rules="evm#effects-proofs.2",
     )
     examples.accept("A transaction that is alone in its blocks", good)
     examples.accept(
@@ -733,50 +725,50 @@ def _list_effects() -> Examples:
     examples.accept(
         "A transaction at index 130, whose key in the trie has two bytes",
         _prove_effects(_seal(transaction.raw, index=130)),
-        rules="objects#proof-files.29",
+        rules="evm#effects-proofs.3",
     )
     examples.accept(
         "A transaction beside an external EVM rollup, whose block the file omits",
         _make_input_with_external_evm(good),
-        rules="objects#proof-files.28",
+        rules="evm#effects-proofs.2",
     )
     examples.accept(
         "A transaction that did not change the other chain's block",
         _prove_effects(source, _seal(unrelated.raw)),
-        rules="objects#proof-files.30",
+        rules="evm#effects-proofs.4",
     )
 
     examples.reject(
         "Effects whose entries hide a block",
         replace(_prove_effects(source), chain=good.chain),
-        rules="objects#proof-files.27",
+        rules="evm#effects-proofs.1",
     )
     examples.reject(
-        "Effects that omit the other chain's block", replace(good, blocks=(source,)), rules="objects#proof-files.28"
+        "Effects that omit the other chain's block", replace(good, blocks=(source,)), rules="evm#effects-proofs.2"
     )
     examples.reject(
-        "Effects whose blocks are swapped", replace(good, blocks=(remote, source)), rules="objects#proof-files.28"
+        "Effects whose blocks are swapped", replace(good, blocks=(remote, source)), rules="evm#effects-proofs.2"
     )
     examples.reject(
-        "Effects that omit a log", forge_remote(receipts=(_make_evm_receipt(),)), rules="objects#proof-files.29"
+        "Effects that omit a log", forge_remote(receipts=(_make_evm_receipt(),)), rules="evm#effects-proofs.3"
     )
     examples.reject(
         "Effects that replace the system transaction",
         forge_remote(transactions=(unrelated.raw,)),
-        rules="objects#proof-files.29",
+        rules="evm#effects-proofs.3",
     )
     examples.reject(
         "Effects with an empty transaction",
         forge_remote(transactions=(system_transaction, b"")),
-        rules="objects#proof-files.29",
+        rules="evm#effects-proofs.3",
     )
     examples.reject(
-        "Effects of an absent transaction", replace(good, transaction_hash=fill(7)), rules="objects#proof-files.30"
+        "Effects of an absent transaction", replace(good, transaction_hash=fill(7)), rules="evm#effects-proofs.4"
     )
     examples.reject(
         "Effects of a system transaction",
         replace(good, transaction_hash=keccak(system_transaction)),
-        rules="objects#proof-files.30",
+        rules="evm#effects-proofs.4",
     )
     return examples
 
@@ -804,12 +796,12 @@ def _list_signature_examples() -> Examples:
 
     signed, unsigned = list_certificate_rows(
         "A heartbeat",
-        quorum_rules="objects#proof-files.25",
-        signature_rules="objects#proof-files.26",
+        quorum_rules="proofs#proof-files.25",
+        signature_rules="proofs#proof-files.26",
         build=build,
         of_executors=True,
     )
-    examples = Examples(rules="objects#proof-files.1 objects#proof-files.26")
+    examples = Examples(rules="proofs#proof-files.1 proofs#proof-files.26")
     examples.extend(signed, unsigned)
     for reason, certificates in list_certificates().items():
         add = examples.reject if reason else examples.accept
@@ -820,9 +812,9 @@ def _list_signature_examples() -> Examples:
 
 def _list_certificates() -> Examples:
     """Return certificate files with each kind of attestation."""
-    format_rule = "objects#proof-files.1"
-    signers_rule = "objects#proof-files.25"
-    signatures_rule = "objects#proof-files.26"
+    format_rule = "proofs#proof-files.1"
+    signers_rule = "proofs#proof-files.25"
+    signatures_rule = "proofs#proof-files.26"
     yes = BundleVerdict(
         rollup=EXTERNAL,
         bundle_id=fill(1),
@@ -935,14 +927,14 @@ def _make_handler(
         examples = list_examples()
         candidates = [examples.sample, *(example.value for example in examples.valid)]
         good = next(value for value in candidates if isinstance(value, layout))
-        examples.extend(invalid=list_tamperings("A file", "objects#proof-files", good, f"{layout.__name__}.chain"))
+        examples.extend(invalid=list_tamperings("A file", "proofs#proof-files", good, f"{layout.__name__}.chain"))
         if layout is not CertificateFile:
             add_longer_chains(examples, good, network, is_complete=layout is Receipt)
         return examples.to_cases(
             run, lambda value: value if isinstance(value, dict) else _make_input(value, network), find_in_object
         )
 
-    description = f"""Verify a file of the format {layout.KIND} (objects.md, "Proof files").
+    description = f"""Verify a file of the format {layout.KIND} (proofs.md, "Proof files").
         {"" if layout is CertificateFile else samples.KNOWN_EPOCHS}
         Input: {{genesis, file}}, both encoded. Output: {{valid: false}}, or {{valid: true}} with the proven facts:
         {facts}"""
@@ -979,9 +971,9 @@ def _prove_data(*bundles: Any, receipts: Iterable[object], rollup: int = DATA, *
 
 def _list_data_cases() -> list[Case]:
     """Return proofs of the entries that a block has published on a data rollup."""
-    entry_rule = "objects#data-proofs.1"
-    id_rule = "objects#data-proofs.2"
-    root_rule = "objects#data-proofs.3"
+    entry_rule = "proofs#data-proofs.1"
+    id_rule = "proofs#data-proofs.2"
+    root_rule = "proofs#data-proofs.3"
     transfer = make_leg()
     post = make_leg(DATA, operations=(), entries=(b"first", b"second"))
     bundle = samples.make_bundle(transfer, post)
@@ -997,11 +989,11 @@ def _list_data_cases() -> list[Case]:
     examples.accept(
         "A proof of one aborted and one committed bundle",
         prove(aborted, committed),
-        rules=f"{entry_rule} {id_rule} {root_rule} A23.3",
+        rules=f"{entry_rule} {id_rule} {root_rule} A23b.2",
     )
     examples.reject("A proof for another rollup", prove(aborted, committed, rollup=ALPHA), rules=entry_rule)
     examples.reject(
-        "A proof with a forged empty receipt root", prove(receipt_root=EMPTY_ROOT), rules=f"{entry_rule} A23.2"
+        "A proof with a forged empty receipt root", prove(receipt_root=EMPTY_ROOT), rules=f"{entry_rule} A23b.1"
     )
     shortened = replace(committed, legs=(transfer.digest, replace(post, entries=(b"first",))))
     examples.reject("A proof that drops an entry", prove(aborted, shortened), rules=id_rule)
@@ -1023,7 +1015,7 @@ def _list_data_cases() -> list[Case]:
     ]
     three_bundles = prove(first, committed, last, receipts=receipts)
     examples.accept("A proof of three bundles", three_bundles)
-    tampered = list_tamperings("A proof", "objects#data-proofs", decode(from_hex(three_bundles["proof"]), DataProof))
+    tampered = list_tamperings("A proof", "proofs#data-proofs", decode(from_hex(three_bundles["proof"]), DataProof))
     examples.extend(invalid=tampered, convert=lambda proof: three_bundles | {"proof": to_wire(proof)})
 
     posts = samples.make_bundle(post, replace(post, entries=()), replace(post, entries=(b"third",)))
@@ -1093,7 +1085,7 @@ HANDLERS = [
     ),
     Handler(
         "data_proof",
-        """Verify a data proof under a trusted commitment (objects.md, "Data proofs").
+        """Verify a data proof under a trusted commitment (proofs.md, "Data proofs").
         Input: {network_id, rollup, commitment, proof}, of which the last two are encoded.
         Output: {valid: false}, or {valid: true, published: [{bundle_id, leg, entries}]} for the legs with entries.""",
         _verify_data,

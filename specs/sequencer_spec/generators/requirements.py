@@ -1,7 +1,7 @@
 """Extract the requirements from the documents: `python -m sequencer_spec.generators.requirements [PREFIX]`.
 
 A requirement is a sentence that contains MUST. Its id is that of its section and its position there, such as `A8.2`. A
-section without a rule id is named after its document and heading, such as `objects#merkle-lists`.
+section without a rule id is named after its document and heading, such as `encoding#merkle-lists`.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
+from string import ascii_lowercase
 
 SPECS = Path(__file__).parents[2]
 """The directory `specs` of a checkout."""
@@ -47,6 +48,14 @@ class Section:
         if directory in (CORE, THIS_NODE):
             return directory
         return name.removesuffix(".md")
+
+
+def list_names(identifier: str) -> set[str]:
+    """Return the names that select a requirement or a section. Those of `A14b.1` are itself, `A14b` and `A14`."""
+    section = identifier.partition(".")[0]
+    if "#" in section:
+        return {identifier, section}
+    return {identifier, section, section.rstrip(ascii_lowercase)}
 
 
 def list_documents() -> list[Path]:

@@ -231,7 +231,7 @@ def sign_quorum(
 
 def make_list(*verdicts: BundleVerdict) -> VerdictList:
     """Return the first revision of a list on block 1."""
-    return VerdictList(verdicts[0].rollup, height=1, part=0, revision=0, verdicts=verdicts)
+    return VerdictList(verdicts[0].rollup, height=1, group=0, revision=0, verdicts=verdicts)
 
 
 def certify(attestation: Attestation, signers: tuple[int, ...] = (0, 2)) -> ExecutorCertificate:

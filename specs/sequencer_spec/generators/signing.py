@@ -72,7 +72,7 @@ def _list_bundle_cases() -> list[Case]:
     }
     seeds = [to_hex(seed) for seed in samples.ACCOUNT_SEEDS.values()]
     return [
-        Case(name, "A1 objects#encoding.2", {"bundle": to_wire(bundle), "seeds": seeds})
+        Case(name, "A1 encoding#encoding.2", {"bundle": to_wire(bundle), "seeds": seeds})
         for name, bundle in bundles.items()
     ]
 
@@ -159,7 +159,7 @@ def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule:
         examples.reject("A certificate of NOTARIZE votes", build(Draft(), signed_kind=SignatureKind.NOTARIZE))
         return examples.to_cases(run)
 
-    description = f"""Decode a {layout.__name__} (objects.md) and verify it for epoch 0.
+    description = f"""Decode a {layout.__name__} and verify it for epoch 0.
         A certificate of any other epoch is invalid here, even one of epoch 1, whose committee has the same members.
         Input: {{genesis, certificate}}, both encoded.
         Output: {{valid: false}}, or {{valid: true, signers: [index]}}."""
@@ -220,7 +220,7 @@ def _sign_with(
 
 def _list_signature_cases() -> list[Case]:
     """Return signatures on which implementations of Ed25519 can disagree."""
-    rules = "objects#signatures.1 G3.1"
+    rules = "encoding#signatures.1 G3.1"
     mixed_key = crypto_core_ed25519_add(KEY, ORDER_8_POINT)
     mixed_point = crypto_core_ed25519_add(NONCE_POINT, ORDER_8_POINT)
     good = _sign_with()
@@ -245,7 +245,7 @@ def _list_signature_cases() -> list[Case]:
     examples.reject("The identity as the key", _sign_with(key=IDENTITY, secret=0))
     examples.reject("A key of order 8", _sign_with(key=ORDER_8_POINT, secret=0))
     examples.reject("A non-canonical key", _sign_with(key=NON_CANONICAL_IDENTITY, secret=0))
-    examples.reject("The identity as R", _sign_with(point=IDENTITY, nonce=0), rules=f"{rules} objects#signatures.2")
+    examples.reject("The identity as R", _sign_with(point=IDENTITY, nonce=0), rules=f"{rules} encoding#signatures.2")
     examples.reject("An R of order 8", _sign_with(key=mixed_key, point=ORDER_8_POINT, nonce=0, remainder=7))
     examples.reject("A non-canonical R", _sign_with(point=NON_CANONICAL_IDENTITY, nonce=0))
     return examples.to_cases(_verify_signature, lambda parts: {name: to_hex(part) for name, part in parts.items()})
@@ -273,7 +273,7 @@ HANDLERS = [
     _make_certificate_handler("commitment_certificate", CommitmentCertificate, SignatureKind.COMMITMENT, "E2"),
     Handler(
         "protocol_signing",
-        """Compute the 85 signing bytes of a validator or executor and sign them (objects.md, "Signatures").
+        """Compute the 85 signing bytes of a validator or executor and sign them (encoding.md, "Signatures").
         Input: {seed, genesis_hash, epoch (decimal), kind, number (decimal), digest}.
         Output: {signing_bytes, signature}.""",
         _compute_signing_bytes,
@@ -281,7 +281,7 @@ HANDLERS = [
     ),
     Handler(
         "signature_verification",
-        """Verify a signature under the scheme ed25519-libsodium-1 (objects.md, "Signatures").
+        """Verify a signature under the scheme ed25519-libsodium-1 (encoding.md, "Signatures").
         Input: {public_key, message, signature}. Output: {valid}.""",
         _verify_signature,
         _list_signature_cases,

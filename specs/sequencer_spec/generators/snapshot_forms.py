@@ -29,7 +29,7 @@ from sequencer_spec.types.primitives import StateKey, StoredValue
 DESCRIPTION = """
     Install the encoded `snapshot` of the block with the encoded `header`, whose encoded `commitment` is certified,
     under the encoded `genesis`. The node can obtain any of `states`, which are encoded lists of [key, value]. The
-    stored sizes (A28) are certified, but need not be the true ones.
+    stored sizes (A28e) are certified, but need not be the true ones.
     Output: {valid: false} unless the snapshot matches the commitment and has the form that messages.md defines.
     Otherwise {valid: true, obtained, stored}. Both are sorted lists of [namespace, root], with one element for each
     large state. The node obtains the first, and stores the second beside a snapshot that it then takes itself.

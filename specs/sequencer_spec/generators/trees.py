@@ -23,7 +23,7 @@ def _build_list(given: Json) -> Json:
 
 def _list_merkle_lists() -> Iterator[Case]:
     """Yield the shortest list of each shape, and then drawn lists."""
-    rule = "objects#merkle-lists"
+    rule = "encoding#merkle-lists"
 
     def case(name: str, *, elements: list[bytes]) -> Case:
         return Case(name, rule, {"elements": [to_hex(element) for element in elements]})
@@ -48,7 +48,7 @@ def _list_path_cases() -> list[Case]:
     elements = [b"a", b"b", b"c", b"d", b"e"]
     middle = MerklePath.build(elements, 2)
     last = MerklePath.build(elements, 4)
-    examples = Examples(rules="objects#merkle-lists.1")
+    examples = Examples(rules="encoding#merkle-lists.1")
     examples.accept("The path of an only element", MerklePath(index=0, count=1, siblings=()))
     examples.accept("A path with siblings on both sides", middle)
     examples.accept("A path that skips two unpaired levels", last)
@@ -86,7 +86,7 @@ def _list_tree_cases() -> list[Case]:
         "A large state has buckets at several depths": _make_state(150),
     }
     return [
-        Case(name, "objects#state-tree", {"state": {key: _to_json(state[key]) for key in state}, "key": "kv/0"})
+        Case(name, "encoding#state-tree", {"state": {key: _to_json(state[key]) for key in state}, "key": "kv/0"})
         for name, state in states.items()
     ]
 
@@ -107,7 +107,7 @@ def _list_tree_proof_cases() -> list[Case]:
     good = TreeProof.build(_make_state(9), "kv/0")
     entries = tuple(_make_state(9).items())
     ((bitmap, digests),) = good.levels
-    examples = Examples(rules="objects#state-tree.1")
+    examples = Examples(rules="encoding#state-tree.1")
     examples.accept("A proof of absence from the empty state", _make_bucket())
     examples.accept("A proof of the only key of a state", _make_bucket(("kv/0", 1)))
     examples.accept("A proof of a present key", good)
@@ -124,7 +124,7 @@ def _list_tree_proof_cases() -> list[Case]:
     examples.reject("A level with a missing digest", replace(good, levels=((bitmap, digests[1:]),)))
     examples.reject("A level with a zero digest", replace(good, levels=((bitmap, (fill(0), *digests[1:])),)))
     examples.reject("A proof with 65 levels", _make_bucket(depth=65))
-    examples.reject("A bucket that stores the amount zero", _make_bucket(("kv/0", 0)), rules="objects#encoding")
+    examples.reject("A bucket that stores the amount zero", _make_bucket(("kv/0", 0)), rules="encoding#encoding")
     _add_position_examples(examples)
     return examples.to_cases(_follow_tree_proof, lambda proof: {"key": "kv/0", "proof": to_wire(proof)})
 
@@ -169,7 +169,7 @@ def _list_state_updates() -> Iterator[Case]:
         return write(keys, amount=0)
 
     def case(name: str, *, updates: list[dict[str, int]]) -> Case:
-        return Case(name, "objects#state-tree", {"updates": updates})
+        return Case(name, "encoding#state-tree", {"updates": updates})
 
     keys = list(_make_state(400))
     yield case("An empty update leaves the state empty", updates=[write([])])
@@ -246,21 +246,21 @@ HANDLERS = [
     ),
     Handler(
         "merkle_list",
-        """Build a Merkle list (objects.md, "Merkle lists").
+        """Build a Merkle list (encoding.md, "Merkle lists").
         Input: {elements}. Output: {root, paths (the encoded path of each element)}.""",
         _build_list,
         _list_merkle_lists,
     ),
     Handler(
         "merkle_path",
-        """Compute the root to which a Merkle path leads (objects.md, "Merkle lists").
+        """Compute the root to which a Merkle path leads (encoding.md, "Merkle lists").
         Input: {element, path (encoded)}. Output: {valid: false}, or {valid: true, root}.""",
         _follow_path,
         _list_path_cases,
     ),
     Handler(
         "state_tree",
-        """Build a state tree and prove one key (objects.md, "State tree").
+        """Build a state tree and prove one key (encoding.md, "State tree").
         Input: {state (an object whose values are decimal amounts or hex bytes), key}.
         Output: {root, proof (encoded)}.""",
         _build_tree,
@@ -268,7 +268,7 @@ HANDLERS = [
     ),
     Handler(
         "tree_proof",
-        """Compute the root to which a tree proof leads (objects.md, "State tree").
+        """Compute the root to which a tree proof leads (encoding.md, "State tree").
         Input: {key, proof (encoded)}.
         Output: {valid: false}, or {valid: true, root, value (a decimal amount, hex bytes, or null if absent)}.""",
         _follow_tree_proof,

@@ -27,7 +27,10 @@ def list_certificates() -> dict[str, dict[str, ExecutorCertificate]]:
     equal = certify(original)
     heartbeat = certify(HeartbeatAttestation(EXTERNAL, height=9))
     no_difference = ListDifference(revision=0, omitted=())
+    selected = certify(make_list(first, second, third)).select([first.bundle_id])
+    descending = tuple(ListDifference(0, difference.omitted[::-1]) for difference in selected.differences)
     valid = {
+        "A verdict whose omitted digests descend": replace(selected, differences=descending),
         "The common verdict of two different lists": mixed,
         "A list in another order than it was signed in": replace(equal, attestation=make_list(second, first)),
         "A list with empty differences": replace(equal, differences=(no_difference,) * 2),
@@ -44,6 +47,7 @@ def list_certificates() -> dict[str, dict[str, ExecutorCertificate]]:
         "A heartbeat with differences": replace(heartbeat, differences=(no_difference,) * 2),
     }
     forged = {
+        "A list with differences that lacks a signature": replace(mixed, signatures=mixed.signatures[:1]),
         "A list with swapped differences": replace(mixed, differences=mixed.differences[::-1]),
         "A common verdict without the differences": replace(mixed, differences=()),
         "A verdict that only one signer has listed": replace(

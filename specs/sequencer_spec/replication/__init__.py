@@ -15,5 +15,5 @@ The model omits the limits on memory, and requests for single batches. It cannot
 after one only if it is given the skipped blocks.
 
 The *ledger* is a node's execution state with its commitments, and the *head* is its newest executed block. A
-*confirmation* is a member's report that it holds no newer batch of this node's lane (D3).
+*confirmation* is a member's report that it holds no newer batch of this node's lane (D3b).
 """

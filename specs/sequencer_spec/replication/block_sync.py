@@ -1,4 +1,4 @@
-"""Request and verify finalized blocks (R2, E6, H10, and p2p.md, "Requesting blocks").
+"""Request and verify finalized blocks (R2, E6c, H10, and p2p.md, "Requesting blocks").
 
 Messages arrive whole in this model, so no timer is postponed by a part of a response.
 """
@@ -74,7 +74,7 @@ def request_from_source(node: Node) -> None:
 
 
 def compare_sources(node: Node) -> None:
-    """Once per second, send the open request to a third of the other peers that may have the block (R2)."""
+    """Once per second, send the open request to a third of the other peers that may have the block (R2c)."""
     sync = node.block_sync
     if sync.deadline_ms is None or sync.comparison_ms is None:
         return
@@ -92,13 +92,13 @@ def compare_sources(node: Node) -> None:
 
 
 def may_resume(node: Node) -> bool:
-    """Return whether the node has executed a block, and knows of too few later epochs to doubt its committee (E13)."""
+    """Return whether the node has executed a block, and knows of too few later epochs to doubt its committee (E13b)."""
     epochs_behind = len(node.changes) - node.epoch.number
     return node.head.height > 0 and epochs_behind < node.genesis.parameters.unbonding_epochs * 2 // 3
 
 
 def may_request_blocks(node: Node) -> bool:
-    """Return whether the node trusts its epoch (E13), and waits for no epoch change (E6) or snapshot (R2)."""
+    """Return whether the node trusts its epoch (E13b), and waits for no epoch change (E6b) or snapshot (R2)."""
     has_trust_expired = node.is_following and not list_trusted_epochs(node) and not node.genesis.is_development
     if (has_trust_expired and not may_resume(node)) or node.is_before_trust:
         return False
@@ -124,9 +124,9 @@ def list_sources(node: Node, is_blocked: bool) -> set[int]:
         return set(node.heights)
 
     is_behind = max(node.heights.values(), default=0) >= node.newest_header.height + BEHIND_HEIGHTS
-    has_backlog = len(node.waiting) >= BEHIND_HEIGHTS and node.decryption is None
+    has_waiting_blocks = len(node.waiting) >= BEHIND_HEIGHTS and node.decryption is None
     has_requested_next = node.block_sync.start == node.head.height + 1
-    if is_behind or (has_backlog and not has_requested_next):
+    if is_behind or (has_waiting_blocks and not has_requested_next):
         return list_peers_ahead(node)
     return set()
 
@@ -137,7 +137,7 @@ def list_peers_ahead(node: Node) -> set[int]:
 
 
 def choose_peer(node: Node, peers: set[int], is_blocked: bool) -> None:
-    """Keep the source, or else turn to the next peer. Skip those that have pruned the block while others remain (R2).
+    """Keep the source, or else turn to the next peer. Skip those that have pruned the block while others remain (R2c).
 
     A node that lacks shares asks every peer in turn, and so does a member that lacks any data. After a large
     response, turning to the next peer replaces a comparison that is due.
@@ -157,7 +157,7 @@ def choose_peer(node: Node, peers: set[int], is_blocked: bool) -> None:
 
 
 def send_request(node: Node) -> None:
-    """Request the blocks after the head or, in a long run, the headers up to the lowest proven digest (R2)."""
+    """Request the blocks after the head or, in a long run, the headers up to the lowest proven digest (R2d)."""
     sync = node.block_sync
     sync.proven = {height: digest for height, digest in sync.proven.items() if height > node.head.height}
     lowest_proven = min(sync.proven, default=0)
@@ -171,7 +171,7 @@ def send_request(node: Node) -> None:
 
 
 def verify_response(node: Node, peer: int, response: SyncResponse) -> list[FinalizedBlock]:
-    """Verify a response to block sync and return its new final blocks, or none if it was not requested (R2)."""
+    """Verify a response to block sync and return its new final blocks, or none if it was not requested (R2b)."""
     sync = node.block_sync
     newest_begun = node.head if node.decryption is None else node.waiting[0].header
     parent = node.get_parent(newest_begun)
@@ -205,7 +205,7 @@ def verify_response(node: Node, peer: int, response: SyncResponse) -> list[Final
 
 
 def follow_first_supplier(node: Node, peer: int, blocks: list[FinalizedBlock], parent: BlockHeader) -> None:
-    """Make a peer the source if it is the first to supply a block together with its batches (R2)."""
+    """Make a peer the source if it is the first to supply a block together with its batches (R2c)."""
     sync = node.block_sync
     last = blocks[-1].header
     has_batches = last.cut == parent.cut or any(block.batches for block in blocks)
@@ -244,7 +244,7 @@ def pass_over(node: Node, peer: int, height: int) -> None:
 
 
 def verify_blocks(node: Node, blocks: list[FinalizedBlock], parent: BlockHeader) -> None:
-    """Check that synced blocks form a chain from `parent`, and that their finalizations and batches are valid (R2)."""
+    """Check that synced blocks form a chain from `parent`, and that their finalizations and batches are valid (R2b)."""
     has_batches = any(block.batches for block in blocks)
     require(len(blocks) <= MAX_BLOCKS or not has_batches, "a long run has only headers")
 
@@ -258,7 +258,7 @@ def verify_blocks(node: Node, blocks: list[FinalizedBlock], parent: BlockHeader)
 
 
 def walk_backwards(node: Node, blocks: list[FinalizedBlock], change: EpochChange | None) -> list[FinalizedBlock]:
-    """Take one step backwards through a long run of blocks that a single finalization proves (R2).
+    """Take one step backwards through a long run of blocks that a single finalization proves (R2d).
 
     Return the proven blocks if they reach down to the head. Otherwise store the digest below them, and return none.
     """
@@ -282,7 +282,7 @@ def walk_backwards(node: Node, blocks: list[FinalizedBlock], change: EpochChange
 
 
 def select_proven_run(node: Node, blocks: list[FinalizedBlock], change: EpochChange | None) -> list[FinalizedBlock]:
-    """Return the part of a response in a long run whose last block a stored digest or a finalization proves (R2)."""
+    """Return the part of a response in a long run whose last block a stored digest or a finalization proves (R2d)."""
     proven = node.block_sync.proven
     lowest_proven = min(proven, default=0)
     first_height = blocks[0].header.height
@@ -304,7 +304,7 @@ def select_proven_run(node: Node, blocks: list[FinalizedBlock], change: EpochCha
 
 
 def verify_link(node: Node, header: BlockHeader, parent: BlockHeader) -> None:
-    """Check that a synced header continues the chain within the node's epoch (R2, E6)."""
+    """Check that a synced header continues the chain within the node's epoch (R2b, E6c)."""
     require(header.height == parent.height + 1, "the heights must be consecutive")
     require(header.parent_digest == parent.digest, "each header must be the parent of the next")
     require(header.epoch == node.epoch.number and len(header.cut) == node.committee.size, "the epoch has ended")
@@ -312,7 +312,7 @@ def verify_link(node: Node, header: BlockHeader, parent: BlockHeader) -> None:
 
 
 def verify_batches(node: Node, block: FinalizedBlock, parent: BlockHeader) -> None:
-    """Check that a synced block carries exactly the signed batches that its cut adds (R2, O2)."""
+    """Check that a synced block carries exactly the signed batches that its cut adds (R2b, O2)."""
     positions = [(batch.header.lane, batch.header.position) for batch in block.batches]
     require(positions == order_positions(node.committee.seed, block.header, parent), "wrong positions")
 
@@ -327,7 +327,7 @@ def verify_batches(node: Node, block: FinalizedBlock, parent: BlockHeader) -> No
 
 
 def verify_finality(node: Node, last: FinalizedBlock, change: EpochChange | None) -> None:
-    """Check the finalization of the last synced block, or the epoch change that replaces it (R2, E6)."""
+    """Check the finalization of the last synced block, or the epoch change that replaces it (R2b, E6c)."""
     certificate = last.finalization
     header = last.header
     if certificate is not None:

@@ -97,7 +97,7 @@ def on_certificate(node: Node, certificate: CommitmentCertificate) -> None:
 
 
 def compare_results(node: Node) -> None:
-    """Raise the alarm if a quorum has certified a commitment other than the node's (E2, E5, R2)."""
+    """Raise the alarm if a quorum has certified a commitment other than the node's (E2c, E5b, R2b)."""
     certificates = [change.certificate for change in node.changes]
     if node.certificate is not None:
         certificates.append(node.certificate)

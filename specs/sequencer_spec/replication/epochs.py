@@ -1,4 +1,4 @@
-"""End an epoch, and fetch the ends of others (E2, E5, E6, E13, U1)."""
+"""End an epoch, and fetch the ends of others (E2, E5, E6b, E13, U1)."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def assemble_change(node: Node) -> None:
 
 
 def sign_l1_checkpoint(node: Node, digest: Digest) -> None:
-    """Sign an epoch's L1 checkpoint, and broadcast the vote with the closing commitment's certificate (E5)."""
+    """Sign an epoch's L1 checkpoint, and broadcast the vote with the closing commitment's certificate (E5e)."""
     if node.may_sign and node.index is not None:
         signature = sign_l1_digest(node.settings.l1_key, digest)
         node.epoch.l1_votes[node.index] = signature
@@ -51,7 +51,7 @@ def sign_l1_checkpoint(node: Node, digest: Digest) -> None:
 
 
 def collect_l1_votes(node: Node, digest: Digest) -> L1Certificate | None:
-    """Ban the senders of invalid L1 votes, and return the certificate if the others are a quorum (E5)."""
+    """Ban the senders of invalid L1 votes, and return the certificate if the others are a quorum (E5e)."""
     votes = node.epoch.l1_votes
     for signer in sorted(votes):
         validator = node.committee.validators[signer]
@@ -69,7 +69,7 @@ def collect_l1_votes(node: Node, digest: Digest) -> L1Certificate | None:
 
 
 def enter_next_epoch(node: Node) -> bool:
-    """Enter the next epoch once an epoch change has the node's own closing commitment (E5).
+    """Enter the next epoch once an epoch change has the node's own closing commitment (E5b).
 
     The node stays in the last epoch that its operator has set (U1). Return whether it has entered a new one.
     """
@@ -83,7 +83,7 @@ def enter_next_epoch(node: Node) -> bool:
 
 
 def request_changes(node: Node) -> None:
-    """Ask the peers in turn for the end of the oldest epoch whose end the node lacks and needs (E6, E13)."""
+    """Ask the peers in turn for the end of the oldest epoch whose end the node lacks and needs (E6b, E13)."""
     sync = node.epoch_sync
     first_missing = len(node.changes)
     is_awaited = node.is_before_trust or (node.is_closed and first_missing == node.epoch.number)
@@ -96,7 +96,7 @@ def request_changes(node: Node) -> None:
 
 
 def store_changes(node: Node, changes: Iterable[EpochChange]) -> None:
-    """Verify and store in order the epoch changes that continue the known ones (E6, E13)."""
+    """Verify and store in order the epoch changes that continue the known ones (E6b, E13)."""
     for change in changes:
         commitment = change.commitment
         if commitment.epoch != len(node.changes):
@@ -112,7 +112,7 @@ def store_changes(node: Node, changes: Iterable[EpochChange]) -> None:
 
 
 def on_changes(node: Node, peer: int, response: EpochChanges) -> None:
-    """Store the fetched epoch changes, and allow the next request at once if there were new ones (E6)."""
+    """Store the fetched epoch changes, and allow the next request at once if there were new ones (E6b)."""
     known = len(node.changes)
     store_changes(node, response.changes)
     if peer == node.epoch_sync.last and len(node.changes) > known:

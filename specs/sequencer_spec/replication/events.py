@@ -107,7 +107,7 @@ def make_hello(node: Node) -> messages.Hello:
 
 
 def resend_to_member(node: Node, peer: int) -> None:
-    """Follow a HELLO with recent shares (H7), and votes on ranges (B4), commitments (E2) and the checkpoint (E5)."""
+    """Follow a HELLO with recent shares (H7), and votes on ranges (B4), commitments (E2e) and the checkpoint (E5e)."""
     epoch = node.epoch
     node.send(peer, *epoch.released[-shares.RESENT_BLOCKS :])
     node.send(peer, *inbox.list_own_votes(node))
@@ -137,7 +137,7 @@ def on_hello(node: Node, peer: int, hello: messages.Hello) -> None:
     if hello.epoch != node.epoch.number or index is None:
         return
 
-    # A member that holds no batch of the node's lane confirms that the node has forgotten none (D3).
+    # A member that holds no batch of the node's lane confirms that the node has forgotten none (D3b).
     if all(owner != node.index for owner, _, _ in hello.have.entries):
         node.epoch.confirmations.add(index)
     if previous_epoch is not None and previous_epoch < hello.epoch:
@@ -156,7 +156,7 @@ def on_finalized(node: Node, blocks: Iterable[FinalizedBlock]) -> None:
 
 
 def on_sync_response(node: Node, peer: int, response: messages.SyncResponse) -> None:
-    """Take the blocks of a sync response, and the shares, certificate and proofs that come with them (R2, H10)."""
+    """Take the blocks of a sync response, and the shares, certificate and proofs that come with them (R2b, H10)."""
     blocks = block_sync.verify_response(node, peer, response)
     for block in response.blocks:
         shares.add_shares(node, peer, block.header.height, block.shares)
@@ -382,7 +382,7 @@ def execute_next_block(node: Node) -> bool:
 def on_executed(node: Node, parent: BlockHeader) -> None:
     """Forget the items that the new head has ordered, and sign its commitment if it is at a signed height (E2).
 
-    The node also compares its result with the certified ones, and an executor notes which attestations are due (A13).
+    The node also compares its result with the certified ones, and an executor notes which attestations are due (A13f).
     """
     state = node.ledger.state
     ordered = {item for item, _ in state.items}
@@ -423,7 +423,7 @@ def advance(node: Node) -> None:
 
 
 def publish_as_executor(node: Node) -> None:
-    """Publish an executor's votes once it knows how far it lags (A13), and its uploads as a watcher (W13)."""
+    """Publish an executor's votes once it knows how far it lags (A13e), and its uploads as a watcher (W13)."""
     if node.attester is None or node.has_alarm:
         return
 
@@ -437,7 +437,7 @@ def publish_as_executor(node: Node) -> None:
 
 
 def wait(node: Node, duration_ms: int) -> None:
-    """Advance the clock, and let the node act at each timer that expires on the way (G5)."""
+    """Advance the clock, and let the node act at each timer that expires on the way (G5c)."""
     end_ms = node.now_ms + duration_ms
     while True:
         due = [deadline_ms for deadline_ms in node.deadlines if node.now_ms < deadline_ms <= end_ms]
@@ -449,7 +449,7 @@ def wait(node: Node, duration_ms: int) -> None:
 
 
 def send_requests(node: Node) -> None:
-    """Send the due requests for epoch changes, snapshots and blocks (E6, R2). Nothing else depends on the time."""
+    """Send the due requests for epoch changes, snapshots and blocks (E6b, R2). Nothing else depends on the time."""
     state_sync.verify_offers(node)
     epochs.request_changes(node)
     state_sync.request_offers(node)

@@ -1,4 +1,4 @@
-"""Find, store and spread evidence of equivocation (ordering.md, "Handling evidence")."""
+"""Find, store and spread evidence of equivocation (evidence.md, "Handling evidence")."""
 
 from __future__ import annotations
 

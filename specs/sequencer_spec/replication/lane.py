@@ -1,4 +1,4 @@
-"""Choose the items of a member's lane, but not their batches (A14, B4, D3, E5, K3)."""
+"""Choose the items of a member's lane, but not their batches (A14h, B4, D3b, E5d, K3)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from sequencer_spec.types.staking import Accusation, ConsensusOffence
 
 
 def list_certificates(node: Node) -> Iterator[bytes]:
-    """Yield the executor certificates that the node can form, and that neither the log nor its own lane has (A14)."""
+    """Yield the executor certificates that the node can form, and that neither the log nor its own lane has (A14h)."""
     state = node.ledger.state
     checked = (check_item(item, state.amended_genesis) for item in node.epoch.relayed)
     carried = [item for item in checked if isinstance(item, ExecutorCertificate)]
@@ -78,7 +78,7 @@ def list_inbox_items(node: Node) -> list[bytes]:
 
 
 def add_relayed_items(node: Node) -> None:
-    """Add what a leader adds just before it proposes: the inbox (B4), accusations (K3) and certificates (A14).
+    """Add what a leader adds just before it proposes: the inbox (B4), accusations (K3) and certificates (A14h).
 
     This model assumes that they fit into one batch, and that no other lane of the leader's chain carries them.
     """
@@ -100,7 +100,7 @@ def on_link_report(node: Node, report: LinkReport) -> None:
 
 
 def append_relayed(node: Node, items: list[bytes]) -> None:
-    """Put relayed items into the node's lane, except those that already wait there (A14)."""
+    """Put relayed items into the node's lane, except those that already wait there (A14h)."""
     for item in items:
         if item not in node.epoch.relayed:
             node.epoch.relayed.append(item)
@@ -108,7 +108,7 @@ def append_relayed(node: Node, items: list[bytes]) -> None:
 
 
 def add_items(node: Node) -> None:
-    """Queue the clients' items, and put the queue in the lane once a quorum has confirmed its tip (D3)."""
+    """Queue the clients' items, and put the queue in the lane once a quorum has confirmed its tip (D3b)."""
     if node.index is None or not node.may_sign:
         return
 
@@ -121,7 +121,7 @@ def add_items(node: Node) -> None:
 
 
 def queue_client_items(node: Node) -> None:
-    """Queue each client's item once per epoch (O5, E5). Ethereum transactions wait while the inbox lags (B4)."""
+    """Queue each client's item once per epoch (O5b, E5d). Ethereum transactions wait while the inbox lags (B4)."""
     epoch = node.epoch
     for item in node.submitted:
         if item in epoch.queued or (epoch.number, item) in node.lane:

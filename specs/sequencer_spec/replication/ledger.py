@@ -35,7 +35,7 @@ class Ledger:
     """The state and the commitments that result from executing the delivered blocks (O1, E2)."""
 
     def __init__(self, genesis: Genesis) -> None:
-        """Start with the state of the genesis and the commitment of height 0 (objects.md, "Commitment")."""
+        """Start with the state of the genesis and the commitment of height 0 (commitment-roots.md, "Commitment")."""
         self.state = make_genesis_state(genesis, Environment())
         self.commitments: list[Commitment] = [compute_commitment(self.state, genesis.header, ZERO_DIGEST)]
         self.outcomes: list[list[OutcomeLeaf]] = [[]]

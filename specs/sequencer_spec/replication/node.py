@@ -29,11 +29,11 @@ from sequencer_spec.types.inbox import InboxBody, RangeVote
 from sequencer_spec.types.primitives import Digest, Epoch, Height
 
 CONNECT_WAIT_MS = 1_000
-"""The first round of state sync waits this long for all validators to connect (R2)."""
+"""The first round of state sync waits this long for all validators to connect (R2f)."""
 FIRST_PAUSE_MS = 1_000
-"""The pause after the first failed round of state sync (R2)."""
+"""The pause after the first failed round of state sync (R2f)."""
 MAX_RESUME_AGE_MS = 10_000
-"""A validator whose newest block is older at startup first waits to hear from a quorum (D3)."""
+"""A validator whose newest block is older at startup first waits to hear from a quorum (D3b)."""
 
 
 @dataclass(frozen=True)
@@ -54,14 +54,14 @@ class Settings:
 
 @dataclass
 class Rotation:
-    """The state of requests for blocks or epoch changes, which go to one peer at a time (R2, E6)."""
+    """The state of requests for blocks or epoch changes, which go to one peer at a time (R2, E6b)."""
 
     last: int = -1
     deadline_ms: int | None = None
     """When the open request to `last` times out, if there is one."""
 
     def advance(self, peers: Collection[int]) -> None:
-        """Direct the next request to the peer with the next higher id, or after the last to the first (R2, E6)."""
+        """Direct the next request to the peer with the next higher id, or after the last to the first (R2, E6b)."""
         later = [peer for peer in peers if peer > self.last]
         self.last = min(later or peers)
 
@@ -95,7 +95,7 @@ class BlockSync(Rotation):
 
 @dataclass
 class Download:
-    """The requests for a snapshot or a large state, of which the model has one open at a time (R2)."""
+    """The requests for a snapshot or a large state, of which the model has one open at a time (R2f)."""
 
     timeouts: dict[int, int]
     """The remaining providers in the order of their turns, each with its consecutive timeouts."""
@@ -107,7 +107,7 @@ class Download:
 
 @dataclass
 class StateSync:
-    """A round of state sync (R2)."""
+    """A round of state sync (R2f)."""
 
     awaited: set[int] = field(default_factory=set)
     unverified: dict[int, SnapshotManifest] = field(default_factory=dict)
@@ -120,12 +120,12 @@ class StateSync:
     download: Download | None = None
     chunks: list[bytes] = field(default_factory=list)
     needed_state: tuple[Height, Digest | None] | None = None
-    """While an executor waits for its rollup: the lowest height of an offer, and the certified root if any (A49)."""
+    """While an executor waits for its rollup: the lowest height of an offer, and the certified root if any (A49c)."""
 
 
 @dataclass
 class Backoff:
-    """What outlasts a round of state sync (R2)."""
+    """What outlasts a round of state sync (R2f)."""
 
     next_ms: int
     """The earliest start of the next round. The first also starts once all validators are connected."""
@@ -142,11 +142,11 @@ class Backoff:
 
 @dataclass
 class EpochState:
-    """The state that a node discards when it enters the next epoch (E5)."""
+    """The state that a node discards when it enters the next epoch (E5c)."""
 
     number: Epoch = 0
     had_ended: bool = False
-    """Whether the node knew of the epoch's end when it entered it (E6)."""
+    """Whether the node knew of the epoch's end when it entered it (E6c)."""
     commitment_votes: list[CommitmentVote] = field(default_factory=list)
     l1_digest: Digest | None = None
     l1_votes: dict[int, bytes] = field(default_factory=dict)
@@ -164,9 +164,9 @@ class EpochState:
     """The first signature on a commitment or batch, by kind, signer and number."""
     sharing_times_ms: dict[int, list[int]] = field(default_factory=dict)
     confirmations: set[int] = field(default_factory=set)
-    """The members whose HELLOs have reported no unknown batch of the node's lane (D3)."""
+    """The members whose HELLOs have reported no unknown batch of the node's lane (D3b)."""
     relayed: list[bytes] = field(default_factory=list)
-    """The relayed items that the node has put into its lane, and that no executed block has ordered (A14, B4)."""
+    """The relayed items that the node has put into its lane, and that no executed block has ordered (A14h, B4)."""
     queued: list[bytes] = field(default_factory=list)
     batched: int = 0
     """The number of queued items that are in the lane."""
@@ -222,7 +222,7 @@ class Node:
         self.proven_height: Height = 0
         """The height of the highest valid head proof."""
         self.is_lag_known = False
-        """Whether a peer has reported on the chain since the node started or installed a snapshot (A13)."""
+        """Whether a peer has reported on the chain since the node started or installed a snapshot (A13e)."""
 
         self.waiting: list[FinalizedBlock] = []
         """The finalized blocks above the head."""
@@ -246,12 +246,12 @@ class Node:
         self.take_seat(self.head.epoch)
 
     def take_seat(self, epoch: Epoch) -> None:
-        """Enter an epoch at startup or with a new key, and pause if the newest block may be from a backup (D3)."""
+        """Enter an epoch at startup or with a new key, and pause if the newest block may be from a backup (D3b)."""
         self.is_paused = self.now_ms - self.head.time_ms > MAX_RESUME_AGE_MS
         self.enter(epoch)
 
     def enter(self, epoch: Epoch) -> None:
-        """Enter an epoch with fresh state, and note whether it is known to have ended already (E5, E6)."""
+        """Enter an epoch with fresh state, and note whether it is known to have ended already (E5c, E6c)."""
         self.epoch = EpochState(epoch, had_ended=epoch < max(len(self.changes), self.logged_epoch))
         self.logged_epoch = max(self.logged_epoch, epoch)
         self.index = self.find_own_index()
@@ -272,7 +272,7 @@ class Node:
         return None
 
     def has_passed(self, deadline_ms: int) -> bool:
-        """Return whether the clock has reached a deadline, and set a timer for it if not (G5)."""
+        """Return whether the clock has reached a deadline, and set a timer for it if not (G5c)."""
         if deadline_ms > self.now_ms:
             self.deadlines.add(deadline_ms)
         return deadline_ms <= self.now_ms
@@ -283,7 +283,7 @@ class Node:
         return ids.index(peer) if self.index is not None and peer in ids else None
 
     def get_power(self, peers: Collection[int]) -> int:
-        """Return the power of peers in the newest known committee, by which state sync weighs them (R2)."""
+        """Return the power of peers in the newest known committee, by which state sync weighs them (R2f)."""
         return sum(validator.power for validator in self.committees[-1].validators if validator.id in peers)
 
     def is_weak_quorum(self, peers: Collection[int]) -> bool:
@@ -306,21 +306,21 @@ class Node:
 
     @property
     def pruned(self) -> set[int]:
-        """The peers that have reported the next block as pruned, which block sync skips (R2)."""
+        """The peers that have reported the next block as pruned, which block sync skips (R2c)."""
         return {peer for peer, oldest in self.block_sync.oldest.items() if oldest > self.head.height + 1}
 
     @property
     def is_following(self) -> bool:
-        """Whether the node syncs blocks continuously, as it is no member or knows that its epoch has ended (E6)."""
+        """Whether the node syncs blocks continuously, as it is no member or knows that its epoch has ended (E6c)."""
         return self.index is None or len(self.changes) > self.epoch.number
 
     @property
     def is_lane_confirmed(self) -> bool:
-        """Whether a quorum has reported that it holds no batch that this validator has forgotten (D3)."""
+        """Whether a quorum has reported that it holds no batch that this validator has forgotten (D3b)."""
         return self.index is not None and self.committee.is_quorum({self.index, *self.epoch.confirmations})
 
     def get_parent(self, header: BlockHeader) -> BlockHeader:
-        """Return a header, or the base header that replaces it in the node's epoch (E5)."""
+        """Return a header, or the base header that replaces it in the node's epoch (E5c)."""
         return make_base_header(header, self.committee.size) if header.epoch < self.epoch.number else header
 
     @property
@@ -348,7 +348,7 @@ class Node:
 
     @property
     def may_sign(self) -> bool:
-        """Whether the node is a member that is no observer (D1), has no alarm (E2) and is in a live epoch (E6)."""
+        """Whether the node is a member that is no observer (D1), has no alarm (E2c) and is in a live epoch (E6c)."""
         is_barred = self.is_observer or self.has_alarm or self.epoch.had_ended
         return self.index is not None and not is_barred
 
@@ -366,7 +366,7 @@ class Node:
         self.disconnect(peer)
 
     def disconnect(self, peer: int) -> None:
-        """Forget a disconnected peer, and abandon the requests for blocks, snapshots and epoch changes (R2, E6)."""
+        """Forget a disconnected peer, and abandon the requests for blocks, snapshots and epoch changes (R2, E6b)."""
         self.peers.pop(peer, None)
         self.epoch.link_reports.pop(peer, None)
         self.newest_epochs.pop(peer, None)

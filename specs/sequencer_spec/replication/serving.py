@@ -1,4 +1,4 @@
-"""Serve stored blocks and batches (R2, E6, H10, L6)."""
+"""Serve stored blocks and batches (R2, E6c, H10, L6)."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def serve_blocks(node: Node, peer: int, request: SyncRequest) -> None:
 
 
 def _list_stored(node: Node, from_height: int) -> list[FinalizedBlock]:
-    """Return the stored blocks from a height to the end of its epoch, which no sync response passes (E6)."""
+    """Return the stored blocks from a height to the end of its epoch, which no sync response passes (E6c)."""
     if not node.stored or from_height < node.stored[0].header.height:
         return []
     blocks = [block for block in node.stored if block.header.height >= from_height]
@@ -63,7 +63,7 @@ def _list_stored(node: Node, from_height: int) -> list[FinalizedBlock]:
 
 
 def _list_headers_to_proof(node: Node, stored: list[FinalizedBlock]) -> list[FinalizedBlock]:
-    """Return a long run of blocks up to its first proof of finality, without batches and shares (R2)."""
+    """Return a long run of blocks up to its first proof of finality, without batches and shares (R2d)."""
     run = list(stored)
     if node.decryption is not None:  # The proof can be in a block that still waits for shares (H10).
         run.extend(node.waiting)
@@ -94,7 +94,7 @@ def serve_batches(node: Node, peer: int, request: GetBatches) -> None:
 
 
 def _take_fitting_prefix(values: list[_T]) -> list[_T]:
-    """Return the longest prefix that fits a message, ignoring its few other fields (messages.md, "Limits")."""
+    """Return the longest prefix that fits a message, ignoring its few other fields (messages.md, "Batches")."""
     total_bytes = 0
     for index, value in enumerate(values):
         total_bytes += len(encode(value))
@@ -104,7 +104,7 @@ def _take_fitting_prefix(values: list[_T]) -> list[_T]:
 
 
 def _find_change(node: Node, block: FinalizedBlock) -> EpochChange | None:
-    """Return the epoch change that can replace a closing block's finalization in a sync response, if any (E6)."""
+    """Return the epoch change that can replace a closing block's finalization in a sync response, if any (E6c)."""
     for change in node.changes:
         if change.commitment.block_digest == block.header.digest:
             return change
@@ -112,5 +112,5 @@ def _find_change(node: Node, block: FinalizedBlock) -> EpochChange | None:
 
 
 def _list_proven_lengths(node: Node, blocks: Sequence[FinalizedBlock]) -> list[int]:
-    """Return the lengths at which a sync response can end: after a finalization or an epoch change (R2, E6)."""
+    """Return the lengths at which a sync response can end: after a finalization or an epoch change (R2, E6c)."""
     return [length for length, block in enumerate(blocks, start=1) if block.finalization or _find_change(node, block)]

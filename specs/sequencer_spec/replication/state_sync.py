@@ -1,4 +1,4 @@
-"""Request, verify and install a snapshot (R2, E6, E13)."""
+"""Request, verify and install a snapshot (R2f, E6c, E13b)."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ MAX_REQUESTED_NODES = 1_024
 
 
 def list_trusted_epochs(node: Node) -> list[Epoch]:
-    """Return those of the node's own epoch and the one after its trusted epoch that are still trusted (E9, E13)."""
+    """Return those of the node's own epoch and the one after its trusted epoch that are still trusted (E9, E13b)."""
     epochs = [node.epoch.number]
     parameters = node.genesis.parameters
     if node.settings.trust is not None and not node.is_before_trust:
@@ -68,7 +68,7 @@ def list_trusted_epochs(node: Node) -> list[Epoch]:
 
 
 def is_pruned(node: Node) -> bool:
-    """Return whether a weak quorum has pruned the next block, or all peers that may have had it (R2, H10)."""
+    """Return whether a weak quorum has pruned the next block, or all peers that may have had it (R2e, H10)."""
     pruned = node.pruned
     if not pruned:
         return False
@@ -93,7 +93,7 @@ def is_watcher(node: Node) -> bool:
 
 
 def is_needed(node: Node) -> bool:
-    """Return whether the node needs state sync, as its next block is pruned, it is far behind or it is new (R2)."""
+    """Return whether the node needs state sync, as its next block is pruned, it is far behind or it is new (R2e)."""
     if node.is_before_trust or node.has_alarm or not list_trusted_epochs(node):
         return False
     if is_pruned(node):
@@ -111,7 +111,7 @@ def is_needed(node: Node) -> bool:
 
 
 def pauses_block_sync(node: Node) -> bool:
-    """Return whether block sync waits for a running round of state sync, or for the first one to start (R2).
+    """Return whether block sync waits for a running round of state sync, or for the first one to start (R2e).
 
     Block sync resumes in parallel after a while if no weak quorum offers the chosen manifest.
     """
@@ -124,7 +124,7 @@ def pauses_block_sync(node: Node) -> bool:
 
 
 def request_offers(node: Node) -> None:
-    """Start a round of state sync when one is due, by requesting a snapshot from all peers not excluded (R2)."""
+    """Start a round of state sync when one is due, by requesting a snapshot from all peers not excluded (R2e)."""
     sync = node.state_sync
     backoff = node.backoff
     if sync.deadline_ms is not None or not is_needed(node):
@@ -144,7 +144,7 @@ def request_offers(node: Node) -> None:
 
 
 def on_offer(node: Node, peer: int, offer: SnapshotOffer) -> None:
-    """Keep a requested snapshot offer unless its epoch is too old to be trusted (E13)."""
+    """Keep a requested snapshot offer unless its epoch is too old to be trusted (E13b)."""
     sync = node.state_sync
     manifest = offer.manifest
     if manifest is not None:
@@ -155,9 +155,9 @@ def on_offer(node: Node, peer: int, offer: SnapshotOffer) -> None:
 
 
 def verify_offers(node: Node) -> None:
-    """Verify the snapshot offers whose committees are known by now, and postpone the others (E6).
+    """Verify the snapshot offers whose committees are known by now, and postpone the others (E6c).
 
-    The sender of an invalid offer is banned and excluded from state sync (R2).
+    The sender of an invalid offer is banned and excluded from state sync (R2f).
     """
     sync = node.state_sync
     for peer, manifest in list(sync.unverified.items()):
@@ -173,7 +173,7 @@ def verify_offers(node: Node) -> None:
 
 
 def verify_manifest(node: Node, manifest: SnapshotManifest) -> None:
-    """Check that the committee of the snapshot's epoch has certified the commitment of its header (R2, E6)."""
+    """Check that the committee of the snapshot's epoch has certified the commitment of its header (R2f, E6c)."""
     header = manifest.header
     committee = node.committees[manifest.header.epoch]
     first = manifest.chain.verify(node.genesis)
@@ -184,7 +184,7 @@ def verify_manifest(node: Node, manifest: SnapshotManifest) -> None:
 
 
 def choose_offer(node: Node) -> None:
-    """Choose the snapshot that the most power offers, once all peers have responded or the time is up (R2)."""
+    """Choose the snapshot that the most power offers, once all peers have responded or the time is up (R2f)."""
     sync = node.state_sync
     if sync.deadline_ms is None or sync.chosen is not None:
         return
@@ -210,20 +210,20 @@ def choose_offer(node: Node) -> None:
 
 
 def rank_manifest(node: Node, manifest: SnapshotManifest) -> tuple[int, Height]:
-    """Return what makes a snapshot preferable: the power of its providers, except slow ones, then its height (R2)."""
+    """Return what makes a snapshot preferable: the power of its providers, except slow ones, then its height (R2f)."""
     providers = [peer for peer, offered in node.state_sync.offers.items() if offered == manifest]
     counted = [peer for peer in providers if node.now_ms >= node.backoff.slow_until_ms.get(peer, 0)]
     return node.get_power(counted), manifest.header.height
 
 
 def count_first_requests(node: Node) -> int:
-    """Return how many chunks a download starts with (R2). The rest of the model follows only one request."""
+    """Return how many chunks a download starts with (R2f). The rest of the model follows only one request."""
     sync = node.state_sync
     return min(len(sync.chosen.chunks), len(sync.providers), MAX_OPEN_REQUESTS) if sync.chosen else 0
 
 
 def continue_download(node: Node) -> None:
-    """Request a snapshot's next part from the next provider, or end the round if the providers are too slow (R2)."""
+    """Request a snapshot's next part from the next provider, or end the round if the providers are too slow (R2f)."""
     download = node.state_sync.download
     backoff = node.backoff
     if download is None:
@@ -249,7 +249,7 @@ def continue_download(node: Node) -> None:
 
 
 def on_chunk(node: Node, peer: int, chunk: SnapshotChunk) -> None:
-    """Check a requested chunk against the manifest, and then request the next one or check the snapshot (R2)."""
+    """Check a requested chunk against the manifest, and then request the next one or check the snapshot (R2f)."""
     sync = node.state_sync
     manifest = sync.chosen
     download = sync.download
@@ -271,7 +271,7 @@ def on_chunk(node: Node, peer: int, chunk: SnapshotChunk) -> None:
 
 
 def on_nodes(node: Node, peer: int, response: StateNodes) -> None:
-    """Check the tree nodes of a large state against the digests in their parents, and continue the download (R2)."""
+    """Check the tree nodes of a large state against the digests in their parents, and continue the download (R2i)."""
     manifest = node.state_sync.chosen
     download = node.state_sync.download
     if manifest is None or download is None or not isinstance(download.request, GetStateNodes):
@@ -291,7 +291,7 @@ def on_nodes(node: Node, peer: int, response: StateNodes) -> None:
 def read_tree(
     preimages: Mapping[Digest, bytes], path: bytes, digest: Digest, state: dict[str, StateValue]
 ) -> list[tuple[bytes, Digest]]:
-    """Add the downloaded entries of a large state's subtree to `state`, and return its missing tree nodes (R2)."""
+    """Add the downloaded entries of a large state's subtree to `state`, and return its missing tree nodes (R2i)."""
     if digest == ZERO_DIGEST:
         return []
     if digest not in preimages:
@@ -312,9 +312,9 @@ def read_tree(
 
 
 def find_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
-    """Return the next request for the tree nodes of a snapshot's large states, or None if all are complete (R2).
+    """Return the next request for the tree nodes of a snapshot's large states, or None if all are complete (R2i).
 
-    The system state is first, because it has the sizes of all states (A28). The baseline is last.
+    The system state is first, because it has the sizes of all states (A28e). The baseline is last.
     """
     system = snapshot.states.get(SYSTEM_NAMESPACE, {})
     max_inline_bytes = node.settings.max_inline_bytes
@@ -337,7 +337,7 @@ def find_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
 
 
 def find_baseline_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
-    """Return the next request for the tree nodes of a large state in a snapshot's baseline, if any (R2, S12)."""
+    """Return the next request for the tree nodes of a large state in a snapshot's baseline, if any (R2i, S12)."""
     for namespace, size, state in snapshot.baseline.states:
         is_large = size > node.settings.max_inline_bytes
         require(isinstance(state, bytes) == is_large, "the snapshot is not canonical")
@@ -349,7 +349,7 @@ def find_baseline_request(node: Node, snapshot: Snapshot) -> GetStateNodes | Non
 
 
 def check_download(node: Node, manifest: SnapshotManifest, download: Download) -> None:
-    """Request what the snapshot lacks, or ban all of its providers if it does not match the roots (R2).
+    """Request what the snapshot lacks, or ban all of its providers if it does not match the roots (R2g).
 
     A complete snapshot is installed, unless an executor still needs the state of its rollup. That executor returns to
     block sync unless its next block is pruned (A49).
@@ -406,7 +406,7 @@ def find_needed_state(node: Node, snapshot: Snapshot) -> tuple[Height, Digest | 
 
 
 def install(node: Node) -> None:
-    """Continue from the verified snapshot, unless the node has overtaken it or raised the alarm (R2).
+    """Continue from the verified snapshot, unless the node has overtaken it or raised the alarm (R2g).
 
     The peers that have offered other chunks for the same block are banned.
     """
@@ -426,7 +426,7 @@ def install(node: Node) -> None:
 
 
 def _continue_from(node: Node, manifest: SnapshotManifest) -> None:
-    """Replace the node's chain with the block of an installed snapshot, and continue as after a restart (R2)."""
+    """Replace the node's chain with the block of an installed snapshot, and continue as after a restart (R2g)."""
     node.head = manifest.header
     node.commitment = manifest.chain.commitments[0]
     node.certificate = manifest.chain.certificate
@@ -453,7 +453,7 @@ def _continue_from(node: Node, manifest: SnapshotManifest) -> None:
 
 
 def end_round(node: Node) -> None:
-    """End a round of state sync, pause before the next one, and double the following pause (R2)."""
+    """End a round of state sync, pause before the next one, and double the following pause (R2f)."""
     node.state_sync = StateSync()
     backoff = node.backoff
     backoff.next_ms = node.now_ms + backoff.pause_ms
@@ -462,19 +462,19 @@ def end_round(node: Node) -> None:
 
 
 def _double_waits(node: Node) -> None:
-    """Double the waits and deadlines of state sync after a round in which the peers were too slow (R2)."""
+    """Double the waits and deadlines of state sync after a round in which the peers were too slow (R2f)."""
     node.backoff.factor = min(2 * node.backoff.factor, MAX_WAIT_FACTOR)
 
 
 def _start_download(node: Node, request: GetSnapshotChunk | GetStateNodes) -> None:
-    """Start to download a snapshot or a large state from the connected providers, with a new deadline (R2)."""
+    """Start to download a snapshot or a large state from the connected providers, with a new deadline (R2f)."""
     sync = node.state_sync
     timeouts = {peer: 0 for peer in sync.providers if peer in sync.offers}
     sync.download = Download(timeouts, node.now_ms + DOWNLOAD_MS * node.backoff.factor, request)
 
 
 def _close_request(node: Node, download: Download, peer: int, has_data: bool, is_valid: bool) -> bool:
-    """Close a request for a snapshot's chunk or tree nodes, and return whether the response has valid data (R2).
+    """Close a request for a snapshot's chunk or tree nodes, and return whether the response has valid data (R2f).
 
     Only then does the provider get another turn. One that has sent invalid data is also excluded.
     """
@@ -488,7 +488,7 @@ def _close_request(node: Node, download: Download, peer: int, has_data: bool, is
 
 
 def _exclude(node: Node, peer: int) -> None:
-    """Ban a peer that has sent invalid data, and exclude it from state sync for twice as long as last time (R2)."""
+    """Ban a peer that has sent invalid data, and exclude it from state sync for twice as long as last time (R2f)."""
     exclusion_ms = min(PENALTY_MS * 2 ** node.backoff.offences[peer], MAX_EXCLUSION_MS)
     node.backoff.excluded_until_ms[peer] = node.now_ms + exclusion_ms
     node.backoff.offences[peer] += 1

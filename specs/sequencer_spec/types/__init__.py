@@ -4,5 +4,5 @@ Start with `primitives`, and then follow a transaction: `bundle`, `item`, `batch
 `commitment`. `committee`, `parameters` and `genesis` define a network. Read the others with the feature that they name.
 
 A method `validate` is part of decoding, and needs only the object. A method `verify` checks its signatures or proofs.
-Both raise `InvalidError`. A heading in quotes is one of objects.md, unless the module names another document.
+Both raise `InvalidError`. A heading in quotes is one of the core, unless the module names another document.
 """

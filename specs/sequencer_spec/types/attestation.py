@@ -24,7 +24,7 @@ ExecutorSignatures: TypeAlias = Annotated[tuple[Signature, ...], Range(0, MAX_EX
 
 
 class Verdict(enum.IntEnum):
-    """Whether a bundle's legs succeed on one rollup (A8)."""
+    """Whether a bundle's legs succeed on one rollup (A8b)."""
 
     YES = 1
     NO = 2
@@ -49,7 +49,7 @@ class _Attestation:
 
 @dataclass(frozen=True)
 class BundleVerdict:
-    """A rollup's verdict on a bundle, which counts only if its assumption proves true (A9)."""
+    """A rollup's verdict on a bundle, which counts only if its assumption proves true (A9c)."""
 
     rollup: RollupId
     bundle_id: Digest
@@ -75,10 +75,10 @@ class BundleVerdict:
 
 @dataclass(frozen=True)
 class VerdictList(_Attestation):
-    """An executor's verdicts on one part of the block at `height` (A14)."""
+    """An executor's verdicts on one verdict group of the block at `height` (A14)."""
 
     KIND: ClassVar = 2
-    part: U32
+    group: U32
     revision: U32
     verdicts: Annotated[tuple[BundleVerdict, ...], Range(1, MAX_LISTED_VERDICTS)]
 
@@ -90,7 +90,9 @@ class VerdictList(_Attestation):
     def compute_digest(self, revision: int, omitted: Iterable[Digest]) -> Digest:
         """Return the digest of a revision of the list that also has the `omitted` verdicts ("VerdictList")."""
         digests = sorted([*(verdict.digest for verdict in self.verdicts), *omitted])
-        return hash_tagged(Tag.ATTESTATION, encode((self.KIND, self.rollup, self.height, self.part, revision, digests)))
+        return hash_tagged(
+            Tag.ATTESTATION, encode((self.KIND, self.rollup, self.height, self.group, revision, digests))
+        )
 
     def validate(self) -> None:
         """Check that all verdicts are of the list's rollup and on different bundles ("VerdictList")."""
@@ -111,14 +113,14 @@ ListDifferences: TypeAlias = Annotated[tuple[ListDifference, ...], Range(0, MAX_
 
 @dataclass(frozen=True)
 class HeartbeatAttestation(_Attestation):
-    """The executors of a suspended rollup have caught up to `height` (A13)."""
+    """The executors of a suspended rollup have caught up to `height` (A13c)."""
 
     KIND: ClassVar = 3
 
 
 @dataclass(frozen=True)
 class RootAttestation(_Attestation):
-    """A rollup's execution entry as of `height` (A11)."""
+    """A rollup's execution entry as of `height` (A11c)."""
 
     KIND: ClassVar = 4
     resolved_height: Height
@@ -163,7 +165,7 @@ def compute_attestation_signing_bytes(genesis_hash: Digest, attestation: Attesta
 
 
 def compute_assumption(ancestors: Iterable[AncestorOutcome], inputs: Iterable[LegOutput]) -> Digest:
-    """Return the hash of the ancestors' outcomes and the inputs that a verdict assumes (A9)."""
+    """Return the hash of the ancestors' outcomes and the inputs that a verdict assumes (A9c)."""
     return hash_tagged(Tag.ASSUMPTION, encode((sorted(ancestors), sorted(inputs))))
 
 
@@ -240,7 +242,7 @@ class ExecutorCertificate:
 
 
 def combine_votes(votes: Iterable[ExecutorVote]) -> ExecutorCertificate:
-    """Return the certificate of equal votes, or that of the verdicts which lists on one part have in common (A9)."""
+    """Return the certificate of equal votes, or that of the verdicts which lists on one group have in common (A9)."""
     ordered = sorted(votes, key=lambda vote: vote.executor)
     signers = tuple(vote.executor for vote in ordered)
     signatures = tuple(vote.signature for vote in ordered)

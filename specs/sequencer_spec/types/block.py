@@ -57,12 +57,12 @@ class BlockHeader:
 
     @property
     def is_lagging(self) -> bool:
-        """Whether the leader reports that execution lags (O1)."""
+        """Whether the leader reports that execution lags (O1c)."""
         return bool(self.flags & FLAG_LAGGING)
 
 
 def make_base_header(closing: BlockHeader, lanes: int) -> BlockHeader:
-    """Return the header from which the epoch after this closing block starts (E5)."""
+    """Return the header from which the epoch after this closing block starts (E5c)."""
     cut = (Tip(0, ZERO_DIGEST),) * lanes
     return BlockHeader(
         epoch=closing.epoch + 1,

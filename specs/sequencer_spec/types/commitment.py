@@ -1,4 +1,4 @@
-"""Commitments, their certificates, and the elements under their roots (objects.md, "Commitments")."""
+"""Commitments, their certificates, and the elements under their roots (commitment-roots.md, "Commitments")."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -32,7 +32,7 @@ class Commitment:
 
     @property
     def is_closing(self) -> bool:
-        """Whether the block closes its epoch, which a non-zero claims root shows (E1)."""
+        """Whether the block closes its epoch, which a non-zero claims root shows (E1b)."""
         return self.claims_root != ZERO_DIGEST
 
     @property

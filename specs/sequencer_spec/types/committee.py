@@ -61,7 +61,7 @@ class Committee:
 
     @property
     def digest(self) -> Digest:
-        """The validators hash, by which a commitment names this committee (E1)."""
+        """The validators hash, by which a commitment names this committee (E1b)."""
         return hash_tagged(Tag.VALIDATORS, encode((self.epoch, self.validators)))
 
     @cached_property
@@ -126,5 +126,5 @@ class Committee:
 
 
 def make_committee(genesis_hash: Digest, epoch: Epoch, validators: Sequence[Validator]) -> Committee:
-    """Return the committee of an epoch, with the seed that the genesis hash and the epoch determine (E5)."""
+    """Return the committee of an epoch, with the seed that the genesis hash and the epoch determine (E5c)."""
     return Committee(epoch, tuple(validators), hash_tagged(Tag.EPOCH_SEED, genesis_hash, epoch))

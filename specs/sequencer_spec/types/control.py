@@ -142,7 +142,7 @@ class Reset:
 
 
 @dataclass(frozen=True)
-class Part:
+class Fragment:
     """A piece of a control's encoding (A44)."""
 
     KIND: ClassVar = 12
@@ -167,9 +167,9 @@ Control: TypeAlias = (
 )
 
 
-def read_control(bundle: Bundle) -> Control | Part:
+def read_control(bundle: Bundle) -> Control | Fragment:
     """Return the control of a bundle for which `is_control` holds, or raise `DecodeError` (A44)."""
     require(not bundle.legs[0].operations[0].arguments, "a control has no arguments", DecodeError)
     (entry,) = convert(bundle.legs[0].entries, tuple[bytes])
-    control: Control | Part = decode(entry, Control | Part)
+    control: Control | Fragment = decode(entry, Control | Fragment)
     return control

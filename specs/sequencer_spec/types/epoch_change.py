@@ -13,7 +13,7 @@ from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Digest, L1Signat
 
 @dataclass(frozen=True)
 class L1Certificate:
-    """A quorum's signatures on the L1 checkpoint of an epoch (E5)."""
+    """A quorum's signatures on the L1 checkpoint of an epoch (E5e)."""
 
     bridge: BridgeState
     signer_bitmap: SignerBitmap
@@ -55,7 +55,7 @@ class EpochChange:
         return next_committee
 
     def _verify_l1_certificate(self, l1: L1Config, certificate: L1Certificate, committee: Committee) -> None:
-        """Check that a quorum of the ending epoch's committee has signed the epoch change's L1 checkpoint (E5)."""
+        """Check that a quorum of the ending epoch's committee has signed the epoch change's L1 checkpoint (E5e)."""
         signers = decode_signers(certificate.signer_bitmap)
         require(len(signers) == len(certificate.signatures), "there must be one signature per signer")
         require(all(signer < committee.size for signer in signers), "every signer must be in the committee")

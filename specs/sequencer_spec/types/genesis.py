@@ -1,4 +1,4 @@
-"""The genesis, which defines a network (objects.md, "Genesis")."""
+"""The genesis, which defines a network (genesis.md, "Genesis")."""
 
 import enum
 from collections.abc import Sequence
@@ -154,6 +154,7 @@ class Rollup:
         if self.fee_recipient:
             require(is_ethereum, "only an Ethereum rollup has a fee recipient")
             require(len(self.fee_recipient) == L1_ADDRESS_BYTES, "an address has 20 bytes")
+        require(len(self.recovery_address) in (0, L1_ADDRESS_BYTES), "a recovery address is empty or has 20 bytes")
         if self.call_group != 0:
             require(self.is_embedded_evm, "only embedded EVMs have a call group")
         check_gas_rate(self.gas_per_second, self.vm, is_external=is_external, is_secured=self.is_secured)

@@ -1,4 +1,4 @@
-"""The checkpoint that validators sign for the settlement contract on the L1 (objects.md, "L1 checkpoint")."""
+"""The checkpoint that validators sign for the settlement contract on the L1 (l1-contract.md, "L1 checkpoint")."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -38,7 +38,7 @@ class BridgeState:
 
 @dataclass(frozen=True)
 class L1Vote:
-    """The sending peer's signature on the L1 checkpoint of an epoch (E5)."""
+    """The sending peer's signature on the L1 checkpoint of an epoch (E5e)."""
 
     epoch: Epoch
     signature: L1Signature

@@ -1,4 +1,4 @@
-"""The parameters that the genesis fixes, with their ranges and defaults (ordering.md, "Parameters")."""
+"""The parameters that the genesis fixes, with their ranges and defaults (parameters.md, "Parameters")."""
 
 from dataclasses import dataclass
 from typing import Annotated

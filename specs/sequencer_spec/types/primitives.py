@@ -1,4 +1,4 @@
-"""The scalar types of objects.md, "Encoding"."""
+"""The scalar types of encoding.md, "Encoding"."""
 
 from typing import Annotated, TypeAlias
 

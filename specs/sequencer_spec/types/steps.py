@@ -1,4 +1,4 @@
-"""The steps of a secured rollup and their results (objects.md, "Steps and uploads")."""
+"""The steps of a secured rollup and their results (secured-rollups.md, "Objects")."""
 
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, TypeAlias

@@ -36,5 +36,5 @@ class Transfer:
 
     @property
     def item_bytes(self) -> bytes:
-        """The encoding of the delivery that a block appends for this transfer (A19)."""
+        """The encoding of the delivery that a block appends for this transfer (A19b)."""
         return encode((DELIVER_KIND, self, ()))

@@ -1,4 +1,4 @@
-"""The content of an upload (objects.md, "Steps and uploads")."""
+"""The content of an upload (secured-rollups.md, "Objects")."""
 
 from dataclasses import dataclass
 from itertools import pairwise

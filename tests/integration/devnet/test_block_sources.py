@@ -1,4 +1,4 @@
-"""One distant or deliberately slow validator does not hold back the nodes that follow the chain (R2)."""
+"""One distant or deliberately slow validator does not hold back the nodes that follow the chain (R2c)."""
 
 from __future__ import annotations
 

@@ -40,7 +40,8 @@ UNAUDITED_METHODS = {
         eth_getFilterLogs""",
     "have nothing to report unless a node equivocates": "seq_getEvidence seq_getSlashings",
     "need an L1, or a secured or external rollup": """
-        seq_bridgeStatus seq_getSecurity seq_getBacklog seq_getProvenBalances seq_getRollupState seq_getClientBlocks
+        seq_bridgeStatus seq_getSecurity seq_getUnprovenSteps seq_getProvenBalances seq_getRollupState
+        seq_getClientBlocks
         seq_queryClient""",
     "are left to the conformance checks, which the service audit runs": "seq_genesis seq_rollups",
     "is not needed, because the audits close their WebSockets": "eth_unsubscribe",

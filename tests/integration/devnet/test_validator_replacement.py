@@ -123,7 +123,7 @@ def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_i
                 for name in [name for name in remaining if name not in devnet.get_committee(name)]:
                     remaining.remove(name)
                     load.targets = [each for each in devnet.get_committee(name) if each in (*remaining, *NEWCOMERS)]
-                    # A leaver may have the only copy of what it accepted last, until its gossip arrives (E5).
+                    # A leaver may have the only copy of what it accepted last, until its gossip arrives (E5d).
                     wait_until_committed(devnet, load.list_accepted(name))
                     devnet.kill(name)
                 send_encrypted(client)

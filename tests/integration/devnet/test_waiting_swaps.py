@@ -85,7 +85,7 @@ def test_A25_restart_of_an_executor_and_its_client_after_seven_seconds_loses_no_
         assert swap_during_outage(devnet, 10) == ["COMMIT"] * 10
 
 
-def test_A14_verdicts_of_a_busy_executor_reach_the_log_after_each_slice() -> None:
+def test_A14j_verdicts_of_a_busy_executor_reach_the_log_after_each_slice() -> None:
     slices = 4
     with Devnet(1, time="virtual", seed=1) as devnet, devnet.client() as client:
         user = User(client)

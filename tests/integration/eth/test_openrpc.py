@@ -56,7 +56,7 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_getRollupState": -32001,
         "seq_getClientBlocks": -32001,
         "seq_queryClient": -32602,
-        "seq_getBacklog": -32602,
+        "seq_getUnprovenSteps": -32602,
         "seq_getProvenBalances": -32602,
         "seq_subscribe": -32004,
         "seq_bridgeStatus": -32004,

@@ -73,7 +73,7 @@ async def test_R2_full_node_serves_the_synced_state_and_reports_pruned_history(
     assert new == await node.poll("eth_getTransactionReceipt", new["transactionHash"])
 
 
-async def test_C2_node_with_an_alarm_serves_no_ethereum_data(
+async def test_C2c_node_with_an_alarm_serves_no_ethereum_data(
     world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
     homes = Homes(tmp_path, world, ("val0",), rollups=ROLLUPS)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.node.prover.folding import fold_backlog, make_ledger
+from sequencer.node.prover.folding import fold_unproven_steps, make_ledger
 from sequencer.node.state_usage import describe_state_usage, find_state_warnings
 from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
 from sequencer.protocol.chain.genesis import Plugin
@@ -17,7 +17,7 @@ from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.client_legs import make_client_leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.security.payments import read_backlog
+from sequencer.protocol.security.payments import read_unproven_steps
 from sequencer.protocol.security.records import read_progress
 from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
 from sequencer.protocol.validity.ledger import ValidityLedger
@@ -99,10 +99,10 @@ class Team(OpenNetwork):
             assert self.run(self.certify(assertion, get_seat(NEW))) == ["COMMIT"]
 
     def _prove(self) -> None:
-        backlog = read_backlog(self.engine.get_system_value, NEW)
+        unproven = read_unproven_steps(self.engine.get_system_value, NEW)
         if self._ledger is None:
-            self._ledger = make_ledger(self.rollup, backlog, ())
-        folded = fold_backlog(SimulatedCircuits(), self.rollup, backlog, self._ledger, None, lambda _: None)
+            self._ledger = make_ledger(self.rollup, unproven, ())
+        folded = fold_unproven_steps(SimulatedCircuits(), self.rollup, unproven, self._ledger, None, lambda _: None)
         legs = make_upload_legs(ValidityProof((folded.segments,), folded.saved.fold), self.user.public_key)
         with accept_simulated_proofs():
             assert set(self.run(*(self.bundle(self.user, leg) for leg in legs))) == {"COMMIT"}

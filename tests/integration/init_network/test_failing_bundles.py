@@ -15,7 +15,7 @@ EXTERNAL = 2
 
 
 @needs_engine
-def test_A14_one_list_decides_mixed_bundles_that_fail_on_their_embedded_rollup() -> None:
+def test_A14b_one_list_decides_mixed_bundles_that_fail_on_their_embedded_rollup() -> None:
     network = InitNetwork("--rollups", "near:evm,far:evm:executors=1")
     network.engine = ExecutionEngine(network.genesis, frozenset({EXTERNAL}))
     wrappers = [

@@ -85,7 +85,7 @@ def test_A54_filling_a_default_quota_within_30_days_costs_more_than_all_funds() 
         assert (quota - cheaper) * price * genesis.parameters.fee_per_state_byte > 2**64
 
 
-def test_A54_bundle_pays_no_price_above_its_limit_and_learns_which_one_it_is() -> None:
+def test_A54c_bundle_pays_no_price_above_its_limit_and_learns_which_one_it_is() -> None:
     net = Network()
     for _ in range(30):
         net.run(*declare_optimistic_gas(net), step_ms=1_000)

@@ -10,7 +10,7 @@ import pytest
 from sequencer.execution.security import segments
 from sequencer.execution.security.segments import MAX_UNPROVEN_STEPS
 from sequencer.execution.staking.ledger import read_stake
-from sequencer.node.prover.folding import fold_backlog, make_ledger
+from sequencer.node.prover.folding import fold_unproven_steps, make_ledger
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import Assertion
@@ -18,7 +18,7 @@ from sequencer.protocol.items.bundle import ANY_PRICE
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.steps import Applied
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.protocol.security.payments import read_backlog, read_validity
+from sequencer.protocol.security.payments import read_unproven_steps, read_validity
 from sequencer.protocol.security.records import Progress, read_progress
 from sequencer.protocol.security.uploads import (
     AccountAssertion,
@@ -99,9 +99,9 @@ class Network(InitNetwork):
 
     def prove(self) -> ValidityProof:
         rollup = self.genesis.get_rollup(VALIDITY)
-        backlog = read_backlog(self.engine.get_system_value, VALIDITY)
-        folded = fold_backlog(
-            SimulatedCircuits(), rollup, backlog, make_ledger(rollup, backlog, ()), None, lambda _: None
+        unproven = read_unproven_steps(self.engine.get_system_value, VALIDITY)
+        folded = fold_unproven_steps(
+            SimulatedCircuits(), rollup, unproven, make_ledger(rollup, unproven, ()), None, lambda _: None
         )
         return ValidityProof((folded.segments,), folded.saved.fold)
 

@@ -1,4 +1,4 @@
-"""Whole nodes from `init` outlive the trusting period, and stake stays liable while it is trusted (E9, E13, K4, U7).
+"""Whole nodes from `init` outlive the trusting period, and stake stays liable while it is trusted (E9, E13b, K4, U7).
 
 Days pass by jumps of all clocks, each of which ends one epoch.
 """
@@ -128,7 +128,7 @@ async def test_E9_closed_network_lives_for_a_year_without_a_trusted_epoch(networ
         await network.commit_bundle(client)
 
 
-async def test_E13_open_network_resumes_after_each_shutdown_of_a_month(network: Network) -> None:
+async def test_E13b_open_network_resumes_after_each_shutdown_of_a_month(network: Network) -> None:
     await network.start("--open-staking")
     for _ in range(2):
         await network.switch_off_for(days=31)

@@ -252,17 +252,17 @@ def test_W13_attacker_who_proves_its_own_frauds_wastes_one_challenge_in_three_qu
     net.expect_proven_fraud(blocks=2)
 
 
-def test_O6_backlog_of_many_payers_leaves_room_for_a_challenge() -> None:
+def test_O6_load_of_many_payers_leaves_room_for_a_challenge() -> None:
     net = Network()
     net.assert_theft()
     window = AdmissionWindow()
     for number in range(window.limit * 3 // 2):
-        window.add_backlog(number.to_bytes(32), 1)
+        window.add_active(number.to_bytes(32), 1)
     screen = ItemScreen(net.genesis.network_id, (), lambda *_: None)
     imitation = net.bundle(net.attacker, replace(make_part(net.attacker, 1, 0, b"x"), rollup=ALPHA))
     assert not screen.is_wanted(imitation.item_bytes, window)
     (part,) = net.poll_watcher()
     assert screen.is_wanted(part, window)
     assert screen.reserve([part], window).items == [part]
-    window.add_backlog(net.attacker.public_key, SMALL_RESERVE + UPLOAD_RESERVE)
+    window.add_active(net.attacker.public_key, SMALL_RESERVE + UPLOAD_RESERVE)
     assert not screen.is_wanted(part, window)

@@ -26,7 +26,7 @@ async def test_O5_transactions_accepted_just_before_sigkill_commit_without_being
     bundles = [sign_bundle(builder.build(alice, sequence, 0), [alice]) for sequence in range(40)]
 
     def skip_lane_confirmation(*arguments: Any) -> Any:
-        """Make a validator that has never had peers behave like one that has lost them (D3)."""
+        """Make a validator that has never had peers behave like one that has lost them (D3b)."""
         return replace(make_replica_config(*arguments), is_rollback_checked=False)
 
     with monkeypatch.context() as patch:

@@ -1,4 +1,4 @@
-"""A node that has raised the alarm serves no results, also after a restart (C2, E2)."""
+"""A node that has raised the alarm serves no results, also after a restart (C2c, E2c)."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def assert_serves_only_its_status(homes: Homes, name: str) -> None:
         assert (bool(status.alarm), status.commitment, status.role == "validator") == (True, None, False)
 
 
-async def test_E2_diverged_node_serves_no_results(
+async def test_E2c_diverged_node_serves_no_results(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     homes = Homes(tmp_path, world, ("val0",))

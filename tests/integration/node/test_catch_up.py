@@ -1,4 +1,4 @@
-"""A node with a slow link or processor downloads the blocks that it has missed only once (R2)."""
+"""A node with a slow link or processor downloads the blocks that it has missed only once (R2c)."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def record_message_sizes(node: str, monkeypatch: pytest.MonkeyPatch) -> list[int
         ("val3", FEW_BUNDLES, Devnet.bandwidth, 600_000),
     ],
 )
-def test_R2_slow_node_downloads_little_more_than_it_has_missed(
+def test_R2c_slow_node_downloads_little_more_than_it_has_missed(
     node: str, bundles: int, slow_down: Callable[[Devnet, str, int], None], amount: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with Devnet(rollups="feed:data,gamma:transfer:executors=1", time="virtual", seed=1) as devnet:
@@ -79,7 +79,7 @@ def test_R2_slow_node_downloads_little_more_than_it_has_missed(
 
 
 @pytest.mark.parametrize(("burst", "per_second", "link"), [(0, 5, 500_000), (25, 2, 300_000)], ids=["steady", "burst"])
-def test_R2_follower_whose_link_is_mostly_in_use_keeps_up_with_few_copies(
+def test_R2c_follower_whose_link_is_mostly_in_use_keeps_up_with_few_copies(
     burst: int, per_second: int, link: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The chain fills about half of the link, so a copy of each response would keep the node behind."""

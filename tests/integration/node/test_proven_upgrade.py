@@ -25,7 +25,7 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.host.upgrade_messages import (
     GENESIS_CHUNK_BYTES,
     GetSuccessor,
-    SuccessorPart,
+    SuccessorChunk,
     encode_upgrade_message,
 )
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
@@ -161,11 +161,11 @@ def test_U7_node_whose_trust_has_expired_does_not_follow(devnet: Devnet) -> None
     assert not (devnet.get_home("full0") / SUCCESSOR_FILE).exists()
 
 
-FORGERIES: dict[str, Callable[[SuccessorPart], SuccessorPart]] = {
-    "signature": lambda part: replace(part, genesis_hash=bytes(32)),
-    "proven hash": lambda part: replace(part, chunk=part.chunk[::-1]),
-    "wrong size": lambda part: replace(part, chunk=part.chunk[1:]),
-    "does not follow": lambda part: replace(part, certificate=replace(part.certificate, epoch=0)),
+FORGERIES: dict[str, Callable[[SuccessorChunk], SuccessorChunk]] = {
+    "signature": lambda message: replace(message, genesis_hash=bytes(32)),
+    "proven hash": lambda message: replace(message, chunk=message.chunk[::-1]),
+    "wrong size": lambda message: replace(message, chunk=message.chunk[1:]),
+    "does not follow": lambda message: replace(message, certificate=replace(message.certificate, epoch=0)),
 }
 """Changes to a peer's messages, by a part of the reason for its ban."""
 
@@ -176,7 +176,9 @@ def test_U7_peer_with_a_forged_proof_is_banned_and_changes_nothing(
     devnet: Devnet, monkeypatch: pytest.MonkeyPatch, reason: str
 ) -> None:
     forge = FORGERIES[reason]
-    monkeypatch.setattr(successor_server, "encode_upgrade_message", lambda part: encode_upgrade_message(forge(part)))
+    monkeypatch.setattr(
+        successor_server, "encode_upgrade_message", lambda message: encode_upgrade_message(forge(message))
+    )
     devnet.schedule_upgrade("idle_ms=400")
     wait_until(lambda: bool(devnet.read_bans("full0")), 30, "a ban")
     assert reason in devnet.read_bans("full0")["val0"]
@@ -195,9 +197,9 @@ def test_U7_node_with_blocks_under_its_genesis_bans_the_sender_of_a_competing_up
     devnet.wait_for_height(["full0"], height + 5)
     key = Ed25519Signer(read_key(devnet.get_home("val0") / "keys/consensus.pem"))
     other_hash = digest = bytes(32)
-    message = compute_signing_bytes(other_hash, genesis.first_epoch, SignatureKind.COMMITMENT, height, digest)
-    certificate = CommitmentCertificate(genesis.first_epoch, height, digest, b"\x01", (key.sign(message),))
-    notice = SuccessorPart(other_hash, size=1, certificate=certificate, oldest=0, changes=(), chunk=b"")
+    signed = compute_signing_bytes(other_hash, genesis.first_epoch, SignatureKind.COMMITMENT, height, digest)
+    certificate = CommitmentCertificate(genesis.first_epoch, height, digest, b"\x01", (key.sign(signed),))
+    notice = SuccessorChunk(other_hash, size=1, certificate=certificate, oldest=0, changes=(), chunk=b"")
 
     def receive_notice(self: successor_fetcher.SuccessorFetcher, event: NetworkEvent) -> None:
         if isinstance(event, OpenPeerUp) and event.name == "val0":
@@ -234,13 +236,13 @@ def test_U7_peer_that_sends_an_oversized_file_slowly_loses_its_turn(
     request = fetcher._request
     peers: list[str] = []  # The first to send a notice is the hostile one.
 
-    def inflate(self: successor_fetcher.SuccessorFetcher, peer: str, part: SuccessorPart) -> None:
+    def inflate(self: successor_fetcher.SuccessorFetcher, peer: str, message: SuccessorChunk) -> None:
         peers.append(peer)
-        on_message(self, peer, replace(part, size=MAX_GENESIS_BYTES) if peer == peers[0] else part)
+        on_message(self, peer, replace(message, size=MAX_GENESIS_BYTES) if peer == peers[0] else message)
 
     async def delay(
         self: successor_fetcher.SuccessorFetcher, network: Network, peer: str, query: GetSuccessor
-    ) -> SuccessorPart:
+    ) -> SuccessorChunk:
         response = await request(self, network, peer, replace(query, offset=0))
         if peer == peers[0] and response.chunk:
             await pass_virtual_time(1)
@@ -266,7 +268,7 @@ def test_U7_file_that_arrives_steadily_for_longer_than_a_turn_is_downloaded_once
 
     async def record(
         self: successor_fetcher.SuccessorFetcher, network: Network, peer: str, query: GetSuccessor
-    ) -> SuccessorPart:
+    ) -> SuccessorChunk:
         if query.offset:
             offsets.append(query.offset)
         return await request(self, network, peer, query)

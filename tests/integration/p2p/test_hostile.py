@@ -448,10 +448,10 @@ async def test_flood_that_a_trusted_peer_relays_is_charged_to_its_origin_and_doe
 
 
 @pytest.mark.parametrize("is_allowed", [False, True])
-async def test_verdict_overtakes_a_full_backlog_of_transactions(
+async def test_verdict_overtakes_a_full_queue_of_transactions(
     is_allowed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(gossip, "MAX_GOSSIP_BACKLOG_BYTES", 3 * (gossip.MESSAGE_OVERHEAD_BYTES + 1))
+    monkeypatch.setattr(gossip, "MAX_GOSSIP_VALIDATION_BYTES", 3 * (gossip.MESSAGE_OVERHEAD_BYTES + 1))
     seed = SEEDS["open"][4]
     allowed = frozenset({get_peer(4, "open").peer_id} if is_allowed else ())
     items = b"".join(create_signed([TOPIC], b"%d" % number, b"%d" % number, seed) for number in range(5))
@@ -459,9 +459,9 @@ async def test_verdict_overtakes_a_full_backlog_of_transactions(
         node.pause("items")
         async with send_raw(node, items + create_signed([VERDICT_TOPIC], b"5", b"verdict", seed), seed=seed):
             await wait_until(lambda: get_gossip(node))
-            assert node.count("gossip_backlog_full") == 2
+            assert node.count("gossip_validation_full") == 2
             node.resume()
-            await wait_until(lambda: not node.network.get_statistics().queue_sizes["p2p_gossip_backlog_bytes"])
+            await wait_until(lambda: not node.network.get_statistics().queue_sizes["p2p_gossip_validation_bytes"])
         assert get_gossip(node) == [b"verdict", b"0", b"1", b"2"]
 
 
@@ -473,7 +473,7 @@ async def test_debt_for_transactions_does_not_delay_a_verdict(monkeypatch: pytes
             await node.wait_for_count("gossip_throttled")
             async with send_raw(node, create_signed([VERDICT_TOPIC], b"2", b"verdict"), seed=bytes([80]) * 32):
                 await wait_until(lambda: b"verdict" in get_gossip(node))
-        await wait_until(lambda: not node.network.get_statistics().queue_sizes["p2p_gossip_backlog_bytes"])
+        await wait_until(lambda: not node.network.get_statistics().queue_sizes["p2p_gossip_validation_bytes"])
         assert get_gossip(node) == [b"0", b"verdict"]
 
 

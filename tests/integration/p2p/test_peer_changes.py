@@ -22,7 +22,7 @@ async def test_E6_added_peer_connects_and_removed_peer_disconnects_while_the_oth
         assert not first.network.send("node2", "votes", b"removed")
 
 
-async def test_E6_validator_that_is_refused_by_the_mesh_is_served_on_the_open_stream() -> None:
+async def test_E6d_validator_that_is_refused_by_the_mesh_is_served_on_the_open_stream() -> None:
     async with run_cluster(2) as (stale, ahead):
         ahead.network.set_peers(())
         await stale.wait_for_event(PeerDown("node1"))
@@ -32,7 +32,7 @@ async def test_E6_validator_that_is_refused_by_the_mesh_is_served_on_the_open_st
         await ahead.wait_for_count("votes_untrusted_rejected")
 
 
-async def test_E6_node_that_leaves_the_mesh_keeps_its_open_connection() -> None:
+async def test_E6d_node_that_leaves_the_mesh_keeps_its_open_connection() -> None:
     async with run_cluster(2) as (leaver, other):
         await wait_until(lambda: leaver.open_peers)
         (connection,) = leaver.network._hosts["open"].connections

@@ -140,7 +140,7 @@ async def test_Z9_new_prover_resumes_from_the_first_executor_that_has_the_balanc
     assert network.list_starts() == [[0], [1]]
     await network.server.result("seq_getProvenBalances", {"rollup": "alpha"})  # This checks the OpenRPC schemas.
     await network.node.pay(1)
-    await network.server.result("seq_getBacklog", {"rollup": "alpha"})
+    await network.server.result("seq_getUnprovenSteps", {"rollup": "alpha"})
 
 
 async def test_Z9_prover_stops_once_validators_refuse_a_proof(

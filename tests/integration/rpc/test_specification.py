@@ -34,7 +34,7 @@ EXPECTED_ERRORS = {
     "seq_bridgeStatus": -32004,
     "seq_getClaims": -32001,
     "seq_getSolvency": -32001,
-    "seq_getBacklog": -32602,
+    "seq_getUnprovenSteps": -32602,
     "seq_getProvenBalances": -32602,
 }
 """Methods whose example shows an error on purpose."""

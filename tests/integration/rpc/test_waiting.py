@@ -113,7 +113,9 @@ async def test_batch_frees_its_slot_while_it_waits_and_ends_before_its_deadline(
         mock_clock.jump(3.9)
 
 
-async def test_backlog_of_a_busy_method_refuses_only_that_method(nursery: trio.Nursery, mock_clock: MockClock) -> None:
+async def test_overdue_call_of_a_busy_method_refuses_only_that_method(
+    nursery: trio.Nursery, mock_clock: MockClock
+) -> None:
     node = Node()
     server = await serve(nursery, node)
     async with Endpoint(server.url) as endpoint, trio.open_nursery() as callers:

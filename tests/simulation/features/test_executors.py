@@ -108,7 +108,7 @@ def restart_executor_far_behind() -> Simulation:
 
 
 @pytest.mark.usefixtures("frequent_roots")
-def test_A13_executor_attests_nothing_while_it_downloads_old_blocks() -> None:
+def test_A13e_executor_attests_nothing_while_it_downloads_old_blocks() -> None:
     simulation = restart_executor_far_behind()
     assert not simulation.history.violations
     assert simulation.executors.nodes[0].store.durable.height > 120
@@ -116,14 +116,14 @@ def test_A13_executor_attests_nothing_while_it_downloads_old_blocks() -> None:
 
 @pytest.mark.release
 @pytest.mark.usefixtures("frequent_roots")
-def test_A13_lagging_votes_are_reported_even_if_no_response_proves_the_lag(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A13e_lagging_votes_are_reported_even_if_no_response_proves_the_lag(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ChainView, "_prove_head", lambda *_: None)
     violation = restart_executor_far_behind().history.violations[0]
     assert (violation.rule, violation.detail) == ("A13", "attested while it lagged")
 
 
 @pytest.mark.release
-def test_A13_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A13d_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attester, "HEARTBEAT_HEIGHTS", 10**9)
     assert run_seed(HONEST_SEED, OUTAGE).violations[0].rule == "A13"
     monkeypatch.setattr(AttestationChecker, "_check_due", lambda *_: None)
@@ -133,13 +133,13 @@ def test_A13_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.M
 
 @pytest.mark.release
 @pytest.mark.parametrize("condition", ["_has_new_results", "_is_certificate_outdated"])
-def test_A13_executor_that_signs_no_roots_is_reported(monkeypatch: pytest.MonkeyPatch, condition: str) -> None:
+def test_A13f_executor_that_signs_no_roots_is_reported(monkeypatch: pytest.MonkeyPatch, condition: str) -> None:
     monkeypatch.setattr(root_schedule, condition, lambda *_: False)
     assert "no roots" in run_seed(HONEST_SEED, CALM).violations[0].detail
 
 
 @pytest.mark.release
-def test_A13_executor_that_attests_while_it_lags_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A13e_executor_that_attests_while_it_lags_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     poll = AttestationExchange.poll
     monkeypatch.setattr(AttestationExchange, "poll", lambda exchange, lag, **known: poll(exchange, 0, **known))
     options = SimulationOptions(plan=(CRASH,), parameters=replace(PARAMETERS, max_delivery_lag=8))
@@ -157,7 +157,7 @@ def test_A12_executor_that_attests_for_a_frozen_rollup_is_reported() -> None:
 
 
 @pytest.mark.release
-def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A9e_executor_that_signs_two_verdicts_under_one_assumption_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     predict = Speculation.predict
     passes = count()
 
@@ -171,7 +171,7 @@ def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(mo
 
 @pytest.mark.release
 @pytest.mark.usefixtures("frequent_roots")
-def test_A14_certificate_that_waits_behind_transactions_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A14h_certificate_that_waits_behind_transactions_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     add_item = Lanes.add_item
     add_relayed = Lanes.add_relayed
     transactions: list[bytes] = []

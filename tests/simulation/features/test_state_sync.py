@@ -131,7 +131,7 @@ def test_L7_store_prunes_only_old_blocks_that_a_certified_snapshot_covers(harnes
     assert harness.violations == []
 
 
-def test_R2_peer_with_a_corrupt_chunk_is_reported_and_sync_completes(harness: StateSyncScenario) -> None:
+def test_R2f_peer_with_a_corrupt_chunk_is_reported_and_sync_completes(harness: StateSyncScenario) -> None:
     harness.fall_behind(lambda source, message: alter_chunk(message) if source == 1 else message, (1,))
     harness.advance(15)
     assert harness.heights[LAGGING] >= harness.heights[0] - 1
@@ -141,7 +141,9 @@ def test_R2_peer_with_a_corrupt_chunk_is_reported_and_sync_completes(harness: St
 
 
 @pytest.mark.parametrize("faulty", [0, 1, 2])
-def test_R2_peer_with_a_forged_manifest_is_reported_and_sync_completes(harness: StateSyncScenario, faulty: int) -> None:
+def test_R2f_peer_with_a_forged_manifest_is_reported_and_sync_completes(
+    harness: StateSyncScenario, faulty: int
+) -> None:
 
     def alter(source: int, message: PeerMessage) -> PeerMessage:
         if source == faulty and isinstance(message, SnapshotOffer) and message.manifest is not None:
@@ -160,7 +162,7 @@ def test_R2_peer_with_a_forged_manifest_is_reported_and_sync_completes(harness: 
     assert harness.violations == []
 
 
-def test_R2_no_snapshot_is_installed_while_all_peers_serve_corrupt_chunks(
+def test_R2f_no_snapshot_is_installed_while_all_peers_serve_corrupt_chunks(
     harness: StateSyncScenario, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Declaring three of four validators faulty would break the premise of I8, so only their bans are excused.
@@ -183,7 +185,7 @@ def test_R2_no_snapshot_is_installed_while_all_peers_serve_corrupt_chunks(
     assert harness.heights[LAGGING] >= harness.heights[0] - 1
 
 
-def test_R2_crash_during_a_download_preserves_the_old_state_and_restarts_the_sync(harness: StateSyncScenario) -> None:
+def test_R2g_crash_during_a_download_preserves_the_old_state_and_restarts_the_sync(harness: StateSyncScenario) -> None:
     harness.fall_behind(lambda source, message: None if isinstance(message, SnapshotChunk) else message)
     before = harness.heights[LAGGING]
     harness.advance(3)
@@ -197,7 +199,7 @@ def test_R2_crash_during_a_download_preserves_the_old_state_and_restarts_the_syn
     assert (harness.heights[LAGGING] >= harness.heights[0] - 1, harness.violations) == (True, [])
 
 
-def test_R2_restart_after_installing_a_snapshot_resumes_from_it(harness: StateSyncScenario) -> None:
+def test_R2g_restart_after_installing_a_snapshot_resumes_from_it(harness: StateSyncScenario) -> None:
     harness.fall_behind()
     for _ in range(2_000):
         if harness.node.snapshots_installed:

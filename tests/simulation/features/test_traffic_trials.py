@@ -159,7 +159,7 @@ def test_I32_trial_with_silent_executors_reports_timeouts(monkeypatch: pytest.Mo
 
 
 @pytest.mark.release
-def test_A25_timeouts_on_a_distant_network_end_once_the_executor_is_back() -> None:
+def test_A25d_timeouts_on_a_distant_network_end_once_the_executor_is_back() -> None:
     """Each timeout makes the later verdicts useless, so it could cause the next."""
 
     class InterruptedExecutor(ExecutorBehaviour):

@@ -89,13 +89,13 @@ class ExecutorGroup:
     engine: ExecutionEngine
     attesters: list[Attester]
     pool: VerdictPool
-    backlog: list[tuple[BlockHeader, Sequence[Item]]] = field(default_factory=list)
+    unexecuted: list[tuple[BlockHeader, Sequence[Item]]] = field(default_factory=list)
     """Finalized blocks that these executors have not executed yet."""
 
     def process(self, lag: int) -> None:
         """Execute all but the newest `lag` blocks."""
-        while len(self.backlog) > lag:
-            header, items = self.backlog.pop(0)
+        while len(self.unexecuted) > lag:
+            header, items = self.unexecuted.pop(0)
             executed = execute(self.engine, header, items)
             self.pool.on_executed(executed)
             for attester in self.attesters:
@@ -165,7 +165,7 @@ class ExecutionHarness:
             self.decisions[decision.item_id] = (header.height, decision)
         self.pool.on_executed(executed)
         for group in self.groups.values():
-            group.backlog.append((header, checked))
+            group.unexecuted.append((header, checked))
             group.process(self._lag)
         self._exchange_votes()
 

@@ -62,7 +62,7 @@ GENESIS = make_external_genesis()
 
 
 def make_list(*verdicts: BundleVerdict, height: int = 1, revision: int = 0) -> VerdictList:
-    """Return a list of one rollup's verdicts on the first part of a block."""
+    """Return a list of one rollup's verdicts on the first verdict group of a block."""
     return VerdictList(verdicts[0].rollup, height, 0, revision, verdicts)
 
 

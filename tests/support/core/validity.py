@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.node.prover.folding import Folded, SavedFold, fold_backlog, make_ledger
+from sequencer.node.prover.folding import Folded, SavedFold, fold_unproven_steps, make_ledger
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, Security
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Address, RollupId
-from sequencer.protocol.security.payments import Backlog, read_backlog
+from sequencer.protocol.security.payments import UnprovenSteps, read_unproven_steps
 from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
 from sequencer.protocol.validity.ledger import ValidityLedger
 from sequencer.testing.simulated_proofs import SimulatedCircuits
@@ -70,9 +70,9 @@ class ValidityLog:
         self.validator.restart()
         self.executor.restart()
 
-    def get_backlog(self, rollup: RollupId = DELTA) -> Backlog:
+    def get_unproven_steps(self, rollup: RollupId = DELTA) -> UnprovenSteps:
         """Return what remains to be proven of a rollup, according to the validator."""
-        return read_backlog(self.validator.engine.get_system_value, rollup)
+        return read_unproven_steps(self.validator.engine.get_system_value, rollup)
 
     def make_ledger(self, rollup: RollupId = DELTA) -> ValidityLedger:
         """Return the proven state as a new prover gets it from the executor."""
@@ -80,12 +80,12 @@ class ValidityLog:
         state = self.executor.engine.find_final_state(rollup)
         assert state is not None
         balances = iterate_balances(definition, state, range(count_balances(definition, state)))
-        return make_ledger(definition, self.get_backlog(rollup), balances)
+        return make_ledger(definition, self.get_unproven_steps(rollup), balances)
 
     def fold(self, circuits: SimulatedCircuits, rollup: RollupId = DELTA, previous: SavedFold | None = None) -> Folded:
-        """Prove a rollup's backlog, continuing the fold `previous` if there is one."""
-        arguments = self.genesis.get_rollup(rollup), self.get_backlog(rollup), self.make_ledger(rollup)
-        return fold_backlog(circuits, *arguments, previous, lambda _: None)
+        """Prove a rollup's unproven steps, continuing the fold `previous` if there is one."""
+        arguments = self.genesis.get_rollup(rollup), self.get_unproven_steps(rollup), self.make_ledger(rollup)
+        return fold_unproven_steps(circuits, *arguments, previous, lambda _: None)
 
     def make_upload(self, proof: ValidityProof | Folded, payer: Address = CAROL) -> list[Bundle]:
         """Return one bundle for each part of a proof's upload."""
@@ -97,9 +97,9 @@ class ValidityLog:
         """Order a proof, and return `accepted`, `refused` or why its last part aborted. Check the deposit."""
         engine = self.validator.engine
         balance = engine.get_fee_balance(CAROL)
-        before = [self.get_backlog(rollup).record for rollup in (DELTA, EPSILON)]
+        before = [self.get_unproven_steps(rollup).record for rollup in (DELTA, EPSILON)]
         result = self.run(*self.make_upload(proof))[-1]
-        has_advanced = before != [self.get_backlog(rollup).record for rollup in (DELTA, EPSILON)]
+        has_advanced = before != [self.get_unproven_steps(rollup).record for rollup in (DELTA, EPSILON)]
         if result == "COMMIT":
             result = "accepted" if has_advanced else "refused"
         assert has_advanced == (result == "accepted")

@@ -85,7 +85,7 @@ def test_A4_undecodable_item_gets_an_id_and_a_reason() -> None:
     assert len({result.item_id for result in block.results}) == 3
 
 
-def test_A3_mempool_check_accounts_for_queued_sequences_and_fees() -> None:
+def test_A3d_mempool_check_accounts_for_queued_sequences_and_fees() -> None:
     harness = EngineHarness()
     second = harness.make_bundle(LEG, sequence=1)
     check = harness.engine.check_admission

@@ -1,4 +1,4 @@
-"""An executor reports the certificates that contradict its own results (A12)."""
+"""An executor reports the certificates that contradict its own results (A12b)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def assert_disputed(pair: NodePair, attestation: Attestation | BundleVerdict, is
     assert not pair.validator.engine.disputes
 
 
-def test_A12_false_yes_keeps_its_signers_across_a_restart_before_the_commit() -> None:
+def test_A12b_false_yes_keeps_its_signers_across_a_restart_before_the_commit() -> None:
     pair = NodePair()
     bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, BALANCE + 1)), make_leg(EPSILON))
     pair.run(bundle, yes_verdict(bundle))
@@ -30,7 +30,7 @@ def test_A12_false_yes_keeps_its_signers_across_a_restart_before_the_commit() ->
     assert_disputed(pair, yes_verdict(bundle), is_frozen=True)
 
 
-def test_A12_false_yes_that_the_reserve_stops_is_disputed_without_a_freeze() -> None:
+def test_A12b_false_yes_that_the_reserve_stops_is_disputed_without_a_freeze() -> None:
     pair = NodePair()
     bundle = pair.executor.bundle(make_leg(DELTA, burn(10**18)), make_leg(ALPHA, mint(10**18)))
     pair.run(bundle, yes_verdict(bundle))
@@ -38,7 +38,7 @@ def test_A12_false_yes_that_the_reserve_stops_is_disputed_without_a_freeze() -> 
 
 
 @pytest.mark.parametrize("amount", [1, BALANCE + 1])
-def test_A12_false_no_or_false_reason_is_disputed_without_a_freeze(amount: int) -> None:
+def test_A12b_false_no_or_false_reason_is_disputed_without_a_freeze(amount: int) -> None:
     pair = NodePair()
     bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, amount)))
     pair.run(bundle, no_verdict(bundle))
@@ -46,7 +46,7 @@ def test_A12_false_no_or_false_reason_is_disputed_without_a_freeze(amount: int) 
     assert pair.executor.get_balance(DELTA, BOB) == BALANCE
 
 
-def test_A12_false_outputs_are_disputed() -> None:
+def test_A12b_false_outputs_are_disputed() -> None:
     pair = NodePair()
     copy = Operation("set", ("kv/copy", OutputReference(0, "amount")))
     bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, 1)), make_leg(ALPHA, copy))
@@ -55,7 +55,7 @@ def test_A12_false_outputs_are_disputed() -> None:
     assert_disputed(pair, verdict, is_frozen=True)
 
 
-def test_A12_false_roots_from_before_a_restart_are_disputed_and_true_ones_are_not() -> None:
+def test_A12b_false_roots_from_before_a_restart_are_disputed_and_true_ones_are_not() -> None:
     pair = NodePair()
     pair.run()
     pair.run(pair.attest_roots())
@@ -65,7 +65,7 @@ def test_A12_false_roots_from_before_a_restart_are_disputed_and_true_ones_are_no
     assert_disputed(pair, forged, is_frozen=False)
 
 
-def test_A12_false_verdict_is_disputed_after_many_false_roots() -> None:
+def test_A12b_false_verdict_is_disputed_after_many_false_roots() -> None:
     pair = NodePair()
     pair.run()
     for _ in range(MAX_REPEATED_DISPUTES):
@@ -75,7 +75,7 @@ def test_A12_false_verdict_is_disputed_after_many_false_roots() -> None:
     assert pair.executor.engine.disputes[MAX_REPEATED_DISPUTES].certificate == certify(yes_verdict(bundle))
 
 
-def test_A12_repeated_disputes_are_bounded_but_the_freezing_one_is_kept() -> None:
+def test_A12b_repeated_disputes_are_bounded_but_the_freezing_one_is_kept() -> None:
     pair = NodePair()
     for remaining in reversed(range(2 * MAX_REPEATED_DISPUTES)):
         amount = 10**18 if remaining else BALANCE + 1  # Only the last burn fits into the reserve.

@@ -61,7 +61,7 @@ def decide(chain: ExternalHarness, bundle: Bundle) -> tuple[int, str, int]:
 
 
 @pytest.mark.parametrize("uses_dep", [False, True])
-def test_A7_waiting_bundle_without_access_set_does_not_delay_unrelated_transfers(uses_dep: bool) -> None:
+def test_A7c_waiting_bundle_without_access_set_does_not_delay_unrelated_transfers(uses_dep: bool) -> None:
     chain = make_chain()
     holder = hold(chain, "kv/hot" if uses_dep else make_balance_key("USD", BOB))
     chain.run(holder, chain.bundle(make_leg(ALPHA, transfer(BOB, 1)), deps=(holder.id,) * uses_dep))
@@ -99,7 +99,7 @@ def test_A25_chain_of_pending_bundles_does_not_extend_the_wait() -> None:
     assert decide(chain, victim) == (6 + LIMIT, "COMMIT", 0)
 
 
-def test_A25_dead_rollup_blocks_another_external_rollup_only_for_the_limit() -> None:
+def test_A25c_dead_rollup_blocks_another_external_rollup_only_for_the_limit() -> None:
     chain = make_chain()
     holder = chain.bundle(make_leg(DELTA), write_leg(EPSILON), within=256)
     victim = chain.bundle(write_leg(DELTA, "x"), within=64)
@@ -110,7 +110,7 @@ def test_A25_dead_rollup_blocks_another_external_rollup_only_for_the_limit() -> 
 
 
 @pytest.mark.parametrize(("delay", "fee"), [(3, 0), (FREE_HEIGHTS, 0), (LIMIT, 14 * KEY_FEE)])
-def test_A25_executors_that_answer_late_make_the_holder_of_a_pool_pay_every_time(delay: int, fee: int) -> None:
+def test_A25e_executors_that_answer_late_make_the_holder_of_a_pool_pay_every_time(delay: int, fee: int) -> None:
     chain = make_chain()
     for _ in range(3):
         holder = hold(chain, *POOL, rollup=BETA)
@@ -126,7 +126,7 @@ def make_swaps(chain: ExternalHarness, count: int) -> list[Bundle]:
     return [chain.bundle(make_leg(DELTA), make_leg(EPSILON), within=64) for _ in range(count)]
 
 
-def test_A25_only_the_front_of_a_queue_pays_for_late_executors() -> None:
+def test_A25e_only_the_front_of_a_queue_pays_for_late_executors() -> None:
     chain = make_chain()
     first, second = make_swaps(chain, 2)
     chain.run(first, second, chain.bundle(make_leg(DELTA), within=64))
@@ -137,7 +137,7 @@ def test_A25_only_the_front_of_a_queue_pays_for_late_executors() -> None:
     assert decide(chain, second) == (1 + LIMIT, "COMMIT", 0)
 
 
-def test_A25_bundle_that_queues_on_a_dead_rollup_pays_for_the_live_one_that_it_blocks() -> None:
+def test_A25e_bundle_that_queues_on_a_dead_rollup_pays_for_the_live_one_that_it_blocks() -> None:
     chain = make_chain()
     stuck = chain.bundle(make_leg(EPSILON), within=256)
     (holder,) = make_swaps(chain, 1)
@@ -189,7 +189,7 @@ def test_A25_queue_without_a_bystander_survives_an_outage_and_pays_nothing() -> 
     assert {decide(chain, swap) for swap in swaps} == {(5 * LIMIT + 1, "COMMIT", 0)}
 
 
-def test_A25_bundle_that_queues_behind_one_key_to_hold_many_pays_without_a_bystander() -> None:
+def test_A25e_bundle_that_queues_behind_one_key_to_hold_many_pays_without_a_bystander() -> None:
     chain = make_chain()
     keys = [f"kv/{number}" for number in range(FREE_KEYS + 100)]
     holder = hold(chain, keys[0])
@@ -218,7 +218,7 @@ def test_A25_chain_of_reversed_verdicts_blocks_an_embedded_rollup_only_for_the_l
     assert decide(chain, victim) == (1 + LIMIT, "COMMIT", 0)
 
 
-def test_A25_full_backlog_admits_unrelated_transfers_and_frees_its_slots_within_the_limit() -> None:
+def test_A25b_full_backlog_admits_unrelated_transfers_and_frees_its_slots_within_the_limit() -> None:
     chain = make_chain(max_pending_items_per_rollup=8)
     dep = chain.bundle(write_leg(DELTA), within=256)
     fillers = [chain.bundle(write_leg(ALPHA), deps=(dep.id,)) for _ in range(8)]
@@ -229,7 +229,7 @@ def test_A25_full_backlog_admits_unrelated_transfers_and_frees_its_slots_within_
 
 @pytest.mark.parametrize("uses_dep", [False, True])
 @pytest.mark.parametrize("count", [4, 8, 16])
-def test_A25_dead_rollup_cannot_keep_the_slots_of_live_rollups(uses_dep: bool, count: int) -> None:
+def test_A25b_dead_rollup_cannot_keep_the_slots_of_live_rollups(uses_dep: bool, count: int) -> None:
     chain = ComparedHarness(make_chain(max_pending_items_per_rollup=16).genesis)
     chain.run(dep := chain.bundle(write_leg(DELTA), within=256))
     legs = [write_leg(ALPHA), write_leg(EPSILON), *([] if uses_dep else [write_leg(DELTA)])]

@@ -38,7 +38,7 @@ class Harness(EvmHarness):
     def encode_leg(self, leg: Leg) -> bytes:
         return self.check(self.make_bundle(leg))[0]
 
-    def encode_control(self, control: Control | controls.Part) -> bytes:
+    def encode_control(self, control: Control | controls.Fragment) -> bytes:
         return self.encode_leg(controls.make_control_leg(execution.ALICE, control))
 
     def apply(self, control: Control) -> ExecutedBlock:
@@ -209,10 +209,10 @@ def test_A44_mined_items_run_last_in_their_order_and_an_invalid_one_is_skipped(h
     assert matches_commitment(block)
 
 
-def test_A44_parts_of_a_control_survive_a_restart(harness: Harness) -> None:
-    for part in controls.split_control(edit(A, BOB, nonce=5, code=bytes(150_000)), 1):
+def test_A44_fragments_of_a_control_survive_a_restart(harness: Harness) -> None:
+    for fragment in controls.split_control(edit(A, BOB, nonce=5, code=bytes(150_000)), 1):
         assert harness.get_account(CHAIN_A, BOB).nonce == 0
-        harness.run(harness.encode_control(part))
+        harness.run(harness.encode_control(fragment))
         harness.engine = ExecutionEngine.restore(GENESIS, harness.engine.take_snapshot(), harness.engine.header)
     assert harness.get_account(CHAIN_A, BOB).nonce == 5
 

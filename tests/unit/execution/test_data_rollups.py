@@ -65,7 +65,7 @@ def test_A17_timeout_and_suspension_still_charge_for_the_bytes(chain: DataHarnes
     assert chain.engine.get_fee_balance(ALICE) == FEE_BALANCE - 2 * (1_000 + 3 * second.size)
 
 
-def test_A3_waiting_entries_are_limited_in_bytes_until_they_are_decided(chain: DataHarness) -> None:
+def test_A3c_waiting_entries_are_limited_in_bytes_until_they_are_decided(chain: DataHarness) -> None:
     first, second = (chain.bundle(data_leg(bytes(32_768 + 4_096)), write_leg(DELTA, key)) for key in "ab")
     chain.run(first)
     chain.restart()

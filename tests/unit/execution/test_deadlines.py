@@ -70,7 +70,7 @@ def test_A16_decided_bundle_leaves_the_index_of_its_undecided_deps() -> None:
         (PendingLimit.DEPENDENCY_EDGES, 100, [write_leg(EPSILON, read=map(str, range(40)))]),
     ],
 )
-def test_A3_dry_run_names_the_limit_that_was_hit(limit: PendingLimit, max_items: int, legs: list[Leg]) -> None:
+def test_A3c_dry_run_names_the_limit_that_was_hit(limit: PendingLimit, max_items: int, legs: list[Leg]) -> None:
     parameters = replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=max_items)
     chain = ExternalHarness(replace(EXTERNAL_GENESIS, parameters=parameters))
     if limit is PendingLimit.DEPENDENCY_EDGES:
@@ -83,7 +83,7 @@ def test_A3_dry_run_names_the_limit_that_was_hit(limit: PendingLimit, max_items:
 
 
 @pytest.mark.parametrize(("slots", "held"), [(1, 1), (2, 2), (3, 3), (4, 3), (5, 4), (6, 5), (7, 6), (8, 6), (9, 7)])
-def test_A3_partner_share_leaves_a_free_slot_if_there_are_at_least_four(slots: int, held: int) -> None:
+def test_A3c_partner_share_leaves_a_free_slot_if_there_are_at_least_four(slots: int, held: int) -> None:
     chain = ExternalHarness(
         replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=slots))
     )
@@ -102,7 +102,7 @@ HEAVY = {
 
 
 @pytest.mark.parametrize("legs", HEAVY.values(), ids=HEAVY)
-def test_A3_work_limit_rejects_heavy_bundles_only(legs: list[Leg], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A3c_work_limit_rejects_heavy_bundles_only(legs: list[Leg], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sequencer.execution.atomicity.pending_limits.EXCESS_BYTES_PER_SLOT", 1 << 20)
     chain = ExternalHarness(
         replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=10))
@@ -122,7 +122,7 @@ def test_A3_work_limit_rejects_heavy_bundles_only(legs: list[Leg], monkeypatch: 
     ],
     ids=["large values", "many objects"],
 )
-def test_A3_size_limit_rejects_large_bundles_with_little_work(leg: Leg) -> None:
+def test_A3c_size_limit_rejects_large_bundles_with_little_work(leg: Leg) -> None:
     chain = ExternalHarness(
         replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=10))
     )
@@ -130,7 +130,7 @@ def test_A3_size_limit_rejects_large_bundles_with_little_work(leg: Leg) -> None:
     assert [result.reason for result in block.results] == ["", "", "PENDING_FULL", ""]
 
 
-def test_A3_edge_limit_does_not_count_the_edges_of_the_new_item() -> None:
+def test_A3c_edge_limit_does_not_count_the_edges_of_the_new_item() -> None:
     """Counting them would be unpaid work for an item that may be rejected."""
     chain = ExternalHarness(
         replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=100))
@@ -143,7 +143,7 @@ def test_A3_edge_limit_does_not_count_the_edges_of_the_new_item() -> None:
 
 
 @pytest.mark.parametrize("root_count", [0, 18], ids=["items", "ancestors"])
-def test_A3_cost_of_a_rejection_is_independent_of_the_backlog(root_count: int) -> None:
+def test_A3c_cost_of_a_rejection_is_independent_of_the_backlog(root_count: int) -> None:
     calls = []
     for waiting in (200, 290):
         max_items = (waiting - root_count) * root_count // 16 or waiting
@@ -200,7 +200,7 @@ def count_all_calls(run: Callable[[], object]) -> int:
     return events["call"] + events["c_call"]
 
 
-def test_A11_roots_that_an_executor_signs_exclude_pending_bundles() -> None:
+def test_A11b_roots_that_an_executor_signs_exclude_pending_bundles() -> None:
     chain = ExternalHarness(runs=frozenset({DELTA}))
     before = chain.engine.get_local_entry(DELTA)
     bundle = chain.bundle(write_leg(DELTA, "m"))

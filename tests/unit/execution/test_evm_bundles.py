@@ -306,7 +306,7 @@ def test_A28_A32_transaction_that_would_overfill_its_rollup_aborts_and_other_rol
     assert harness.engine.get_state_bytes(ROLLUPS[CHAIN_A]) == size
 
 
-def test_A28_small_withdrawals_exceed_a_quota_by_a_sixteenth_and_large_ones_always_commit() -> None:
+def test_A28f_small_withdrawals_exceed_a_quota_by_a_sixteenth_and_large_ones_always_commit() -> None:
     harness = make_full_harness()
     rollup = ROLLUPS[CHAIN_A]
     quota = harness.engine.get_state_bytes(rollup)

@@ -100,7 +100,7 @@ def test_A8_restart_before_every_block_gives_the_same_commitments() -> None:
     assert straight.get(ALPHA, "kv/k") == 9
 
 
-def test_A9_verdict_with_an_arbitrary_assumption_is_stale() -> None:
+def test_A9d_verdict_with_an_arbitrary_assumption_is_stale() -> None:
     chain = ExternalHarness()
     bundle = chain.bundle(write_leg(DELTA, "m"))
     chain.run(bundle)
@@ -108,7 +108,7 @@ def test_A9_verdict_with_an_arbitrary_assumption_is_stale() -> None:
     assert (block.results[0].reason, chain.get_reasons()) == ("STALE", [])
 
 
-def test_A8_bundles_released_by_one_certificate_are_decided_in_bounded_steps() -> None:
+def test_A8d_bundles_released_by_one_certificate_are_decided_in_bounded_steps() -> None:
     chain = ExternalHarness()
     first = chain.bundle(write_leg(DELTA, "k"), write_leg(GAMMA, "k"))
     dependents = [chain.bundle(write_leg(GAMMA, "k", add=True)) for _ in range(20)]
@@ -120,7 +120,7 @@ def test_A8_bundles_released_by_one_certificate_are_decided_in_bounded_steps() -
     assert (steps, len(chain.engine.finish().decisions), chain.get(GAMMA, "kv/k")) == (6, 21, 21)
 
 
-def test_A8_timeouts_of_one_block_are_processed_in_bounded_steps() -> None:
+def test_A8f_timeouts_of_one_block_are_processed_in_bounded_steps() -> None:
     chain = ExternalHarness()
     chain.run(*[chain.bundle(write_leg(DELTA, f"k{number}")) for number in range(20)])
     chain.run_until(10)
@@ -131,7 +131,7 @@ def test_A8_timeouts_of_one_block_are_processed_in_bounded_steps() -> None:
     assert (steps, len(chain.engine.finish().decisions)) == (6, 20)
 
 
-def test_A11_compacted_history_preserves_resolved_heights() -> None:
+def test_A11b_compacted_history_preserves_resolved_heights() -> None:
     chain = ExternalHarness(runs=frozenset({DELTA}))
     chain.run(chain.bundle(write_leg(DELTA, "a")))
     chain.run(*[chain.bundle(write_leg(DELTA, f"b{number}"), write_leg(ALPHA, f"b{number}")) for number in range(20)])

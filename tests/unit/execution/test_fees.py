@@ -89,7 +89,7 @@ def test_A28_paying_the_whole_fee_balance_to_oneself_creates_no_state() -> None:
     assert run(chain, make_leg(0, Operation("pay", (ALICE, chain.engine.get_fee_balance(ALICE) - fee)))) == ("", fee)
 
 
-def test_A28_legs_on_an_external_rollup_need_no_state_deposit() -> None:
+def test_A28c_legs_on_an_external_rollup_need_no_state_deposit() -> None:
     chain = make_chain(fee_balance=15_000)
     bundle = chain.bundle(make_leg(DELTA, transfer(BOB, 1)))
     chain.run(bundle, yes_verdict(bundle))
@@ -103,7 +103,7 @@ def test_A28_legs_on_an_external_rollup_need_no_state_deposit() -> None:
         make_leg(ALPHA, conditions=(NonceIs(ALICE, 0),)),
     ],
 )
-def test_A28_deposit_covers_the_state_fee(leg: Leg) -> None:
+def test_A28c_deposit_covers_the_state_fee(leg: Leg) -> None:
     chain = ComparedHarness(replace(GENESIS, parameters=(prices := replace(PRICES, fee_base=0))))
     bundle = chain.bundle(write_leg(DELTA), leg)
     block = chain.run(bundle, yes_verdict(bundle))
@@ -138,6 +138,6 @@ def test_A28_pending_bundles_cannot_share_the_last_free_bytes() -> None:
     assert chain.get_reasons() == ["COMMIT", "STATE_FULL"]
 
 
-def test_A28_prepaid_sizes_cover_the_longest_keys() -> None:
+def test_A28b_prepaid_sizes_cover_the_longest_keys() -> None:
     assert measure_entry(f"sequence/{ALICE.hex()}/15", 1) == NONCE_KEY_BYTES
     assert measure_entry(f"balance/{'a' * 16}/{ALICE.hex()}", 1) == DELIVERY_BYTES

@@ -63,7 +63,7 @@ def test_A7_index_follows_readers_writers_and_bundles_without_declared_keys(coun
     assert not chain.engine.pending
 
 
-def test_A3_counters_follow_sends_deliveries_and_large_bundles() -> None:
+def test_A3c_counters_follow_sends_deliveries_and_large_bundles() -> None:
     chain = ExternalHarness()
     large = make_leg(DELTA, *[Operation("set", ("kv/a", bytes(1_024)))] * 8)
     sender = chain.bundle(large, make_leg(DELTA, Operation("send", (ALPHA, "USD", BOB, 1))))

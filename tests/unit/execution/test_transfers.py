@@ -49,7 +49,7 @@ def send(destination: int, count: int = 1, source: int = ALPHA) -> Leg:
 
 
 @pytest.mark.parametrize("source", [BETA, DELTA])
-def test_A19_send_is_credited_at_the_height_of_its_commit(source: int) -> None:
+def test_A19b_send_is_credited_at_the_height_of_its_commit(source: int) -> None:
     pair = NodePair()
     pair.run(bundle := pair.bundle(ALPHA, source))
     if source == DELTA:
@@ -84,7 +84,7 @@ def test_A25_sends_that_wait_for_a_dead_rollup_exclude_others_only_for_the_block
     assert chain.engine.dry_run(victim).status is Status.PENDING
 
 
-def test_A19_dead_and_full_destination_delays_no_other_and_is_served_after_a_restart() -> None:
+def test_A19b_dead_and_full_destination_delays_no_other_and_is_served_after_a_restart() -> None:
     parameters = replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=8)
     chain = ExternalHarness(dataclasses.replace(EXTERNAL_GENESIS, parameters=parameters), runs=frozenset({DELTA}))
     chain.run(*(chain.bundle(make_leg(DELTA)) for _ in range(8)))
@@ -157,7 +157,7 @@ def time_out(pair: NodePair, _: Bundle) -> None:
 
 @pytest.mark.parametrize("is_restarted", [False, True])
 @pytest.mark.parametrize("decide", [certify_yes, certify_no, time_out])
-def test_A19_delivery_waits_for_a_pending_bundle_on_the_same_balance(decide: Decide, is_restarted: bool) -> None:
+def test_A19d_delivery_waits_for_a_pending_bundle_on_the_same_balance(decide: Decide, is_restarted: bool) -> None:
     pair = NodePair()
     bundle = pair.bundle(DELTA, ALPHA)
     blocker = make_blocker(pair)
@@ -177,7 +177,7 @@ def test_A19_delivery_waits_for_a_pending_bundle_on_the_same_balance(decide: Dec
     assert_conserved(pair.executor)
 
 
-def test_A19_verdict_on_a_delivery_is_stale() -> None:
+def test_A19d_verdict_on_a_delivery_is_stale() -> None:
     pair = NodePair()
     bundle = pair.bundle(DELTA, ALPHA)
     blocker = make_blocker(pair)
@@ -186,7 +186,7 @@ def test_A19_verdict_on_a_delivery_is_stale() -> None:
     assert pair.get_results() == ["STALE"]
 
 
-def test_A19_delivery_to_a_frozen_rollup_still_commits() -> None:
+def test_A19d_delivery_to_a_frozen_rollup_still_commits() -> None:
     pair = NodePair()
     bundle = pair.bundle(DELTA, ALPHA)
     failing = pair.executor.bundle(make_leg(DELTA, transfer(BOB, 2**63)))
@@ -198,7 +198,7 @@ def test_A19_delivery_to_a_frozen_rollup_still_commits() -> None:
     assert pair.executor.engine.local_rollups == pair.validator.engine.local_rollups
 
 
-def test_A19_delayed_delivery_commits_without_verdicts_or_fee() -> None:
+def test_A19d_delayed_delivery_commits_without_verdicts_or_fee() -> None:
     pair = NodePair()
     bundle = pair.bundle(DELTA, ALPHA)
     blocker = make_blocker(pair)

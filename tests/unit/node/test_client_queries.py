@@ -107,7 +107,7 @@ async def test_A60_client_that_has_lost_blocks_answers_only_after_the_whole_repl
     assert (await queries.query("query_gain", [], 0)).result == 7
 
 
-@pytest.mark.parametrize("event", ["answer", "bundle", "backlog"])
+@pytest.mark.parametrize("event", ["answer", "bundle", "lag"])
 async def test_A60_commit_waits_for_a_query_until_the_client_is_needed(
     executor: Executor, client: QueriedClient, nursery: trio.Nursery, event: str
 ) -> None:

@@ -69,7 +69,7 @@ async def test_D2_send_after_a_persist_waits_for_the_write(nursery: trio.Nursery
     await wait_until(lambda: sink.lines == ["send 1", "send 2"])
 
 
-async def test_A14_next_slice_of_speculation_waits_for_the_messages_behind_a_write(nursery: trio.Nursery) -> None:
+async def test_A14m_next_slice_of_speculation_waits_for_the_messages_behind_a_write(nursery: trio.Nursery) -> None:
     store = GatedStore()
     store.gate.clear()
     core = ScriptedCore(first=[make_persist(1), make_send(1), Continue(after_sending=True)])

@@ -338,7 +338,7 @@ async def test_non_request_from_a_follower_earns_a_strike_without_being_decoded(
     nursery.cancel_scope.cancel()
 
 
-async def test_A14_roots_and_heartbeats_are_forwarded_only_to_validators(nursery: trio.Nursery) -> None:
+async def test_A14e_roots_and_heartbeats_are_forwarded_only_to_validators(nursery: trio.Nursery) -> None:
     harness = RouterHarness(EXTERNAL_GENESIS)
     await nursery.start(harness.router.run, harness.event_queue)
     result = await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES[2:]), "verdicts"))

@@ -1,4 +1,4 @@
-"""The download of a rollup's state from another executor, and the latest EVM block that comes with it (A49)."""
+"""The download of a rollup's state from another executor, and the latest EVM block that comes with it (A49c)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.sdk.transport import Endpoint
 
 
-def test_A49_head_that_contradicts_the_state_is_skipped() -> None:
+def test_A49c_head_that_contradicts_the_state_is_skipped() -> None:
     signed = sign_transaction(Transaction(chain_id=901, gas=21_000, to=bytes(20)), derive_key(0))
     included = IncludedTransaction(signed.raw, signed.sender, bytes(32), True, 21_000, (), b"")
     receipts = EvmBlock(1, b"", (included,)).encode_receipts()
@@ -40,7 +40,7 @@ def test_A49_head_that_contradicts_the_state_is_skipped() -> None:
     assert select_head([b"", *map(encode, forged), encode(head)], 1, state) == head
 
 
-async def test_A49_state_arrives_over_a_link_below_the_first_minimum_rate(
+async def test_A49c_state_arrives_over_a_link_below_the_first_minimum_rate(
     monkeypatch: pytest.MonkeyPatch, mock_clock: MockClock
 ) -> None:
     state = StateTree().update({f"kv/{index}": bytes(1_000) for index in range(10_000)})

@@ -21,7 +21,7 @@ def test_payload_at_the_count_and_size_limits_is_accepted() -> None:
 @pytest.mark.parametrize(
     "field", ["epoch", "lane", "position", "parent", "payload_hash", "payload_bytes", "item_count"]
 )
-def test_L1_batch_digest_covers_every_header_field(field: str) -> None:
+def test_L1b_batch_digest_covers_every_header_field(field: str) -> None:
     value = name_digest("other") if field in ("parent", "payload_hash") else 77
     assert replace(BATCH.header, **{field: value}).digest != BATCH.digest  # type: ignore[arg-type] # one of the fields
 

@@ -121,7 +121,7 @@ def test_A6_counter_that_cannot_be_incremented_is_rejected(sequence: int, nonce:
         convert(Bundle(bytes(32), ALICE, 0, sequence, 0, 9, 0, (), (leg,)), Bundle, "bundle")
 
 
-def test_A19_delivery_in_a_batch_is_rejected() -> None:
+def test_A19b_delivery_in_a_batch_is_rejected() -> None:
     assert get_rejection(check(TRANSFER.item_bytes)) == (Reason.UNKNOWN_KIND, "item.kind")
 
 
@@ -174,7 +174,7 @@ def test_A20_bundle_with_unbalanced_or_malformed_burns_and_mints_is_rejected(leg
         ),
     ],
 )
-def test_A15_references_without_a_cycle_through_an_external_rollup_are_accepted(legs: tuple[Leg, ...]) -> None:
+def test_A15b_references_without_a_cycle_through_an_external_rollup_are_accepted(legs: tuple[Leg, ...]) -> None:
     assert isinstance(check_legs(*(replace(leg, access=()) for leg in legs), decide_within=9), SignedBundle)
 
 
@@ -192,7 +192,7 @@ def test_A15_references_without_a_cycle_through_an_external_rollup_are_accepted(
         (leg_using(ALPHA), leg_using(DELTA, OutputReference(0, "a")), leg_using(ALPHA, OutputReference(1, "a"))),
     ],
 )
-def test_A15_reference_cycle_through_an_external_rollup_is_rejected(legs: tuple[Leg, ...]) -> None:
+def test_A15b_reference_cycle_through_an_external_rollup_is_rejected(legs: tuple[Leg, ...]) -> None:
     assert get_rejection(check_legs(*legs, decide_within=9)) == (Reason.BAD_REFERENCE, "item.body.legs")
 
 

@@ -101,7 +101,7 @@ def test_X5_undetected_lane_fork_resolves_to_one_branch_on_all_replicas(depth: i
 
 
 @pytest.mark.parametrize("depth", [1, 2, 3])
-def test_X5_L8_replicas_agree_and_progress_after_a_lane_fork_is_proven(depth: int) -> None:
+def test_X5_L8b_replicas_agree_and_progress_after_a_lane_fork_is_proven(depth: int) -> None:
     left = GROUP.chain(BYZANTINE, 4, "left")
     right = GROUP.chain(BYZANTINE, depth, "right")
     cluster = ByzantineCluster()
@@ -133,7 +133,7 @@ def test_I8_false_have_announcements_lose_no_batch() -> None:
     assert_prefixes(cluster)
 
 
-def test_L6_V6_proposal_with_a_forged_batch_gets_no_vote() -> None:
+def test_L6c_V6_proposal_with_a_forged_batch_gets_no_vote() -> None:
     cluster = ByzantineCluster()
     view = GROUP.find_view(BYZANTINE)
     cluster.run(60_000, lambda: all(r.get_statistics().view >= view for r in cluster.replicas.values()))
@@ -272,7 +272,7 @@ def test_C4_notarized_chain_longer_than_the_header_limit_is_finalized(
     assert min(cluster.heights) > 16
 
 
-def test_R2_invalid_sync_response_bans_its_sender_and_the_blocks_come_from_another_peer() -> None:
+def test_R2b_invalid_sync_response_bans_its_sender_and_the_blocks_come_from_another_peer() -> None:
     cluster = ReplicaCluster()
     disk = cluster.stop(3)
     for number in range(20):
@@ -296,7 +296,7 @@ def test_R2_invalid_sync_response_bans_its_sender_and_the_blocks_come_from_anoth
     assert_prefixes(cluster)
 
 
-def test_R2_validator_syncs_a_range_longer_than_one_response(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_R2d_validator_syncs_a_range_longer_than_one_response(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(block_tree, "MAX_FINALIZED_HEADERS", 8)
     for module in (backward_sync, interface):
         monkeypatch.setattr(module, "MAX_SYNC_HEADERS", MAX_SYNC_BLOCKS)

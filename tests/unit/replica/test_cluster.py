@@ -49,7 +49,7 @@ def test_I1_I5_transactions_from_all_lanes_have_one_order() -> None:
     assert_no_equivocation(cluster)
 
 
-def test_L1_lane_limited_to_one_batch_per_block_keeps_up_with_larger_batches() -> None:
+def test_L1d_lane_limited_to_one_batch_per_block_keeps_up_with_larger_batches() -> None:
     cluster = ReplicaCluster(make_genesis(parameters=Parameters(max_lane_advance=1)))
     bundles = [make_bundle(cluster.genesis, number // 16, nonce_key=number % 16) for number in range(240)]
     for number, bundle in enumerate(bundles):
@@ -186,7 +186,7 @@ def test_R2_restart_without_a_stored_finalization_treats_the_snapshot_as_final()
     assert (hellos[-1].finalized_view, hellos[-1].finalized_digest) == (saved.header.view, saved.header.digest)
 
 
-def test_R2_item_count_triggers_a_snapshot_before_the_height_interval() -> None:
+def test_R2h_item_count_triggers_a_snapshot_before_the_height_interval() -> None:
     cluster = ReplicaCluster(indices=(0, 2, 3))
     cluster.start(1, snapshot_limits=SnapshotLimits(max_items=3))
     for number in range(8):
@@ -195,7 +195,7 @@ def test_R2_item_count_triggers_a_snapshot_before_the_height_interval() -> None:
     assert len(cluster.find(1, out.SaveSnapshot)) == 2
 
 
-def test_R2_syncing_validator_saves_every_scheduled_snapshot() -> None:
+def test_R2h_syncing_validator_saves_every_scheduled_snapshot() -> None:
     """One slice can finish several blocks, and each of their heights must be checked."""
     genesis = make_genesis()
     genesis = replace(genesis, parameters=replace(genesis.parameters, snapshot_interval_heights=10))
@@ -230,7 +230,7 @@ def test_D1_observer_follows_the_chain_without_signing() -> None:
 
 
 @pytest.mark.parametrize("is_conflicting", [False, True])
-def test_E2_stored_certificate_that_contradicts_execution_stops_signing_after_a_restart(is_conflicting: bool) -> None:
+def test_E2c_stored_certificate_that_contradicts_execution_stops_signing_after_a_restart(is_conflicting: bool) -> None:
     cluster = ReplicaCluster()
     cluster.run(3_000, lambda: min(cluster.heights) >= 2)
     executed = cluster.replicas[3].engine
@@ -243,7 +243,7 @@ def test_E2_stored_certificate_that_contradicts_execution_stops_signing_after_a_
     assert (len(cluster.find(3, out.PersistVote)) == before) == is_conflicting
 
 
-def test_L1_validator_that_lost_a_signed_batch_restarts_as_an_observer() -> None:
+def test_L1b_validator_that_lost_a_signed_batch_restarts_as_an_observer() -> None:
     cluster = ReplicaCluster()
     cluster.submit(1, make_bundle(cluster.genesis, 0))
     cluster.run(1_000, lambda: any(r.kind is RecordKind.OWN_BATCH for r in cluster.disks[1].votes))

@@ -66,7 +66,7 @@ def test_P4_step_loop_terminates_with_zero_pacing(size: int) -> None:
     assert is_executed(cluster, *(bundle.id for bundle in bundles))
 
 
-def test_C2_conflicting_certificates_stop_all_signing() -> None:
+def test_C2b_conflicting_certificates_stop_all_signing() -> None:
     group = SigningCommittee()
     cluster = ReplicaCluster()
     cluster.run(600)

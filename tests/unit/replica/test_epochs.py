@@ -82,7 +82,7 @@ def test_E4_closing_block_becomes_final_through_a_descendant_that_is_not_execute
     closing = [block for block in cluster.disks[0].blocks if block.header.is_closing]
     assert [block.finalization for block in closing] == [None, None]
     assert not any(block.header.is_suffix for block in cluster.disks[0].blocks)
-    cluster.start(3, cluster.disks[3].recover())  # It can verify those blocks only with the proofs (E6).
+    cluster.start(3, cluster.disks[3].recover())  # It can verify those blocks only with the proofs (E6c).
     run_to_epoch(cluster, 3)
 
 
@@ -131,7 +131,7 @@ def test_E5_crash_of_all_validators_during_the_switch_loses_no_batch_and_causes_
     assert_no_equivocation(cluster)
 
 
-def test_E6_validator_that_lost_its_blocks_signs_nothing_in_past_epochs() -> None:
+def test_E6c_validator_that_lost_its_blocks_signs_nothing_in_past_epochs() -> None:
     cluster = ReplicaCluster(GENESIS)
     run_to_epoch(cluster, 3)
     disk = cluster.stop(3)

@@ -1,4 +1,4 @@
-"""Slow execution of Ethereum transactions does not use up the deadlines of external rollups (O1)."""
+"""Slow execution of Ethereum transactions does not use up the deadlines of external rollups (O1c)."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def genesis() -> Genesis:
     return make_evm_genesis(base=GENESIS)
 
 
-def test_O1_bundle_behind_a_slow_transaction_commits_and_no_view_times_out(genesis: Genesis) -> None:
+def test_O1c_bundle_behind_a_slow_transaction_commits_and_no_view_times_out(genesis: Genesis) -> None:
     cluster = SlowCluster(genesis)
     for index in range(3):
         cluster.start_executor(index)
@@ -69,7 +69,7 @@ def test_O1_bundle_behind_a_slow_transaction_commits_and_no_view_times_out(genes
     assert cluster.count_nullify_votes() == 0
 
 
-def test_O1_bundles_between_slow_transactions_commit(genesis: Genesis) -> None:
+def test_O1c_bundles_between_slow_transactions_commit(genesis: Genesis) -> None:
     cluster = SlowCluster(genesis)
     for index in range(2):
         cluster.start_executor(index)
@@ -81,7 +81,7 @@ def test_O1_bundles_between_slow_transactions_commit(genesis: Genesis) -> None:
     assert [decision.status for decision in decisions] == [Status.COMMIT] * 2
 
 
-def test_O1_dead_executors_and_a_dead_leader_still_time_out_after_a_slow_transaction(genesis: Genesis) -> None:
+def test_O1c_dead_executors_and_a_dead_leader_still_time_out_after_a_slow_transaction(genesis: Genesis) -> None:
     cluster = SlowCluster(genesis)
     cluster.submit_loop()
     cluster.stop(3)
@@ -90,7 +90,7 @@ def test_O1_dead_executors_and_a_dead_leader_still_time_out_after_a_slow_transac
     assert cluster.count_nullify_votes() > 0
 
 
-def test_O1_one_slow_validator_keeps_proposing_and_does_not_hold_up_the_others(genesis: Genesis) -> None:
+def test_O1c_one_slow_validator_keeps_proposing_and_does_not_hold_up_the_others(genesis: Genesis) -> None:
     cluster = SlowCluster(genesis, slow=[3])
     cluster.submit_loop()
     cluster.run(10_000)
@@ -98,7 +98,7 @@ def test_O1_one_slow_validator_keeps_proposing_and_does_not_hold_up_the_others(g
     assert cluster.count_nullify_votes() == 0
 
 
-def test_O1_network_with_executors_keeps_ordering_during_a_slow_transaction(genesis: Genesis) -> None:
+def test_O1c_network_with_executors_keeps_ordering_during_a_slow_transaction(genesis: Genesis) -> None:
     cluster = SlowCluster(genesis)
     cluster.submit_loop()
     cluster.run(10_000)

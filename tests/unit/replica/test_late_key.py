@@ -46,7 +46,7 @@ def test_D1_key_that_arrives_late_does_not_sign_without_a_vote_log() -> None:
     assert replica.get_statistics().role == "observer"
 
 
-def test_E6_key_that_arrives_for_an_epoch_below_that_of_the_vote_log_takes_no_seat() -> None:
+def test_E6c_key_that_arrives_for_an_epoch_below_that_of_the_vote_log_takes_no_seat() -> None:
     replica = start(replace(EMPTY_RECOVERY, vote_log_epoch=1))
     replica.handle(KeysAdded(PrivateKeys(make_signer(1))), NOW)
     assert replica.get_statistics().role == "full"

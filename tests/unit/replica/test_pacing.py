@@ -53,7 +53,7 @@ def test_L1_P4_E2_quiet_network_certifies_a_transaction_without_waiting_for_a_ti
         assert Have not in sent or Vote in sent
 
 
-def test_P4_L4_busy_network_makes_one_block_per_pace_interval_and_few_haves() -> None:
+def test_P4b_L4c_busy_network_makes_one_block_per_pace_interval_and_few_haves() -> None:
     cluster = LoadedCluster()
     cluster.load(20 * DEFAULTS.pace_ms)
     sent = cluster.count_sent(0)
@@ -114,7 +114,7 @@ class SlowCluster(LoadedCluster):
         return self.heights[0] - height, self.count_sent(0)[Batch] - batches
 
 
-def test_L1_P4_slow_execution_halves_the_block_and_batch_rates_until_it_recovers() -> None:
+def test_L1d_P4b_slow_execution_halves_the_block_and_batch_rates_until_it_recovers() -> None:
     cluster = SlowCluster()
     slow_blocks, slow_batches = cluster.measure()
     cluster.check_ms = 1
@@ -135,13 +135,13 @@ class MeasuredCluster(LoadedCluster):
         return self.heights[0] - height
 
 
-def test_P4_spare_cpu_gives_up_to_six_times_the_blocks_until_the_load_returns() -> None:
+def test_P4b_spare_cpu_gives_up_to_six_times_the_blocks_until_the_load_returns() -> None:
     cluster = MeasuredCluster()
     assert 4 * 20 <= cluster.measure(busy_percent=10) <= 6 * 20 + 1
     assert 18 <= cluster.measure(busy_percent=100) <= 21
 
 
-def test_L4_deferred_have_is_sent_when_its_batch_stays_unfinalized() -> None:
+def test_L4c_deferred_have_is_sent_when_its_batch_stays_unfinalized() -> None:
     cluster = MeasuredCluster()
     cluster.measure(busy_percent=10)
     cluster.run(cluster.now_ms + DEFAULTS.have_interval_ms)

@@ -79,7 +79,7 @@ def test_D3_own_vote_in_a_certificate_stops_the_validator_before_it_signs() -> N
     assert [record.kind.name for record in cluster.disks[RESTORED].votes] == ["ROLLBACK"]
 
 
-def test_D3_byzantine_peer_that_claims_newer_batches_stops_neither_votes_nor_the_lane() -> None:
+def test_D3b_byzantine_peer_that_claims_newer_batches_stops_neither_votes_nor_the_lane() -> None:
     cluster = CheckedCluster()
     cluster.is_dropped = lambda source, target, message: source == 0 and isinstance(message, Hello)
     replica = cluster.restart(RESTORED)
@@ -90,7 +90,7 @@ def test_D3_byzantine_peer_that_claims_newer_batches_stops_neither_votes_nor_the
     assert replica.engine.header.cut[RESTORED].position == 1
 
 
-def test_D3_restored_validator_signs_nothing_new_while_it_hears_no_quorum() -> None:
+def test_D3b_restored_validator_signs_nothing_new_while_it_hears_no_quorum() -> None:
     cluster = make_restored_cluster(0, 3_000, MAX_RESUME_AGE_MS)
     cluster.stop(RESTORED)
     logged = list(cluster.disks[RESTORED].votes)
@@ -125,7 +125,7 @@ def list_view_records(cluster: ReplicaCluster) -> list[VoteRecord]:
 
 
 @pytest.mark.parametrize("returning", [(0, 1, 2), (0, 1, 2, 3)])
-def test_D3_quorum_resumes_after_a_long_outage_of_all_validators(returning: tuple[int, ...]) -> None:
+def test_D3b_quorum_resumes_after_a_long_outage_of_all_validators(returning: tuple[int, ...]) -> None:
     cluster = CheckedCluster(make_genesis(parameters=replace(PARAMETERS, epoch_ms=5_000)))
     cluster.run(1_200)
     disks = [cluster.stop(index) for index in range(4)]

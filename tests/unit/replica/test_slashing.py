@@ -100,7 +100,7 @@ def test_K3_full_pool_still_accepts_the_first_equivocation_of_a_key(monkeypatch:
     assert len(pool.offences.drain()) == 2
 
 
-def test_L8_lane_is_frozen_again_although_forks_of_an_earlier_epoch_have_reached_the_limit() -> None:
+def test_L8b_lane_is_frozen_again_although_forks_of_an_earlier_epoch_have_reached_the_limit() -> None:
     earlier = [equivocate(GENESIS, 0, each, SignatureKind.BATCH_HEADER) for each in range(MAX_EVIDENCE_PER_KIND)]
     frozen: list[int] = []
     pool = EvidencePool(GENESIS, 0, VERIFY, earlier, frozen.append, RecentCommittees(range(2)), 1)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from sequencer_spec.generators.requirements import list_documents
 from tests.support.repository import ROOT
 
 _HEADING = re.compile(r"(#{1,6}) +(.+?) *\Z")
@@ -64,15 +65,26 @@ def read_tables(section: Section) -> list[list[list[str]]]:
     return tables
 
 
+def read_extended_table(title: str) -> list[list[str]]:
+    """Return the rows of the core's table under a heading, and those that the extensions add under the same one."""
+    rows = []
+    for path in list_documents():
+        for section in split_sections(path.read_text()):
+            if section.title == title:
+                (table,) = read_tables(section)
+                rows += table
+    return rows
+
+
 def read_fenced(text: str, label: str) -> list[str]:
     """Return the contents of all fenced blocks whose info string is `label`."""
     return re.findall(rf"^```{re.escape(label)}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
 def read_hex(text: str, label: str) -> bytes:
-    """Return the bytes of the one block ```hex `label`, ignoring whitespace."""
+    """Return the bytes of the one block ```hex `label`, ignoring whitespace and comments."""
     (block,) = read_fenced(text, f"hex {label}")
-    return bytes.fromhex("".join(block.split()))
+    return bytes.fromhex("".join(re.sub(r"#.*", "", block).split()))
 
 
 def strip_code(cell: str) -> str:

@@ -1,4 +1,4 @@
-"""The VMs, operations and reason codes in specs/core/atomicity.md match the code."""
+"""The VMs, operations and reason codes in specs/core/vms.md and atomicity.md match the code."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from sequencer.vm.builtin import amm, key_value, transfer, withdrawal
 from sequencer.vm.registry import BUILTIN_VMS
 from tests.unit.specs.markdown import get_section, read_document, read_tables, strip_code
 
-DOCUMENT = read_document("specs/core/atomicity.md")
+DOCUMENT = read_document("specs/core/atomicity.md") + read_document("specs/core/vms.md")
 
 
 def read_rows(title: str, table: int = 0) -> list[list[str]]:
@@ -23,7 +23,7 @@ def test_operations_match_the_built_in_vms() -> None:
 
 
 def test_admission_reasons_are_listed_in_the_order_of_the_checks() -> None:
-    documented = [row[1] for row in read_rows("Stateful checks", 0)]
+    documented = [row[1] for row in read_rows("A3b · Stateful checks", 0)]
     assert documented == [Reason(reason).value for reason in documented]
     sequence = ["SEQUENCE_USED", "SEQUENCE_GAP", "NOT_YET_VALID", "EXPIRED", "UNDERPRICED", "UNFUNDED"]
     assert documented == [*sequence, "STATE_FULL", "GAS_FULL", "PENDING_FULL", "TRANSFERS_FULL"]

@@ -10,9 +10,17 @@ from sequencer.protocol.items.outcome import Reason
 from sequencer.protocol.items.wrapper import INVALID_WRAPPER
 from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.repository import ROOT, get_sources
-from tests.unit.specs.markdown import Section, get_section, read_document, read_tables, split_sections, strip_code
+from tests.unit.specs.markdown import (
+    Section,
+    get_section,
+    read_document,
+    read_extended_table,
+    read_tables,
+    split_sections,
+    strip_code,
+)
 
-ATOMICITY = read_document("specs/core/atomicity.md")
+VMS = read_document("specs/core/vms.md")
 _CODE = re.compile(r"[A-Z]{3,}(?:_[A-Z]+)*\Z")
 
 
@@ -32,15 +40,14 @@ def read_codes(section: Section) -> set[str]:
     return {cell for cell in cells if _CODE.match(cell)}
 
 
-def test_reasons_in_objects_match_the_code() -> None:
-    (rows,) = read_tables(get_section(read_document("specs/core/objects.md"), "Reason"))
-    assert [strip_code(row[0]) for row in rows] == [reason.value for reason in Reason]
+def test_documented_reasons_match_the_code() -> None:
+    assert sorted(strip_code(row[0]) for row in read_extended_table("Reason")) == sorted(Reason)
 
 
-def test_revert_codes_in_atomicity_match_the_code() -> None:
+def test_revert_codes_in_the_documents_match_the_code() -> None:
     paths = [*get_sources("sequencer/execution"), *get_sources("sequencer/vm")]
     raised = {code for path in paths for code in find_raised_codes(path.read_text())}
-    documented = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Built-in VMs"))
+    documented = read_codes(get_section(VMS, "Conditions")) | read_codes(get_section(VMS, "Built-in VMs"))
     operations, *_ = read_tables(
         get_section(read_document("specs/extensions/staking.md"), "K1 · Stakes elect the committee")
     )
@@ -71,8 +78,8 @@ def test_scanner_finds_a_new_revert_code() -> None:
     assert find_raised_codes("raise Revert('NEW_CODE', 'a', 'b')\nx = Reason('x')\nf('lower')") == {"NEW_CODE"}
 
 
-def test_operations_in_atomicity_match_the_code() -> None:
-    (rows, _) = read_tables(next(s for s in split_sections(ATOMICITY) if s.title == "Built-in VMs"))
+def test_operations_in_the_documents_match_the_code() -> None:
+    (rows, _) = read_tables(next(s for s in split_sections(VMS) if s.title == "Built-in VMs"))
     documented = {strip_code(row[1]) for row in rows}
     assert documented == {operation for vm in BUILTIN_VMS.values() for operation in vm.operations}
 

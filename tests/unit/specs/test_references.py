@@ -7,7 +7,8 @@ from string import ascii_uppercase
 
 import pytest
 
-from sequencer_spec.generators.requirements import read_sections
+from sequencer_spec.generators.requirements import CORE, read_sections
+from sequencer_spec.types.extension import Extension
 from tests.support.repository import ROOT, get_sources, get_tracked
 from tests.unit.specs.markdown import split_sections
 
@@ -16,8 +17,6 @@ RULES = [section.id for section in read_sections() if " · " in section.title]
 RULE_ID = re.compile(r"(?<![A-Za-z0-9])[A-Z][1-9]\d*[b-z]?(?![A-Za-z0-9])")
 NOT_RULES = {"P50", "P99", "U8", "U16", "U32", "U64", "U128", "P256", "X25519", "F401", "I32s"}
 """Percentiles, integer types, curves, a code of the linter and a format of `struct`."""
-RESERVED_ID = f"O{4}"
-"""An id that the documents reserve for a later version. Spelling it out here would cite it."""
 
 
 def find_rules(text: str) -> set[str]:
@@ -46,10 +45,24 @@ def test_links_to_sections_name_existing_headings(name: str) -> None:
 
 
 def test_checkers_named_in_the_invariants_exist() -> None:
-    named = set(re.findall(r"`(\w+Checker)`", (ROOT / "specs/core/invariants.md").read_text()))
+    named = set(re.findall(r"`(\w+Checker)`", (ROOT / "specs/node/simulator.md").read_text()))
     source = "".join(path.read_text() for path in get_sources("sequencer/testing/simulation"))
     assert named
     assert named <= set(re.findall(r"class (\w+)", source))
+
+
+def is_marked_for_extensions(line: str) -> bool:
+    marker = re.search(r"\*\*\[([a-z, -]+)\]\*\*", line)
+    return marker is not None and set(marker[1].split(", ")) <= set(Extension)
+
+
+@pytest.mark.parametrize("name", [name for name in DOCUMENTS if name.startswith("specs/core/")])
+def test_core_document_refers_to_other_documents_only_on_lines_marked_for_an_extension(name: str) -> None:
+    path = ROOT / name
+    text = "\n".join(line for line in path.read_text().splitlines() if not is_marked_for_extensions(line))
+    other_rules = {section.id for section in read_sections() if section.scope != CORE}
+    assert find_rules(text) & other_rules == set()
+    assert re.findall(r"\]\((\.\./[^)]*\.md)", text) == []
 
 
 def test_rule_ids_are_unique() -> None:
@@ -66,7 +79,7 @@ def test_rules_cited_in_the_executable_specification_exist() -> None:
 
 @pytest.mark.parametrize("name", DOCUMENTS)
 def test_rules_cited_in_document_exist(name: str) -> None:
-    assert find_rules((ROOT / name).read_text()) - set(RULES) <= {RESERVED_ID}
+    assert find_rules((ROOT / name).read_text()) - set(RULES) == set()
 
 
 @pytest.mark.parametrize("ending", ["9", "61", "123", "14c", "2z"])

@@ -20,9 +20,17 @@ from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.security import uploads
 from sequencer.protocol.signing import SignatureKind
+from sequencer_spec.generators.requirements import SPECS, list_documents
 from tests.support.core.committee import at
 from tests.support.core.replicas import ReplicaCluster
-from tests.unit.specs.markdown import get_section, read_document, read_tables, split_sections, strip_code
+from tests.unit.specs.markdown import (
+    get_section,
+    read_document,
+    read_extended_table,
+    read_tables,
+    split_sections,
+    strip_code,
+)
 
 OBJECTS = {
     kind.__name__: kind
@@ -114,32 +122,32 @@ def read_parameters(text: str) -> list[tuple[str, int]]:
 DEFAULTS = [(field.name, field.default) for field in structs.fields(Parameters)]
 
 
-def test_parameters_in_ordering_match_the_code() -> None:
-    assert read_parameters(read_document("specs/core/ordering.md")) == DEFAULTS
+def test_documented_parameters_match_the_code() -> None:
+    assert read_parameters(read_document("specs/core/parameters.md")) == DEFAULTS
 
 
 @pytest.mark.parametrize(
     ("original", "altered"), [("| 300 | 1..60,000 |", "| 301 | 1..60,000 |"), ("`pace_ms` |", "`pace_s` |")]
 )
 def test_wrong_parameter_name_or_default_is_detected(original: str, altered: str) -> None:
-    text = read_document("specs/core/ordering.md")
+    text = read_document("specs/core/parameters.md")
     assert original in text
     assert read_parameters(text.replace(original, altered, 1)) != DEFAULTS
 
 
-def test_bounds_in_ordering_name_the_tables_of_a_replica() -> None:
-    (table,) = read_tables(get_section(read_document("specs/core/ordering.md"), "Bounds"))
+def test_documented_bounds_name_the_tables_of_a_replica() -> None:
+    (table,) = read_tables(get_section(read_document("specs/node/bounds.md"), "Bounds"))
     named = [strip_code(row[0]) for row in table]
     assert named == list(ReplicaCluster().replicas[0].get_bounds(at(0)))
 
 
-def test_tags_in_objects_match_the_code() -> None:
-    (rows,) = read_tables(get_section(read_document("specs/core/objects.md"), "Hashes"))
-    assert [(row[0], strip_code(row[1]).encode()) for row in rows] == [(tag.name, tag.value) for tag in Tag]
+def test_documented_tags_match_the_code() -> None:
+    documented = [(row[0], strip_code(row[1]).encode()) for row in read_extended_table("Hashes")]
+    assert sorted(documented) == sorted((tag.name, tag.value) for tag in Tag)
 
 
-def test_signature_kinds_in_objects_match_the_code() -> None:
-    _, rows = read_tables(get_section(read_document("specs/core/objects.md"), "Protocol signatures: 85 bytes (G2)"))
+def test_documented_signature_kinds_match_the_code() -> None:
+    _, rows = read_tables(get_section(read_document("specs/core/encoding.md"), "Protocol signatures: 85 bytes (G2)"))
     assert [(int(row[0]), row[1]) for row in rows] == [(int(kind), kind.name) for kind in SignatureKind]
 
 
@@ -154,14 +162,18 @@ def test_conditions_in_objects_match_the_code() -> None:
     assert documented == [(kind.__struct_config__.tag, kind.__name__, get_field_names(kind)) for kind in CONDITIONS]
 
 
-@pytest.mark.parametrize("document", ["specs/core/objects.md", "specs/core/messages.md"])
+DOCUMENTS = [str(path.relative_to(SPECS.parent)) for path in list_documents() if path.stem != "rpc"]
+"""The documents that can define wire objects. Those of the RPC interface are JSON objects."""
+
+
+@pytest.mark.parametrize("document", [name for name in DOCUMENTS if read_field_tables(name)])
 def test_fields_of_objects_match_the_code(document: str) -> None:
     tables = read_field_tables(document)
     assert tables == {title: get_field_names(OBJECTS[title]) for title in tables}
 
 
 def test_every_object_has_a_table_of_fields() -> None:
-    assert {*read_field_tables("specs/core/objects.md"), *read_field_tables("specs/core/messages.md")} == set(OBJECTS)
+    assert {title for document in DOCUMENTS for title in read_field_tables(document)} == set(OBJECTS)
 
 
 def test_messages_match_the_code() -> None:
@@ -179,9 +191,8 @@ def test_message_limits_per_stream_match_the_code() -> None:
     assert documented == {"votes": peer_messages.MAX_VOTES_MESSAGE_BYTES, "data": peer_messages.MAX_MESSAGE_BYTES}
 
 
-@pytest.mark.parametrize("document", ["specs/core/objects.md", "specs/core/messages.md"])
-def test_limits_match_the_code(document: str) -> None:
-    (rows,) = read_tables(get_section(read_document(document), "Limits"))
+def test_limits_match_the_code() -> None:
+    (rows,) = read_tables(get_section(read_document("specs/node/constants.md"), "Limits"))
     documented = {(strip_code(row[1]), strip_code(row[0])): int(row[2]) for row in rows}
     assert documented == {key: getattr(importlib.import_module(key[0]), key[1]) for key in documented}
 

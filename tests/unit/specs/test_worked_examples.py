@@ -1,10 +1,11 @@
-"""The executable specification reproduces the worked examples of specs/core/objects.md.
+"""The executable specification reproduces the worked examples of the core.
 
 The conformance vectors in turn compare the node with the executable specification.
 """
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import replace
 
@@ -31,9 +32,9 @@ from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.bundle import AtLeast, Bundle, Leg, Operation
 from sequencer_spec.types.commitment import Commitment
 from sequencer_spec.types.outcome import Status
-from tests.unit.specs.markdown import get_section, read_document, read_hex, read_tables
+from tests.unit.specs.markdown import get_section, read_document, read_fenced, read_hex, read_tables
 
-OBJECTS = read_document("specs/core/objects.md")
+OBJECTS = "".join(read_document(f"specs/core/{name}.md") for name in ("encoding", "objects", "commitment-roots"))
 
 
 BUNDLE = Bundle(
@@ -118,7 +119,7 @@ def test_E2_commitment_digest_matches_the_worked_example() -> None:
 def test_A9_attestation_matches_the_worked_example() -> None:
     assumption = compute_assumption([(fill(0x33), Status.COMMIT, compute_assumption((), ()))], [(0, "amount", 5)])
     verdict = BundleVerdict(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
-    attestation = VerdictList(rollup=3, height=9, part=0, revision=1, verdicts=(verdict,))
+    attestation = VerdictList(rollup=3, height=9, group=0, revision=1, verdicts=(verdict,))
     assert verdict.digest == read_hex(OBJECTS, "verdict-digest")
     assert [
         assumption,
@@ -151,3 +152,17 @@ def test_tree_proof_matches_the_worked_example() -> None:
 
 def test_signer_bitmap_matches_the_example() -> None:
     assert encode_signers((0, 1, 3)) == b"\x0b"
+
+
+def test_bundle_that_opens_the_core_is_a_core_vector() -> None:
+    page = read_document("specs/core/README.md")
+    cases = json.loads(read_document("specs/vectors/execution_external.json"))["cases"]
+    (case,) = [case for case in cases if f'"{case["name"]}"' in page]
+    items = [item["bytes"] for block in case["input"]["blocks"] for item in block["items"]]
+    ordering, deciding = case["expected"]["blocks"]
+
+    assert case["extensions"] == []
+    assert items == ["0x" + read_hex(page, label).hex() for label in ("bundle", "certificate")]
+    assert ordering["results"] == [json.loads(text) for text in read_fenced(page, "json result")]
+    assert deciding["decisions"] == [json.loads(text) for text in read_fenced(page, "json decision")]
+    assert deciding["commitment"]["outcome_root"] == "0x" + read_hex(page, "outcome-root").hex()

@@ -82,7 +82,7 @@ def test_name_without_exactly_one_provider_is_refused(site: Path, name: str, che
     assert caught.value.check == check
 
 
-def test_A40_node_refuses_another_version() -> None:
+def test_A40b_node_refuses_another_version() -> None:
     genesis = make_genesis("mine:counter")
     with pytest.raises(LocalError) as caught:
         plugins.load_node_vms(replace(genesis, rollups=(replace(genesis.rollups[0], plugin=Plugin("2", True)),)))

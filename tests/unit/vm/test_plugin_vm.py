@@ -139,7 +139,7 @@ def test_A40_key_that_depends_on_state_cannot_disturb_a_pending_bundle(is_dynami
     assert (harness.get_reasons(), harness.get(ALPHA, "kv/7")) == (["COMMIT", "COMMIT"], 9)
 
 
-def test_A28_deposit_covers_the_growth_that_a_plugin_may_cause() -> None:
+def test_A28c_deposit_covers_the_growth_that_a_plugin_may_cause() -> None:
     harness = start_with(lambda context: [context.set(key, bytes(1_024)) for key in "ab"])
     bundle = harness.bundle(make_leg(ALPHA, RUN, access=declare(write="ab")), write_leg(DELTA, "a"))
     held = harness.run(bundle).results[0].fee

@@ -58,9 +58,9 @@ contract Settlement {
     /// @notice The load that the network is assumed to consume per second. Fees rise while more arrives. A deposit is
     /// one unit of load, which stands for one step to prove or 256 bytes of state.
     uint256 public constant UNITS_PER_SECOND = 1;
-    /// @notice The price of a unit doubles with every DOUBLING_UNITS of backlog.
+    /// @notice The price of a unit doubles with every DOUBLING_UNITS of excess.
     uint256 public constant DOUBLING_UNITS = 256;
-    /// @notice The price of a unit without a backlog, in wei.
+    /// @notice The price of a unit without an excess, in wei.
     uint256 public constant BASE_PRICE = 10_000 gwei;
 
     /// @notice The number of accepted checkpoints, which is also the epoch of the next one.
@@ -87,8 +87,8 @@ contract Settlement {
     uint64 public deploymentBlock;
     /// @notice The gwei paid for claims so far.
     uint64 public totalPaid;
-    uint24 private backlog;
-    uint40 private backlogTime;
+    uint24 private excess;
+    uint40 private excessTime;
 
     /// @notice The gwei paid so far for a claim id and a payee.
     mapping(bytes32 id => mapping(address payee => uint128)) public paid;
@@ -294,21 +294,21 @@ contract Settlement {
         return 16 + itemBytes / 32;
     }
 
-    /// @dev An exponential price, as in EIP-7002, bounds the backlog. A fixed quota would let an attacker lock others
+    /// @dev An exponential price, as in EIP-7002, bounds the excess. A fixed quota would let an attacker lock others
     /// out at a fixed cost.
     function _getPrice() private view returns (uint256) {
-        return BASE_PRICE * 2 ** (_getBacklog() / DOUBLING_UNITS);
+        return BASE_PRICE * 2 ** (_getExcess() / DOUBLING_UNITS);
     }
 
-    function _getBacklog() private view returns (uint256) {
-        uint256 drained = (block.timestamp - backlogTime) * UNITS_PER_SECOND;
-        return backlog > drained ? backlog - drained : 0;
+    function _getExcess() private view returns (uint256) {
+        uint256 drained = (block.timestamp - excessTime) * UNITS_PER_SECOND;
+        return excess > drained ? excess - drained : 0;
     }
 
     function _addLoad(uint256 units) private {
-        // The price overflows, and so reverts, long before the backlog needs 24 bits.
-        backlog = uint24(_getBacklog() + units);
-        backlogTime = uint40(block.timestamp);
+        // The price overflows, and so reverts, long before the excess needs 24 bits.
+        excess = uint24(_getExcess() + units);
+        excessTime = uint40(block.timestamp);
     }
 
     function _append(bytes memory entry, uint64 amount, uint256 fee) private {

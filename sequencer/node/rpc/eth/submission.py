@@ -25,8 +25,8 @@ from sequencer.protocol.primitives import Digest
 from sequencer.vm.interface import LegFailure
 
 UNTAKEN_ERROR = "no later leg took the message that this leg sent"
-MAX_BACKLOG_WAIT_SECONDS = 3.0
-"""Most Ethereum clients do not resend, so the server itself retries for this long while the node has a backlog."""
+MAX_MEMPOOL_WAIT_SECONDS = 3.0
+"""Most Ethereum clients do not resend, so the server itself retries for this long while the mempool is full."""
 
 
 class Accepted(NamedTuple):
@@ -47,7 +47,7 @@ def make_rejection_error(rejection: Rejection, is_bundle: bool = True) -> RpcErr
         message += f" (at txs{rejection.path.removeprefix('item.transactions')})"
     if rejection.reason is Reason.QUEUE_FULL:
         subject = {"item.body.sequence": "the nonce ", "item.body.payer": "the sender "}.get(rejection.path, "")
-        return RpcError(ErrorCode.LIMIT_EXCEEDED, f"txpool is full: {subject}{rejection.detail}", {"limit": "backlog"})
+        return RpcError(ErrorCode.LIMIT_EXCEEDED, f"txpool is full: {subject}{rejection.detail}", {"limit": "mempool"})
     if rejection.reason is Reason.CONDITION_FAILED:
         return RpcError(ErrorCode.REJECTED, message)
     if rejection.reason is Reason.OVERSIZE and rejection.path == "item":
@@ -56,8 +56,8 @@ def make_rejection_error(rejection: Rejection, is_bundle: bool = True) -> RpcErr
 
 
 async def submit_to_mempool(node: RpcBackend, item: bytes) -> Accepted | Rejection:
-    """Submit an item, and retry for a short time while the node has a backlog."""
-    deadline = trio.current_time() + MAX_BACKLOG_WAIT_SECONDS
+    """Submit an item, and retry for a short time while the mempool is full."""
+    deadline = trio.current_time() + MAX_MEMPOOL_WAIT_SECONDS
     while True:
         (result,) = await node.submit_items((item,))
         if (rejection := result.rejection) is None:

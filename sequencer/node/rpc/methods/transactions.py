@@ -96,7 +96,7 @@ async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejec
     message = f"{info.reason} at {info.path}: {info.detail or 'rejected'}"
     data: dict[str, object] = asdict(info)
     if rejection.reason is Reason.QUEUE_FULL:  # An overloaded node has not computed the id and should do no lookup.
-        data |= {"limit": "backlog", "retry_after_ms": submission.retry_after_ms}
+        data |= {"limit": "mempool", "retry_after_ms": submission.retry_after_ms}
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, data)
     data["id"] = submission.item_id
     record = await call.backend.get_transaction(submission.item_id)

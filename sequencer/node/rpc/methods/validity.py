@@ -8,24 +8,26 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.transactions import read_rollup
 from sequencer.api.validity import (
     MAX_BALANCES_PER_QUERY,
-    BacklogParams,
-    BacklogResponse,
     BalanceInfo,
     ProvenBalancesParams,
     ProvenBalancesResponse,
+    UnprovenStepsParams,
+    UnprovenStepsResponse,
 )
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.security.payments import read_backlog, read_validity
+from sequencer.protocol.security.payments import read_unproven_steps, read_validity
 from sequencer.vm.steps.payments import count_balances, iterate_balances
 
 
-@handles(methods.GET_BACKLOG)
-async def get_backlog(call: CallContext, params: BacklogParams) -> BacklogResponse:
+@handles(methods.GET_UNPROVEN_STEPS)
+async def get_unproven_steps(call: CallContext, params: UnprovenStepsParams) -> UnprovenStepsResponse:
     """Return what the next proof should cover, from the latest system state."""
     rollup = _read_validity_rollup(call, params.rollup)
-    return BacklogResponse.from_backlog(read_backlog(call.backend.get_executed_state().get_system_value, rollup.id))
+    return UnprovenStepsResponse.from_unproven_steps(
+        read_unproven_steps(call.backend.get_executed_state().get_system_value, rollup.id)
+    )
 
 
 @handles(methods.GET_PROVEN_BALANCES)

@@ -11,7 +11,7 @@ from sequencer.protocol.primitives import QueueKey
 
 
 class AdmissionPacer(Pacer):
-    """Counts the backlog towards the admission windows."""
+    """Counts the active transactions towards the admission windows."""
 
     def applies_to(self, entry: MempoolEntry) -> bool:
         return True
@@ -22,8 +22,8 @@ class AdmissionPacer(Pacer):
     def admits(self, entry: MempoolEntry) -> bool:
         return entry.window.admits(entry.payer, entry.signed.item_bytes)
 
-    def count_backlog(self, entry: MempoolEntry, sign: int) -> None:
-        entry.window.add_backlog(entry.payer, sign * entry.weight)
+    def count_active(self, entry: MempoolEntry, sign: int) -> None:
+        entry.window.add_active(entry.payer, sign * entry.weight)
 
     def serve(self, promote: Callable[[QueueKey], None]) -> None:
         for key in list(self.waiting):

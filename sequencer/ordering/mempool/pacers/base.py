@@ -12,7 +12,7 @@ from sequencer.protocol.primitives import QueueKey
 
 
 class Pacer(ABC):
-    """Limits the backlog to one kind of capacity, and lists the nonce keys that wait for it."""
+    """Limits the active transactions to one kind of capacity, and lists the nonce keys that wait for it."""
 
     def __init__(self) -> None:
         self.waiting: dict[QueueKey, MempoolEntry] = {}
@@ -28,11 +28,11 @@ class Pacer(ABC):
 
     @abstractmethod
     def admits(self, entry: MempoolEntry) -> bool:
-        """Return whether a parked transaction may enter the backlog."""
+        """Return whether a parked transaction may become active."""
 
     @abstractmethod
-    def count_backlog(self, entry: MempoolEntry, sign: int) -> None:
-        """Record that a transaction has entered the backlog (`sign` is 1) or left it (-1)."""
+    def count_active(self, entry: MempoolEntry, sign: int) -> None:
+        """Record that a transaction has become active (`sign` is 1) or inactive (-1)."""
 
     def count_paying(self, entry: MempoolEntry, sign: int) -> None:  # noqa: B027 - not every pacer needs this
         """Record that the mempool has gained (`sign` is 1) or lost (-1) a transaction that will pay a fee."""

@@ -30,12 +30,12 @@ def follows_other_kind(entry: MempoolEntry, queues: Queues) -> bool:
 
 
 class DecryptionPacer(Pacer):
-    """Limits the encrypted bundles in a node's backlog to its share of one block's capacity."""
+    """Limits a node's active encrypted bundles to its share of one block's capacity."""
 
     def __init__(self, committee_size: int, occupancy: Occupancy) -> None:
         super().__init__()
         self._occupancy = occupancy
-        self.backlog = 0
+        self.active = 0
         self.rebind(committee_size, MAX_ENCRYPTED_PER_BLOCK)
 
     def rebind(self, committee_size: int, block_capacity: int) -> None:
@@ -43,8 +43,8 @@ class DecryptionPacer(Pacer):
         self._limit = max(1, block_capacity // committee_size)
 
     def has_room(self) -> bool:
-        """Return whether another encrypted bundle may enter the backlog."""
-        return self.backlog < self._limit
+        """Return whether another encrypted bundle may become active."""
+        return self.active < self._limit
 
     def applies_to(self, entry: MempoolEntry) -> bool:
         return entry.signed.is_encrypted
@@ -58,8 +58,8 @@ class DecryptionPacer(Pacer):
     def admits(self, entry: MempoolEntry) -> bool:
         return self.has_room()
 
-    def count_backlog(self, entry: MempoolEntry, sign: int) -> None:
-        self.backlog += sign
+    def count_active(self, entry: MempoolEntry, sign: int) -> None:
+        self.active += sign
 
     def serve(self, promote: Callable[[QueueKey], None]) -> None:
         for key in list(self.waiting):

@@ -6,7 +6,7 @@ limit in full only while the budget is scarce, which nobody can cause without pa
 it declares, so that always counts.
 
 For example, a plain transfer with a gas limit of 1,000,000 counts as 84,000 while gas is plentiful, which is four times
-its minimum. With 8,000,000 gas to spare, each of four validators fills its backlog until that counts 2,000,000.
+its minimum. With 8,000,000 gas to spare, each of four validators activates transactions until they count 2,000,000.
 
 In this module, a *tip* is the priority fee that a transaction offers above the base fee.
 """
@@ -32,7 +32,7 @@ from sequencer.protocol.primitives import QueueKey
 LIKELY_GAS_FACTOR = 4
 """While gas is plentiful, a transaction counts with at most this multiple of its minimum gas."""
 RESERVED_SHARE = 1 / 16
-"""The part of the mempool that one budget's transactions may fill even if another's have filled their share."""
+"""The fraction of the mempool that one budget's transactions may fill even if another's have filled their share."""
 
 
 def estimate_likely_gas(demand: GasDemand) -> int:
@@ -62,11 +62,11 @@ class BudgetQueue:
     """The highest tip that is still waiting. A transaction that offers less must not overtake it."""
     likely_gas: int = 0
     max_gas: int = 0
-    """The sum of the gas limits in the backlog."""
+    """The sum of the gas limits of the active transactions."""
 
 
 class GasPacer(Pacer):
-    """Limits the expected gas of a node's backlog to its share of each budget."""
+    """Limits the expected gas of a node's active transactions to its share of each budget."""
 
     def __init__(
         self, committee_size: int, state: GasState, occupancy: Occupancy, can_decrypt: Callable[[], bool]
@@ -80,7 +80,7 @@ class GasPacer(Pacer):
         self.entries_by_budget: Counter[BudgetId] = Counter()
         self.bytes_by_budget: Counter[BudgetId] = Counter()
         self.is_paused = False
-        """Whether no transaction may enter the backlog, because the L1 inbox needs the execution time (B4)."""
+        """Whether no transaction may become active, because the L1 inbox needs the execution time (B4)."""
 
     def applies_to(self, entry: MempoolEntry) -> bool:
         return bool(entry.signed.demands)
@@ -92,7 +92,7 @@ class GasPacer(Pacer):
         return None
 
     def _get_waiting_share(self, entry: MempoolEntry, queues: Queues) -> float:
-        """Return the part of the mempool that an entry may fill if others already wait for the same budget."""
+        """Return the fraction of the mempool that an entry may fill if others already wait for the same budget."""
         if not entry.signed.is_encrypted and all(map(self._has_reserve, entry.budgets)):
             return 7 / 8
         if extends_queue(entry, queues):
@@ -112,14 +112,14 @@ class GasPacer(Pacer):
             self.entries_by_budget[budget] += sign
             self.bytes_by_budget[budget] += sign * entry.size
 
-    def count_backlog(self, entry: MempoolEntry, sign: int) -> None:
+    def count_active(self, entry: MempoolEntry, sign: int) -> None:
         for demand in entry.signed.demands:
             queue = self.queues[demand.budget]
             queue.likely_gas += sign * estimate_likely_gas(demand)
             queue.max_gas += sign * (demand.certain + demand.possible)
 
     def _has_room(self, demand: GasDemand) -> bool:
-        """Return whether a demand may enter the backlog. It may exceed the share, so large ones fit too."""
+        """Return whether a demand may become active. It may exceed the share, so large ones fit too."""
         queue = self.queues[demand.budget]
         expected = queue.max_gas if self.state.is_gas_scarce(demand.budget) else queue.likely_gas
         return not self.is_paused and expected * self.committee_size < self.state.get_spare_gas(demand)
@@ -131,7 +131,7 @@ class GasPacer(Pacer):
         return min(demand.max_priority_fee, demand.max_fee - self.state.get_base_fee(demand.budget))
 
     def _find_unmet(self, demands: Iterable[GasDemand]) -> GasDemand | None:
-        """Return the first demand for which an item has to wait, or None if it may enter the backlog."""
+        """Return the first demand for which an item has to wait, or None if it may become active."""
         for demand in demands:
             if self._get_tip(demand) < self.queues[demand.budget].min_tip or not self._has_room(demand):
                 return demand

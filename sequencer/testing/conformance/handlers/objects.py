@@ -1,4 +1,4 @@
-"""The handlers for the encodings, signatures, trees and proofs of specs/core/objects.md, messages.md and evm.md."""
+"""The handlers for the encodings, signatures, trees and proofs of the specification."""
 
 from __future__ import annotations
 

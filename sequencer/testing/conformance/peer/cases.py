@@ -78,7 +78,7 @@ async def _report_progress(session: PeerTestSession) -> None:
     require("votes", [header.digest], [vote.digest for vote in hello.votes if vote.view == header.view])
 
 
-@_case("handshake", "p2p#transport.6", "dials a validator that does not dial")
+@_case("handshake", "p2p#transport.4", "dials a validator that does not dial")
 async def _dial(session: PeerTestSession) -> None:
     await session.connect(session.make_peer(next(session.spares), is_dialed=True))
 
@@ -101,7 +101,7 @@ async def _fill_lane(session: PeerTestSession) -> Batch:
     return await session.gossip_until(session.leader, session.chain.make_item, "a batch with its bundle (O7)", find)
 
 
-@_case("gossip", "O7 L2", "pushes a gossiped bundle in a batch, and serves that batch")
+@_case("gossip", "O5d L2", "pushes a gossiped bundle in a batch, and serves that batch")
 async def _include_gossip(session: PeerTestSession) -> None:
     header = (batch := await _fill_lane(session)).header
     require("lane and integrity", (session.chain.get_index(NODE), True), (header.lane, batch.is_payload_intact))
@@ -109,7 +109,7 @@ async def _include_gossip(session: PeerTestSession) -> None:
     require("batches", (batch,), (await session.leader.expect("the batch", wire.Batches)).batches)
 
 
-@_case("gossip", "p2p#items.7", "forwards a follower's bundle under the follower's signature")
+@_case("gossip", "p2p#items.3", "forwards a follower's bundle under the follower's signature")
 async def _forward_gossip(session: PeerTestSession) -> None:
     def find(items: list[bytes]) -> GossipArrived | None:
         return session.leader.find(
@@ -121,7 +121,7 @@ async def _forward_gossip(session: PeerTestSession) -> None:
     await session.gossip_until(follower, session.chain.make_item, "its message to reach a validator", find)
 
 
-@_case("gossip", "p2p#items.4 p2p#bans.1", "bans the origin of forged bundles, and forwards none")
+@_case("gossip", "p2p#items.2 networking#bans.1", "bans the origin of forged bundles, and forwards none")
 async def _refuse_gossip(session: PeerTestSession) -> None:
     follower = await session.connect(session.make_peer(None))
     signature = b"\x01" * 64

@@ -88,7 +88,7 @@ class PeerTestSession:
         """Wait until the node has greeted the leader, or raise `DevnetError` or `CaseFailed`."""
         await wait_until_listening(self.process)
         self._nursery.start_soon(self._report_exit)
-        # The node may refuse to sign until a quorum has greeted it (D3).
+        # The node may refuse to sign until a quorum has greeted it (D3b).
         self.voter = await self.connect(self.make_peer(VOTER))
         self.voter.records_received = False
         self.leader = await self.connect(self.make_peer(LEADER))

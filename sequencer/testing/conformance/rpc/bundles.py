@@ -116,7 +116,7 @@ def _check_fee(client: CheckingClient, is_abort: bool) -> None:
     prices = client.genesis.parameters
     bundle, reason = sender.build_failing() if is_abort else (sender.build(), "")
     height, receipt = sender.execute(bundle, reason)
-    # Two operations are one unit of work (A3). The state grows by a new nonce key and by the keys of a commit (A28).
+    # Two operations are one unit of work (A3c). The state grows by a new nonce key and by the keys of a commit (A28).
     growth = 108 if bundle.sequence == 0 else 0
     if not is_abort:
         growth += sender.read_values(height - 1).count(None) * (32 + len(KEY) + len(sender.value))

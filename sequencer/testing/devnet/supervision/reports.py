@@ -15,7 +15,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.devnet.supervision.blocks import BlockSummary, summarize_block
 from sequencer.testing.devnet.supervision.console import format_console
 
-MAX_BACKLOG_BYTES = 16 << 20
+MAX_UNWRITTEN_BYTES = 16 << 20
 """The limit on unwritten reports.
 
 A node drops reports rather than wait for a supervisor whose own output is blocked.
@@ -66,7 +66,7 @@ class ReportWriter(ReportSender):
     """The node's end of the pipe. It never blocks, and holds reports back until it has a descriptor."""
 
     def __init__(self) -> None:
-        self._backlog = bytearray()
+        self._unwritten = bytearray()
         self._descriptor: int | None = None
         self._is_waiting = False
 
@@ -82,25 +82,25 @@ class ReportWriter(ReportSender):
 
     def acknowledge(self) -> None:
         """Confirm new fault settings with an empty line."""
-        self._backlog += b"\n"
+        self._unwritten += b"\n"
         self._flush()
 
     def send_line(self, line: bytes) -> None:
-        if len(self._backlog) + len(line) <= MAX_BACKLOG_BYTES:
-            self._backlog += line
+        if len(self._unwritten) + len(line) <= MAX_UNWRITTEN_BYTES:
+            self._unwritten += line
             self._flush()
 
     def _flush(self) -> None:
         if self._descriptor is None or self._is_waiting:
             return
         try:
-            while self._backlog:
-                del self._backlog[: os.write(self._descriptor, self._backlog)]
+            while self._unwritten:
+                del self._unwritten[: os.write(self._descriptor, self._unwritten)]
         except BlockingIOError:
             self._is_waiting = True
             trio.lowlevel.spawn_system_task(self._flush_when_writable, self._descriptor)
         except BrokenPipeError:  # The supervisor has exited, so the node is about to stop.
-            self._backlog.clear()
+            self._unwritten.clear()
 
     async def _flush_when_writable(self, descriptor: int) -> None:
         await trio.lowlevel.wait_writable(descriptor)

@@ -148,7 +148,7 @@ class PrefixChecker(Observer):
             self._check_monotone(node.index, record.header)
 
     def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
-        """Check that an installed snapshot belongs to the common log and is ahead of the node (R2)."""
+        """Check that an installed snapshot belongs to the common log and is ahead of the node (R2g)."""
         delivered = self._history.log.get(header.height)
         if delivered is None or delivered.header.digest != header.digest:
             self._history.report("R2", header.height, node.index, "installed a snapshot of an unknown block")

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from sequencer.testing.simulation.runtime.node import SimulatedNode
 
 MAX_REQUESTS = 80
-"""Maximum requests for one batch, header or height within the window: two peers per retry interval (L6)."""
+"""Maximum requests for one batch, header or height within the window: two peers per retry interval (L6b)."""
 WINDOW_RETRIES = 40
 """Length of the rate-limit window, in multiples of `fetch_retry_ms`."""
 
@@ -142,7 +142,7 @@ def _get_size(message: PeerMessage) -> int:
             return len(message.batches)
         case BlockHeaders():
             return len(message.headers)
-        case SyncResponse():  # A header-only response may be longer, to reach a finalization (R2).
+        case SyncResponse():  # A header-only response may be longer, to reach a finalization (R2d).
             is_header_only = len(message.blocks) > MAX_SYNC_BLOCKS and not any(
                 block.batches for block in message.blocks
             )

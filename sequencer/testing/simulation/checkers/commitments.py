@@ -131,5 +131,5 @@ class SignedHeightChecker(Observer):
 def _can_sign(node: SimulatedNode) -> bool:
     replica = node.replica
     if replica is None or replica.follower.epoch > replica.committee.epoch:
-        return False  # The epoch is over (E6).
+        return False  # The epoch is over (E6c).
     return replica.observer_reason is None and replica.get_alarm() is None

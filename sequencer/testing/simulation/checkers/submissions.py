@@ -58,7 +58,7 @@ class SubmissionChecker(Observer):
             self._check_order(node, record)
 
     def _check_order(self, node: SimulatedNode, batch: Batch) -> None:
-        """Check that executor certificates precede the transactions of their batch (A14)."""
+        """Check that executor certificates precede the transactions of their batch (A14h)."""
         items = map(self._check_item, decode_payload(batch.payload))
         after_transaction = dropwhile(lambda item: not isinstance(item, ClientItem), items)
         if any(isinstance(item, ExecutorCertificate) for item in after_transaction):

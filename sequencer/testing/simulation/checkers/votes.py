@@ -28,7 +28,7 @@ _VIEW_KINDS = (RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, Rec
 
 
 class DoubleSignChecker(Observer):
-    """Checks that an honest validator never equivocates and logs every signed message first (I9, I10, D1, L1)."""
+    """Checks that an honest validator never equivocates and logs every signed message first (I9, I10, D1, L1b)."""
 
     sent_types = (Vote, Proposal, CommitmentVote, Hello, Batch)
 

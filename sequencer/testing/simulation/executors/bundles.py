@@ -32,7 +32,7 @@ class ExternalWorkload(Workload):
         legs = (*bundle.legs, *self._make_cross_rollup_legs(len(bundle.legs), bundle.payer))
         embedded = self.genesis.item_rules.embedded_rollups
         is_external = any(leg.rollup in self.genesis.item_rules.executor_sets for leg in legs)
-        # A few bundles omit a required access set and must be rejected (A7).
+        # A few bundles omit a required access set and must be rejected (A7b).
         required = embedded if is_external and self.random.randrange(20) else frozenset()
         return replace(
             bundle,

@@ -33,7 +33,7 @@ from sequencer.testing.simulation.users import Users
 from sequencer.testing.simulation.vms import VMS
 
 WALL_OFFSETS_MS = (0, 0, 30_000, -30_000, 3_600_000, -3_600_000)
-"""The errors of executors' wall clocks. They are never corrected, because nothing may depend on them (A13)."""
+"""The errors of executors' wall clocks. They are never corrected, because nothing may depend on them (A13e)."""
 
 
 def draw_executor_behaviour(seed: str) -> str:

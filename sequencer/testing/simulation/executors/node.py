@@ -51,7 +51,7 @@ class Executor(SimulatedNode):
         self.has_state_from_forgers = False
         """Whether it has downloaded its rollup's state while a threshold of the executors were dishonest.
 
-        Those can make it accept any state (A49), so the checkers no longer judge its state or compare its verdicts.
+        Those can make it accept any state (A49c), so the checkers no longer judge its state or compare its verdicts.
         """
         self.has_missed_blocks = False
         """Whether it has asked other executors for the state, because the validators had pruned its next block."""

@@ -1,4 +1,4 @@
-"""Crashes between the steps with which a node ends one epoch and starts the next (E5), and one that spans epochs.
+"""Crashes between the steps with which a node ends one epoch and starts the next (E5b), and one that spans epochs.
 
 A boundary crash is armed at its start time and waits for the next epoch change. The nodes then stay down for its
 duration. A crash point is a step in writing a record, syncing it and sending the messages that depend on it.

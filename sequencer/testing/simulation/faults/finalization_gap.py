@@ -1,4 +1,4 @@
-"""Make a validator sync backwards from a distant finalization (R2).
+"""Make a validator sync backwards from a distant finalization (R2d).
 
 A real network needs more than 512 blocks without a finalization for that, which is more than a run has. These seeds
 therefore lower the limits of a sync response.

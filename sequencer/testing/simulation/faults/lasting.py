@@ -1,7 +1,7 @@
 """Faults that never heal: validators that stay down, and links that stay broken.
 
-They are drawn without regard for the network's survival. `core.Core` later repairs those without which nothing would be
-promised.
+They are drawn without regard for the network's survival. `ConnectedQuorum` later repairs those without which nothing
+would be promised.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Changes of load, which make validators choose different paces (P4).
+"""Changes of load, which make validators choose different paces (P4b).
 
 A simulated node uses no CPU time. It measures no load and keeps the full pace, except during these faults.
 """

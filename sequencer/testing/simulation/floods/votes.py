@@ -102,4 +102,4 @@ def attest_unknown_bundles(harness: FloodHarness) -> None:
 def _make_list(rollup: RollupId, height: Height, revision: int) -> VerdictList:
     bundle_ids = (hash_tagged(Tag.ITEM, number.to_bytes(4, "big")) for number in range(VERDICTS_PER_LIST))
     verdicts = tuple(BundleVerdict(rollup, bundle_id, Verdict.YES, "", (), ZERO_DIGEST) for bundle_id in bundle_ids)
-    return VerdictList(rollup, height, part=0, revision=revision, verdicts=verdicts)
+    return VerdictList(rollup, height, group=0, revision=revision, verdicts=verdicts)

@@ -55,7 +55,7 @@ class ExecutionNode:
         snapshot = self.engine.take_snapshot()
         header = self.engine.header
         if not self.own_external_rollups:
-            verify_snapshot(snapshot, self.engine.commitment)  # State sync verifies snapshots in the same way (R2).
+            verify_snapshot(snapshot, self.engine.commitment)  # State sync verifies snapshots in the same way (R2g).
         self.engine = ExecutionEngine.restore(self.genesis, snapshot, header, self.own_external_rollups)
 
     def get_states(self) -> dict[RollupId, State]:

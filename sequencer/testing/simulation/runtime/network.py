@@ -4,7 +4,7 @@ Every pair of nodes has one connection, with a votes stream and a data stream in
 neither loses nor reorders messages. When a connection breaks, the messages in flight are lost, each side detects the
 break after its own delay, and the nodes redial. Messages that a node sent before it crashed still arrive.
 
-Links have no bandwidth. A response that a fault delays stands for a large one, whose bytes arrive meanwhile (R2).
+Links have no bandwidth. A response that a fault delays stands for a large one, whose bytes arrive meanwhile (R2c).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Decide which simulated nodes are peers, according to the memberships that their replicas report (E6).
+"""Decide which simulated nodes are peers, according to the memberships that their replicas report (E6d).
 
 Two nodes share the validator mesh if each lists the other as a validator. A node that is not a member, or that is cut
 off, requests data from the open hosts that it knows. The genesis validators also serve as every node's seed peers. A

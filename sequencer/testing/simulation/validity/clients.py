@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.node.prover.folding import Folded, SavedFold, fold_backlog, make_ledger
+from sequencer.node.prover.folding import Folded, SavedFold, fold_unproven_steps, make_ledger
 from sequencer.protocol.items.bundle import Argument, HeightWindow, Leg, Operation, OutputReference
 from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
 from sequencer.protocol.primitives import Address, RollupId
-from sequencer.protocol.security.payments import read_backlog
+from sequencer.protocol.security.payments import read_unproven_steps
 from sequencer.protocol.security.uploads import ValidityProof, make_announced_legs, make_upload_legs
 from sequencer.protocol.validity.poseidon import pack
 from sequencer.testing.simulated_proofs import MARKER, SimulatedCircuits
@@ -121,14 +121,14 @@ class ValidityClients:
             engine = max(engines, key=lambda engine: engine.height)
         else:
             engine = self._rng.choice(engines)
-        backlog = read_backlog(engine.get_system_value, rollup)
+        unproven = read_unproven_steps(engine.get_system_value, rollup)
         state = engine.find_final_state(rollup)
-        if not backlog.payments or state is None:
+        if not unproven.payments or state is None:
             return None
         balances = iterate_balances(definition, state, range(count_balances(definition, state)))
         previous = self._saved_folds.get((payer, rollup)) if self._rng.random() < 0.8 else None
-        ledger = make_ledger(definition, backlog, balances)
-        folded = fold_backlog(SimulatedCircuits(), definition, backlog, ledger, previous, lambda _: None)
+        ledger = make_ledger(definition, unproven, balances)
+        folded = fold_unproven_steps(SimulatedCircuits(), definition, unproven, ledger, previous, lambda _: None)
         self._saved_folds[payer, rollup] = folded.saved
         return folded
 

@@ -1,4 +1,4 @@
-"""A deterministic model of one validator, with one function per rule of ordering.md.
+"""A deterministic model of one validator, with one function per rule of ordering.
 
 Start with `state`, which is what a validator knows, and `events`, whose function `act` lists all that it does. The
 other modules follow the sections of the document: `proposals` (P), `votes` (V), `certificates` (C), `forwarding` and

@@ -24,7 +24,7 @@ MAX_DIGESTS_PER_SIGNER = 2
 
 
 def cast_vote(state: ValidatorState, kind: VoteKind, view: int, digest: bytes) -> None:
-    """Persist, broadcast and count a vote, in that order (V10, V11, V12, F3, L4)."""
+    """Persist, broadcast and count a vote, in that order (V10, V11, V12, F3, L4b)."""
     is_resend = (kind, view) in state.signed
     if not is_resend:
         persist_certificates(state, last_view=view if kind == FINALIZE else view - 1)
@@ -108,7 +108,7 @@ def share_disputed_proposal(state: ValidatorState, kind: VoteKind, view: int, di
 
 
 def is_in_window(state: ValidatorState, peer: int, view: int) -> bool:
-    """Return whether messages of a view are stored. Request certificates from a peer that is further ahead (C1)."""
+    """Return whether messages of a view are stored. Request certificates from a peer that is further ahead (C1b)."""
     if view > state.view.number + voting.MAX_FUTURE_VIEWS:
         request_certificates(state, peer, low=state.list_uncertified()[0], high=view)
         return False
@@ -166,7 +166,7 @@ def on_certificate(state: ValidatorState, certificate: Certificate) -> None:
 
 
 def apply_certificate(state: ValidatorState, certificate: Certificate) -> None:
-    """Act on a new valid certificate, or raise the alarm if it conflicts with a held one (C2).
+    """Act on a new valid certificate, or raise the alarm if it conflicts with a held one (C2b).
 
     A notarization can cause a finalize vote (V12), and a finalization advances the finalized view (C4). Any certificate
     of the current view or a later one moves the validator past that view (C3).
@@ -227,7 +227,7 @@ def enter_view(state: ValidatorState, number: int, entry_certificate: Certificat
 
 
 def suspend_inclusion_if_costly(state: ValidatorState) -> None:
-    """Suspend the check for censorship on leaving a view that failed or was delayed after a withheld vote (V8)."""
+    """Suspend the check for censorship on leaving a view that failed or was delayed after a withheld vote (V8b)."""
     if not state.view.has_withheld_vote:
         return
 
@@ -265,7 +265,7 @@ def extend_chain(state: ValidatorState) -> None:
 
 
 def stop_if_closed(state: ValidatorState) -> None:
-    """Stop voting once the closing block is provably final, and broadcast the proof (E4)."""
+    """Stop voting once the closing block is provably final, and broadcast the proof (E4b)."""
     if state.is_voting and state.chain[-1].is_closing and state.finalized_view >= state.chain[-1].view:
         state.has_stopped = True
         state.host.broadcast(state.finalization)

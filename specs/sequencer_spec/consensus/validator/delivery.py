@@ -9,8 +9,8 @@ from sequencer_spec.consensus.voting import FINALIZE
 from sequencer_spec.peer_messages import SyncRequest
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock
 
-BACKLOG_BLOCKS = 8
-BACKLOG_DELAY_MS = 250
+UNDELIVERED_BLOCKS = 8
+UNDELIVERED_DELAY_MS = 250
 OLD_BLOCK_MS = 1_000
 SYNC_DELAY_MS = 1_000
 SYNC_REQUEST_BLOCKS = 32
@@ -40,7 +40,7 @@ def fetch_block(state: ValidatorState, header: BlockHeader, incomplete_lanes: li
     parent = state.chain[header.height - 1]
     signers = state.finalization.signers if state.finalization else ()
     waiting_blocks = len(state.chain) - header.height
-    delay_ms = BACKLOG_DELAY_MS if waiting_blocks > BACKLOG_BLOCKS else 0
+    delay_ms = UNDELIVERED_DELAY_MS if waiting_blocks > UNDELIVERED_BLOCKS else 0
 
     for lane in incomplete_lanes:
         announcers = sorted(state.lanes.lanes[lane].final_holders)

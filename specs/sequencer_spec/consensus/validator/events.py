@@ -53,9 +53,9 @@ def start(host: Host, execute_block: Callable[[FinalizedBlock], ExecutionResult]
 
 
 def on_message(state: ValidatorState, peer: int, message: messages.Message) -> None:
-    """Process a message, and ban its sender if it is invalid (L3, V2, C1, C2, F7).
+    """Process a message, and ban its sender if it is invalid (L3b, V2, C1, C2, F7).
 
-    The earlier valid parts of such a message stay in effect (G5).
+    The earlier valid parts of such a message stay in effect (G5b).
     """
     if messages.get_epoch(message) not in (EPOCH, None):  # Messages of other epochs are dropped (E6).
         return

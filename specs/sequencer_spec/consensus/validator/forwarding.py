@@ -55,7 +55,7 @@ def on_disconnected(state: ValidatorState, peer: int) -> None:
 
 
 def on_connected(state: ValidatorState, peer: int) -> None:
-    """Forget the previous connection to a peer, and send it a HELLO and what else it may have missed (F5, E2)."""
+    """Forget the previous connection to a peer, and send it a HELLO and what else it may have missed (F5, E2e)."""
     state.peer_views.pop(peer, None)
     state.last_sent_ms.pop(peer, None)
     on_disconnected(state, peer)
@@ -80,7 +80,7 @@ def on_connected(state: ValidatorState, peer: int) -> None:
 
 
 def request_certificates(state: ValidatorState, peer: int, low: int, high: int) -> None:
-    """Send GetCertificates, at most once per peer and retry interval (P1, P3, C1)."""
+    """Send GetCertificates, at most once per peer and retry interval (P1, P3, C1b)."""
     if try_reserve_message(state, peer, "request"):
         state.host.send(peer, messages.GetCertificates(low, high))
 
@@ -109,7 +109,7 @@ def list_missing_headers(state: ValidatorState) -> set[bytes]:
 
 
 def on_get_headers(state: ValidatorState, peer: int, request: messages.GetBlockHeaders) -> None:
-    """Answer a peer that fetches a missing header with that header and its ancestors, as far as held (C4, E4)."""
+    """Answer a peer that fetches a missing header with that header and its ancestors, as far as held (C4, E4b)."""
     digest = request.digest
     headers: list[BlockHeader] = []
     while digest in state.headers and len(headers) < request.count:

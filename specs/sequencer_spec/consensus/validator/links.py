@@ -1,4 +1,4 @@
-"""How a validator reports its missing links, and helps the peers that report theirs (F7, F8, D3)."""
+"""How a validator reports its missing links, and helps the peers that report theirs (F7, F8, D3b)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def find_unreachable(state: ValidatorState) -> set[int]:
 
 
 def needs_reports(state: ValidatorState) -> bool:
-    """Return whether a quorum has yet to report that it holds no batch that this validator has forgotten (D3)."""
+    """Return whether a quorum has yet to report that it holds no batch that this validator has forgotten (D3b)."""
     return state.host.can_sign and not state.committee.is_quorum(state.lanes.confirmations)
 
 
@@ -77,7 +77,7 @@ def make_link_report(state: ValidatorState, unreachable: set[int]) -> LinkReport
 
 
 def is_signed(state: ValidatorState, report: LinkReport) -> bool:
-    """Return whether a link report has its author's valid signature, without which it is not forwarded (F8)."""
+    """Return whether a link report has its author's valid signature, without which it is not forwarded (F8d)."""
     if report.signature is None:
         return False
     return state.host.verify(
@@ -90,9 +90,9 @@ def is_signed(state: ValidatorState, report: LinkReport) -> bool:
 
 
 def on_link_report(state: ValidatorState, peer: int, report: LinkReport) -> None:
-    """Serve a peer's own link report, or count a forwarded one as its author's HELLO (F7, F8, D3).
+    """Serve a peer's own link report, or count a forwarded one as its author's HELLO (F7, F8d, D3b).
 
-    Like a HELLO, a forwarded report adds to the quorum of D3 only if its author holds no newer batch of this
+    Like a HELLO, a forwarded report adds to the quorum of D3b only if its author holds no newer batch of this
     validator's lane. Raise `InvalidError`, which bans the peer, if the report is malformed, or if it is forwarded
     without a valid signature while that quorum is incomplete.
     """
@@ -112,7 +112,7 @@ def on_link_report(state: ValidatorState, peer: int, report: LinkReport) -> None
 
 
 def serve_report(state: ValidatorState, report: LinkReport) -> None:
-    """Store a link report, and forward to its author what the missing links have kept from it so far (F8).
+    """Store a link report, and forward to its author what the missing links have kept from it so far (F8b).
 
     A report that names no unreachable member only removes the previous one.
     """
@@ -132,7 +132,7 @@ def serve_report(state: ValidatorState, report: LinkReport) -> None:
 
 
 def forward_reports(state: ValidatorState, report: LinkReport) -> None:
-    """Forward to a link report's author the validly signed reports of the members that it cannot reach (F8).
+    """Forward to a link report's author the validly signed reports of the members that it cannot reach (F8b).
 
     A stored report with an invalid signature is dropped, and its author is banned.
     """

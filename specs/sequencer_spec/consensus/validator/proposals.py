@@ -63,7 +63,7 @@ def choose_parent(state: ValidatorState) -> tuple[int | None, BlockHeader | None
 
 
 def choose_cut(state: ValidatorState, parent: BlockHeader) -> Cut:
-    """Return the highest cut that the leader may propose now (P2, L9, O1, E2)."""
+    """Return the highest cut that the leader may propose now (P2, L9, O1b, E2d)."""
     if state.is_cut_frozen:
         return parent.cut
     is_stable = voting.is_stable(state.view.number, state.finalized_view)
@@ -103,7 +103,7 @@ def compute_proposal_time(state: ValidatorState, parent: BlockHeader, cut: Cut) 
 
 
 def compute_pace_end(state: ValidatorState, parent: BlockHeader) -> int:
-    """Return when the pace has passed since the leader received the parent, or 0 if it has not received it (P4)."""
+    """Return when the pace has passed since the leader received the parent, or 0 if it has not received it (P4b)."""
     received_ms = state.proposal_ms.get(parent.view)
     if received_ms is None:
         return 0

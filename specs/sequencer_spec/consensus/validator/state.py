@@ -97,15 +97,15 @@ class ValidatorState:
 
         self.closing_time_ms = genesis.time_ms + self.parameters.epoch_ms
         self.was_stale = host.wall_ms - self.chain[-1].time_ms > MAX_RESUME_AGE_MS
-        """Whether the newest block was so old at startup that the disk may be a backup (D3)."""
+        """Whether the newest block was so old at startup that the disk may be a backup (D3b)."""
         self.has_stopped = False
-        """Whether the validator can prove the closing block final, and therefore no longer votes (E4)."""
+        """Whether the validator can prove the closing block final, and therefore no longer votes (E4b)."""
 
         self.entry_times_ms: list[int] = []
         self.first_recent_view = 0
         """The `views_entered` of the first recent view (T5)."""
         self.silent_turns: dict[int, set[int]] = {index: set() for index in range(self.committee.size)}
-        """For each leader, the `views_entered` of its views in which it was inactive but had a forwarder (T5)."""
+        """For each leader, the `views_entered` of its views in which it was inactive but had a forwarder (T5b)."""
         self.last_active = dict.fromkeys(range(self.committee.size), 0)
         """The value of `views_entered` at each validator's last verified message (T5)."""
         self.supported_at_entry: dict[int, dict[int, SupportedTip]] = {}
@@ -141,13 +141,13 @@ class ValidatorState:
 
     @property
     def is_voting(self) -> bool:
-        """Whether the validator still proposes and votes (C2, D3, E4)."""
+        """Whether the validator still proposes and votes (C2b, D3, E4b)."""
         is_paused = self.was_stale and not self.committee.is_quorum(self.lanes.confirmations)
         return self.host.can_sign and not self.has_stopped and not is_paused
 
     @property
     def is_cut_frozen(self) -> bool:
-        """Whether leaders must propose the parent's cut, because delivery or certification lags (O1, E2)."""
+        """Whether leaders must propose the parent's cut, because delivery or certification lags (O1b, E2d)."""
         undelivered = self.chain[-1].height - len(self.host.disk.blocks)
         return undelivered > self.parameters.max_delivery_lag or self.certifier.is_halted
 
@@ -192,12 +192,12 @@ class ValidatorState:
         )
 
     def list_uncertified(self) -> list[int]:
-        """Return the unfinalized views up to the current one whose certificates may need requesting (P1, C1)."""
+        """Return the unfinalized views up to the current one whose certificates may need requesting (P1, C1b)."""
         certified = {view for _, view in self.certificates}
         return [view for view in range(self.finalized_view + 1, self.view.number + 1) if view not in certified]
 
     def get_lane_limits(self, parent: BlockHeader) -> list[int] | None:
-        """Return how far a block may advance each lane, or None if the spam window is not executed yet (L9)."""
+        """Return how far a block may advance each lane, or None if the spam window is not executed yet (L9b)."""
         heights = spam.get_spam_window(parent.height, self.parameters.max_delivery_lag)
         if any(height not in self.executed_items for height in heights):
             return None

@@ -28,7 +28,7 @@ from sequencer_spec.types.block import FLAG_LAGGING, FLAG_RESERVED, BlockHeader,
 
 
 class Validity(enum.Enum):
-    """The result of evaluating a proposal (V10)."""
+    """The result of evaluating a proposal (V10b)."""
 
     VALID = enum.auto()
     PENDING = enum.auto()
@@ -36,7 +36,7 @@ class Validity(enum.Enum):
 
 
 def notarize(state: ValidatorState) -> None:
-    """Vote to notarize the current view's proposal if it is valid, or to nullify if it never can be (V1, V10).
+    """Vote to notarize the current view's proposal if it is valid, or to nullify if it never can be (V1, V10b).
 
     A notarize vote first penalizes the lanes whose batches have delayed it (L8).
     """
@@ -57,7 +57,7 @@ def notarize(state: ValidatorState) -> None:
 def on_proposal(state: ValidatorState, peer: int, proposal: Proposal) -> None:
     """Check that a proposal comes from its leader, apply its certificates, and store it (V2, F2).
 
-    A proposal outside the window of views is dropped (C1). Otherwise a failed check raises `InvalidError`, which bans
+    A proposal outside the window of views is dropped (C1b). Otherwise a failed check raises `InvalidError`, which bans
     the peer.
     """
     header = proposal.header
@@ -104,7 +104,7 @@ def request_rest_of_justification(state: ValidatorState, leader: int, header: Bl
 
 
 def on_forwarded_proposal(state: ValidatorState, peer: int, forwarded: ForwardedProposal) -> None:
-    """Treat a proposal forwarded across a missing link like one from its leader without a justification (F8).
+    """Treat a proposal forwarded across a missing link like one from its leader without a justification (F8c).
 
     It is ignored if this validator leads its view, or if that view is finalized or too far ahead. Otherwise a malformed
     or forged one raises `InvalidError`, which bans the forwarder.
@@ -290,7 +290,7 @@ def check_flags(state: ValidatorState, header: BlockHeader, parent: BlockHeader)
 
 
 def evaluate(state: ValidatorState, header: BlockHeader) -> Validity:
-    """Decide whether a proposal is valid, pending or invalid. The first rule that does not hold decides (V10)."""
+    """Decide whether a proposal is valid, pending or invalid. The first rule that does not hold decides (V10b)."""
     if header.flags & FLAG_RESERVED:  # This flag belongs to later protocol versions (V9).
         return Validity.INVALID
 

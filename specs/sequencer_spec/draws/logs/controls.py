@@ -11,7 +11,7 @@ from sequencer_spec.types import control
 
 
 def add_control(log: Log) -> None:
-    """Add any control, whole or in two parts."""
+    """Add any control, whole or in two fragments."""
     if not log.state.evms:
         return
     rng = log.rng
@@ -20,7 +20,7 @@ def add_control(log: Log) -> None:
     entries = [data]
     if rng.option(0.15):
         cut = rng.randrange(len(data))
-        entries = [encode(control.Part(7, 0, False, data[:cut])), encode(control.Part(7, 1, True, data[cut:]))]
+        entries = [encode(control.Fragment(7, 0, False, data[:cut])), encode(control.Fragment(7, 1, True, data[cut:]))]
     for entry in entries:
         log.add_system_item(payer, op("control"), [entry])
 

@@ -9,7 +9,7 @@ from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import U64, DecodeError, decode, encode
 from sequencer_spec.execution.evm import snapshots
-from sequencer_spec.execution.evm.parts import remove_parts, store_part
+from sequencer_spec.execution.evm.fragments import remove_fragments, store_fragment
 from sequencer_spec.execution.evm.rollup import Account, EvmRollup, make_evm_rollup, seal_block
 from sequencer_spec.execution.evm.snapshots import Clock
 from sequencer_spec.execution.layout import MS_PER_SECOND, split_into_chunks
@@ -20,7 +20,7 @@ from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import Writes, write_all
 from sequencer_spec.item_checks import RejectedError, check_control_rules, check_mined_item
 from sequencer_spec.types import control as controls
-from sequencer_spec.types.control import MAX_SECONDS, Control, Part, Trigger
+from sequencer_spec.types.control import MAX_SECONDS, Control, Fragment, Trigger
 from sequencer_spec.types.item import CheckedItem
 from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 from sequencer_spec.types.primitives import RollupId
@@ -75,17 +75,17 @@ def get_head_time(state: ChainState) -> int:
     return max((MS_PER_SECOND * evm.head.timestamp for evm in state.evms.values()), default=0)
 
 
-def is_exclusive(control: Control | Part) -> bool:
+def is_exclusive(control: Control | Fragment) -> bool:
     """Return whether a control keeps Ethereum transactions out of its block (A44)."""
-    if isinstance(control, Part):
+    if isinstance(control, Fragment):
         return control.is_last
     return not isinstance(control, controls.MineItems)
 
 
-def admit_control(state: ChainState, control: Control | Part) -> FailureReason:
+def admit_control(state: ChainState, control: Control | Fragment) -> FailureReason:
     """Make this the control of its block, or return why it aborts (A44)."""
-    if isinstance(control, Part):
-        return admit_part(state, control)
+    if isinstance(control, Fragment):
+        return admit_fragment(state, control)
 
     has_content = state.has_inbox_item or any(evm.included or evm.has_deposits for evm in state.evms.values())
     if state.control is not None or (has_content and is_exclusive(control)):
@@ -102,15 +102,15 @@ def admit_control(state: ChainState, control: Control | Part) -> FailureReason:
     return NO_FAILURE
 
 
-def admit_part(state: ChainState, part: Part) -> FailureReason:
-    """Store a part, or return why it aborts. The last one stands for the whole control (A44)."""
-    if not store_part(state, part):
+def admit_fragment(state: ChainState, fragment: Fragment) -> FailureReason:
+    """Store a fragment, or return why it aborts. The last one stands for the whole control (A44)."""
+    if not store_fragment(state, fragment):
         return "BUSY"
-    if not part.is_last:
+    if not fragment.is_last:
         return NO_FAILURE
 
     try:
-        control = decode(remove_parts(state), Control)
+        control = decode(remove_fragments(state), Control)
         check_control_rules(control, state.amended_genesis)
     except (DecodeError, RejectedError):
         return "BAD_CONTROL"

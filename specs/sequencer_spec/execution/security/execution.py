@@ -46,7 +46,7 @@ def record_steps(state: ChainState, entry: LogEntry) -> None:
 
 
 def count_last_send(state: ChainState, rollup: RollupId) -> None:
-    """Count the newest step's send as in flight if its destination is a validity rollup or has no balances (A19)."""
+    """Count the newest step's send as in flight if its destination is a validity rollup or has no balances (A19c)."""
     secured = state.secured[rollup]
     segment = secured.segments[-1]
     step = segment.first_step + len(segment.signers) - 1

@@ -108,7 +108,7 @@ class SecuredRollup:
         self.senders: dict[int, bytes] = {}
         """The bundle id and the first destination of each step that has a `send` and is not final."""
         self.counted_sends: dict[int, int] = {}
-        """The destination of each of those steps whose send counts as in flight (A19)."""
+        """The destination of each of those steps whose send counts as in flight (A19c)."""
         self.liable: dict[Address, Height] = {}
         self.step_fees = 0
         self.paid_rewards = 0

@@ -1,4 +1,4 @@
-"""The vectors of ordering.md."""
+"""The vectors of lanes, consensus and block delivery."""
 
 from sequencer_spec.generators.case import Handler
 from sequencer_spec.generators.consensus import (

@@ -43,7 +43,7 @@ def _add_tables(suite: Suite) -> None:
     scenario.commit_without_proposals(count=2)
 
     name = "Stored batches behind a gap stay within the bounds, and neither displace a complete one nor hide its fork"
-    scenario = suite.negative(name, "I11.1 L4 L8.1", leads=2, observe="bounds consensus")
+    scenario = suite.negative(name, "I11.1 L4 L8b.1", leads=2, observe="bounds consensus")
     first = scenario.make_batch(scenario.peer1)
     # These 257 positions are one more than the table `lane_positions_signed` holds.
     behind_gap = [scenario.make_batch(scenario.peer1, position=position) for position in range(3, 260)]

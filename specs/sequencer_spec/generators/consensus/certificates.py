@@ -92,11 +92,11 @@ def _add_assembly(suite: Suite) -> None:
     scenario.vote(scenario.others, NULLIFY, 1, epoch=1)
     scenario.expect(view=1)
 
-    scenario = suite.case("Votes 16 views ahead are counted", "C1 C3.1")
+    scenario = suite.case("Votes 16 views ahead are counted", "C1b C3.1")
     scenario.vote(scenario.others, NOTARIZE, scenario.make_block(view=17))
     scenario.expect("finalize", view=18)
 
-    scenario = suite.negative("Votes 17 views ahead only cause a request for certificates", "C1")
+    scenario = suite.negative("Votes 17 views ahead only cause a request for certificates", "C1b")
     scenario.vote(scenario.others, NOTARIZE, scenario.make_block(view=18))
     scenario.expect("get_certificates", view=1)
 
@@ -132,7 +132,7 @@ def _add_received(suite: Suite) -> None:
     scenario.certify(NULLIFY, 1, signers=[*scenario.others, 4])
     scenario.expect(banned=[scenario.peer1], view=1)
 
-    scenario = suite.negative("A certificate whose last signature is forged bans its sender", "C2.1 C2.2 I7.2 G5.3")
+    scenario = suite.negative("A certificate whose last signature is forged bans its sender", "C2.1 C2.2 I7.2 G5b.1")
     valid = scenario.make_certificate(FINALIZE, scenario.make_block(view=1))
     scenario.receive(scenario.peer1, replace(valid, signatures=(*valid.signatures[:2], FORGED_SIGNATURE)))
     scenario.expect(banned=[scenario.peer1], view=1)
@@ -164,7 +164,7 @@ def _add_conflicts(suite: Suite) -> None:
     """Add cases with two certificates of view 1 that an honest quorum cannot both have signed."""
 
     def add_conflict(subject: str, *, earlier: VoteKind, later: VoteKind) -> None:
-        scenario = suite.negative(f"{subject} raise the alarm and end signing", "C2.3 C2.4")
+        scenario = suite.negative(f"{subject} raise the alarm and end signing", "C2b.1 C2b.2")
         block = scenario.propose_block(view=1)
         rival = scenario.make_block(view=1, flags=FLAG_RESERVED)
         scenario.certify(earlier, block.view if earlier == NULLIFY else block)
@@ -179,7 +179,7 @@ def _add_conflicts(suite: Suite) -> None:
     add_conflict("A finalization and then a nullification", earlier=FINALIZE, later=NULLIFY)
     add_conflict("A nullification and then a finalization", earlier=NULLIFY, later=FINALIZE)
 
-    scenario = suite.negative("The alarm survives a restart", "C2.5")
+    scenario = suite.negative("The alarm survives a restart", "C2c.1")
     block = scenario.notarize_block(view=1)
     scenario.certify(NOTARIZE, scenario.make_block(view=1, flags=FLAG_RESERVED))
     scenario.restart()
@@ -229,7 +229,7 @@ def _add_entry_certificates(suite: Suite) -> None:
     scenario.expect("finalize notarize")
 
     scenario = suite.negative(
-        "An invalid certificate rejects a proposal but not its earlier certificates", "F2.1 G5.3 C2.2"
+        "An invalid certificate rejects a proposal but not its earlier certificates", "F2.1 G5b.1 C2.2"
     )
     parent = scenario.propose_block(view=1)
     invalid = scenario.make_certificate(NULLIFY, 2, signers=[scenario.peer3])
@@ -246,7 +246,7 @@ def _add_entry_certificates(suite: Suite) -> None:
     scenario.certify(NULLIFY, 1, sender=scenario.peer3)
     scenario.expect("notarize")
 
-    scenario = suite.case("A nullify vote carries the entry certificate", "F3.1 ordering#durability-and-restart.1")
+    scenario = suite.case("A nullify vote carries the entry certificate", "F3.1 restarts#durability-and-restart.1")
     scenario.certify(NOTARIZE, scenario.make_block(view=1))
     scenario.nullify_views(2)
     scenario.vote([scenario.peer3], NULLIFY, 3)
@@ -382,7 +382,7 @@ def _add_stored_proposals(suite: Suite) -> None:
     scenario.vote([scenario.peer2, scenario.peer3], NULLIFY, 1)
     scenario.expect_after(IDLE_VIEW_MS, "nullify certificate notarize")
 
-    scenario = suite.case("A proposal 16 views ahead is stored", "C1")
+    scenario = suite.case("A proposal 16 views ahead is stored", "C1b")
     parent = scenario.propose_block(view=15)
     scenario.propose_block(view=17, parent=parent)
     scenario.expect_silence()
@@ -390,21 +390,21 @@ def _add_stored_proposals(suite: Suite) -> None:
     scenario.nullify_views(16)
     scenario.expect("notarize")
 
-    scenario = suite.negative("A proposal 17 views ahead only causes a request for certificates", "C1 I11.1")
+    scenario = suite.negative("A proposal 17 views ahead only causes a request for certificates", "C1b I11.1")
     parent = scenario.propose_block(view=17)
     scenario.propose_block(view=18, parent=parent)
     scenario.expect("get_certificates")
     scenario.certify(FINALIZE, parent)
     scenario.expect_silence()
 
-    scenario = suite.negative("A conflict among a proposal's certificates prevents the vote for it", "C2.3")
+    scenario = suite.negative("A conflict among a proposal's certificates prevents the vote for it", "C2b.1")
     parent = scenario.notarize_block(view=1)
     rival = scenario.make_block(view=1, flags=FLAG_RESERVED)
     scenario.propose(scenario.make_block(view=2, parent=parent), scenario.make_certificate(NOTARIZE, rival))
     scenario.expect(alarm=True)
 
     for subject, kind in {"A nullification": NULLIFY, "Another finalization": FINALIZE}.items():
-        scenario = suite.negative(f"{subject} of the finalized view raises the alarm after a restart too", "C2.3 R1")
+        scenario = suite.negative(f"{subject} of the finalized view raises the alarm after a restart too", "C2b.1 R1")
         rival = scenario.make_block(view=1)
         scenario.commit_signed_height()
         scenario.restart()
@@ -418,7 +418,7 @@ def _add_stored_proposals(suite: Suite) -> None:
     scenario.expect("notarize", banned=[scenario.peer3])
 
     name = "A certificate above a newly finalized view is still persisted with the next vote"
-    scenario = suite.case(name, "ordering#durability-and-restart.1")
+    scenario = suite.case(name, "restarts#durability-and-restart.1")
     parent = scenario.propose_block(view=1)
     scenario.nullify_views(2)
     scenario.certify(FINALIZE, parent)
@@ -437,7 +437,7 @@ def _add_stored_proposals(suite: Suite) -> None:
 def _add_requests(suite: Suite) -> None:
     """Add cases for the views whose certificates a validator requests. A leader asks all three peers."""
     scenario = suite.case(
-        "Certificates are requested from the lowest gap, once per retry interval and connection", "C1 T4 F5"
+        "Certificates are requested from the lowest gap, once per retry interval and connection", "C1b T4 F5"
     )
     scenario.commit()
     scenario.nullify_views(2, 4)

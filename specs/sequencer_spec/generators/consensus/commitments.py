@@ -95,7 +95,7 @@ def _list_cases() -> Iterator[Case]:
     yield _make_case("Without any step, a validator signs no commitment", "E2", steps=[])
     yield _make_case(
         "A signed height gets a vote, and two more votes certify it",
-        "E2.1 E2.3",
+        "E2.1 E2b.1",
         steps=[_execute(height=1), _vote(peer=1), _vote(peer=2)],
     )
     yield _make_case(
@@ -108,7 +108,7 @@ def _list_cases() -> Iterator[Case]:
     )
     yield _make_case(
         "Uncertified signed heights halt the chain until a certificate",
-        "E2.5",
+        "E2d.1",
         steps=[_execute(height=1), _execute(height=2), _execute(height=3), _certify(height=1)],
     )
     yield _make_case(
@@ -125,7 +125,7 @@ def _list_cases() -> Iterator[Case]:
     )
     yield _make_case(
         "Votes for another digest get no second signature",
-        "E2.2 X6.1",
+        "E2b.2 X6.1",
         steps=[_execute(height=1), _vote(peer=1, is_rival=True), _vote(peer=2, is_rival=True)],
         is_negative=True,
     )
@@ -143,13 +143,13 @@ def _list_cases() -> Iterator[Case]:
     )
     yield _make_case(
         "A certificate for another result raises the alarm",
-        "E2.4",
+        "E2c.1",
         steps=[_execute(height=1), _certify(height=1, is_rival=True), _execute(height=2)],
         is_negative=True,
     )
     yield _make_case(
         "A result that contradicts an earlier certificate raises the alarm",
-        "E2.4",
+        "E2c.1",
         steps=[_certify(height=1, is_rival=True), _execute(height=1)],
         is_negative=True,
     )

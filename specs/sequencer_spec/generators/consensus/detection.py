@@ -49,7 +49,7 @@ def _add_conflict(suite: Suite, subject: str, rule: str, *, first: VoteKind, sec
         "the second is in a certificate",
         "the second is reported by a peer",
     ):
-        scenario = suite.case(f"{subject} are evidence if {source}", f"{rule} ordering#handling-evidence")
+        scenario = suite.case(f"{subject} are evidence if {source}", f"{rule} evidence#handling-evidence")
         offender = scenario.peer2
         view = 1
         first_subject: BlockHeader | int = view if first == NULLIFY else scenario.make_block(view=view)
@@ -72,7 +72,7 @@ def _add_conflict(suite: Suite, subject: str, rule: str, *, first: VoteKind, sec
 def _add_votes(suite: Suite) -> None:
     """Add cases for differing votes that must not become evidence, or must not be shared."""
     name = "Notarize and nullify votes in one view are neither evidence nor shared"
-    scenario = suite.negative(name, "I9.4 ordering#handling-evidence")
+    scenario = suite.negative(name, "I9.4 evidence#handling-evidence")
     block = scenario.propose_block(view=1)
     scenario.vote([scenario.peer2], NOTARIZE, block)
     scenario.vote([scenario.peer2], NULLIFY, 1)
@@ -83,30 +83,30 @@ def _add_votes(suite: Suite) -> None:
     scenario.expect_silence()
 
     name = "A vote against a certificate without its signer is no evidence"
-    scenario = suite.negative(name, "I9.4 ordering#handling-evidence", powers=(1,) * 7)
+    scenario = suite.negative(name, "I9.4 evidence#handling-evidence", powers=(1,) * 7)
     scenario.certify(NOTARIZE, scenario.make_block(view=1), signers=scenario.others[1:])
     scenario.vote([scenario.peer1], NOTARIZE, scenario.make_rival_block())
     scenario.expect_silence()
 
     name = "A conflicting vote with a forged signature bans its sender"
-    scenario = suite.negative(name, "C1.2 ordering#handling-evidence")
+    scenario = suite.negative(name, "C1.2 evidence#handling-evidence")
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_block(view=1))
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block(), signature=FORGED_SIGNATURE)
     scenario.expect(banned=[scenario.peer2])
 
     name = "A certificate that conflicts with a forged vote bans only the vote's sender"
-    scenario = suite.negative(name, "C1.2 ordering#handling-evidence")
+    scenario = suite.negative(name, "C1.2 evidence#handling-evidence")
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block(), signature=FORGED_SIGNATURE)
     scenario.certify(NOTARIZE, scenario.make_block(view=1), sender=scenario.peer3)
     scenario.expect(banned=[scenario.peer2])
 
     name = "A report that conflicts with a forged vote bans only the vote's sender"
-    scenario = suite.negative(name, "C1.2 ordering#handling-evidence")
+    scenario = suite.negative(name, "C1.2 evidence#handling-evidence")
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block(), signature=FORGED_SIGNATURE)
     _report(scenario, NOTARIZE, signer=scenario.peer2, number=1, digest=scenario.make_block(view=1).digest)
     scenario.expect(banned=[scenario.peer2])
 
-    scenario = suite.case("A vote that completes evidence is not also shared", "X1 ordering#handling-evidence")
+    scenario = suite.case("A vote that completes evidence is not also shared", "X1 evidence#handling-evidence")
     block = scenario.propose_block(view=1)
     scenario.vote([scenario.peer2], NOTARIZE, block)
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block())
@@ -116,7 +116,7 @@ def _add_votes(suite: Suite) -> None:
 def _add_proposals(suite: Suite) -> None:
     """Add cases in which a leader has signed, or may have signed, a second or an invalid proposal."""
     name = "Two proposals for one view are evidence, and a repeated one is not"
-    scenario = suite.case(name, "X4 ordering#handling-evidence")
+    scenario = suite.case(name, "X4 evidence#handling-evidence")
     block = scenario.propose_block(view=1)
     scenario.propose(block)
     scenario.expect_silence()
@@ -124,25 +124,25 @@ def _add_proposals(suite: Suite) -> None:
     scenario.expect("evidence")
 
     name = "A vote for another block is shared with the proposal, whatever else its signer voted"
-    scenario = suite.case(name, "ordering#handling-evidence")
+    scenario = suite.case(name, "evidence#handling-evidence")
     scenario.propose_block(view=1)
     scenario.vote([scenario.peer2], NULLIFY, 1)
     scenario.nullify_views(1)
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block())
     scenario.expect_sent("kind", f"NOTARIZE {scenario.peer2}", f"PROPOSAL {scenario.peer1}")
 
-    scenario = suite.case("A proposal is shared if an earlier vote names another block", "ordering#handling-evidence")
+    scenario = suite.case("A proposal is shared if an earlier vote names another block", "evidence#handling-evidence")
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block())
     scenario.propose_block(view=1)
     scenario.expect("signed_digest")
 
-    scenario = suite.case("A proposal is shared if a certificate names another block", "ordering#handling-evidence")
+    scenario = suite.case("A proposal is shared if a certificate names another block", "evidence#handling-evidence")
     scenario.propose_block(view=1)
     scenario.certify(NOTARIZE, scenario.make_rival_block())
     scenario.expect("signed_digest")
 
     name = "A reported proposal is evidence only against a held one of its signer"
-    scenario = suite.case(name, "X4 I9.4 ordering#handling-evidence")
+    scenario = suite.case(name, "X4 I9.4 evidence#handling-evidence")
     for view in (1, 5):
         _report(scenario, PROPOSAL, signer=scenario.peer1, number=view)
         scenario.expect_silence()
@@ -152,11 +152,11 @@ def _add_proposals(suite: Suite) -> None:
     _report(scenario, PROPOSAL, signer=scenario.peer1, number=1)
     scenario.expect("evidence")
 
-    scenario = suite.case("A proposal with an invalid cut is evidence", "X7 ordering#handling-evidence")
+    scenario = suite.case("A proposal with an invalid cut is evidence", "X7 evidence#handling-evidence")
     scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer2, position=DEFAULTS.max_lane_advance + 1)])
     scenario.expect("evidence")
 
-    scenario = suite.negative("A proposal with an invalid timestamp is no evidence", "X7 ordering#handling-evidence")
+    scenario = suite.negative("A proposal with an invalid timestamp is no evidence", "X7 evidence#handling-evidence")
     scenario.propose_block(view=1, time_ms=scenario.root.time_ms)
     scenario.expect_silence()
 
@@ -164,21 +164,21 @@ def _add_proposals(suite: Suite) -> None:
 def _add_batches(suite: Suite) -> None:
     """Add cases in which a lane's owner has signed, or may have signed, a fork or an invalid batch."""
     name = "Two batches at one position are evidence, and a repeated one is not"
-    scenario = suite.case(name, "X5 ordering#handling-evidence")
+    scenario = suite.case(name, "X5 evidence#handling-evidence")
     batch = scenario.push_batch(scenario.peer1)
     scenario.push(batch)
     scenario.expect_silence()
     scenario.push(scenario.make_fork(scenario.peer1))
     scenario.expect("evidence")
 
-    scenario = suite.case("A batch from before a restart is compared with later ones", "X5 ordering#handling-evidence")
+    scenario = suite.case("A batch from before a restart is compared with later ones", "X5 evidence#handling-evidence")
     scenario.push_batch(scenario.peer1)
     scenario.wait(HAVE_DELAY_MS)
     scenario.restart()
     scenario.push(scenario.make_fork(scenario.peer1))
     scenario.expect("evidence")
 
-    scenario = suite.case("A batch is shared if a HAVE names another digest", "ordering#handling-evidence")
+    scenario = suite.case("A batch is shared if a HAVE names another digest", "evidence#handling-evidence")
     batch = scenario.push_batch(scenario.peer1)
     scenario.announce([scenario.peer2], batch)
     scenario.expect_silence()
@@ -186,7 +186,7 @@ def _add_batches(suite: Suite) -> None:
     scenario.expect("signed_digest")
 
     name = "A reported batch is evidence only against a held one of its lane and position"
-    scenario = suite.case(name, "X5 ordering#handling-evidence")
+    scenario = suite.case(name, "X5 evidence#handling-evidence")
     scenario.push_batch(scenario.peer1)
     _report(scenario, BATCH, signer=scenario.peer1, number=2)
     scenario.expect_silence()
@@ -197,11 +197,11 @@ def _add_batches(suite: Suite) -> None:
 
     limit = DEFAULTS.max_batch_bytes
     for fault, size in {"too large a size": limit + 1, "a false size equal to the limit": limit}.items():
-        scenario = suite.negative(f"A batch header with {fault} is evidence", "X7 L3.1 ordering#handling-evidence")
+        scenario = suite.negative(f"A batch header with {fault} is evidence", "X7 L3.1 evidence#handling-evidence")
         scenario.push_batch(scenario.peer1, payload_bytes=size)
         scenario.expect("evidence", banned=[scenario.peer1])
 
-    scenario = suite.negative("A payload that does not match its hash is no evidence", "X7 ordering#handling-evidence")
+    scenario = suite.negative("A payload that does not match its hash is no evidence", "X7 evidence#handling-evidence")
     scenario.push_batch(scenario.peer1, payload_hash=fill(1), payload_bytes=2)
     scenario.expect(banned=[scenario.peer1])
 
@@ -218,7 +218,7 @@ def _prove_fork(scenario: Scenario, owner: int) -> None:
 def _add_proven_forks(suite: Suite) -> None:
     """Add cases for the effect of a peer's evidence on proposals and votes."""
     name = "A lane whose fork a peer proves neither advances nor ends the idle wait"
-    scenario = suite.negative(name, "L8.1 P4", leads=1, observe="consensus")
+    scenario = suite.negative(name, "L8b.1 P4", leads=1, observe="consensus")
     scenario.boot_without_lane()
     _prove_fork(scenario, scenario.peer1)
     batch = scenario.push_batch(scenario.peer1)

@@ -80,7 +80,7 @@ def _add_suffix_blocks(suite: Suite) -> None:
 
     def add_vote(subject: str, *, flags: int, vote: str) -> None:
         name = f"A child of the closing block with {subject} gets a {vote} vote"
-        scenario = suite.case(name, "E4.2 E4.4", is_negative=vote == "nullify", epoch_ms=EPOCH_MS)
+        scenario = suite.case(name, "E4.2 E4b.1", is_negative=vote == "nullify", epoch_ms=EPOCH_MS)
         closing = _notarize_closing(scenario)
         scenario.propose_block(view=2, parent=closing, flags=flags)
         scenario.expect(vote)
@@ -100,7 +100,7 @@ def _add_suffix_blocks(suite: Suite) -> None:
     scenario.propose_block(view=2, parent=closing, tips=[batch], flags=FLAG_SUFFIX)
     scenario.expect("nullify")
 
-    scenario = suite.case("A suffix block may omit an overdue lane", "V8.2 E4.4", epoch_ms=EPOCH_MS, inclusion_views=1)
+    scenario = suite.case("A suffix block may omit an overdue lane", "V8.2 E4b.1", epoch_ms=EPOCH_MS, inclusion_views=1)
     batch = scenario.push_batch(scenario.peer1)
     scenario.announce(scenario.others, batch)
     scenario.commit()
@@ -130,7 +130,7 @@ def _add_suffix_blocks(suite: Suite) -> None:
 def _add_endings(suite: Suite) -> None:
     """Add cases for when voting ends, and for what a validator still does afterwards."""
     scenario = suite.case(
-        "Voted headers are served after a restart and the end of the epoch", "E4.6", epoch_ms=EPOCH_MS
+        "Voted headers are served after a restart and the end of the epoch", "E4b.3", epoch_ms=EPOCH_MS
     )
     first = scenario.notarize_block(view=1)
     closing = _make_closing(scenario, view=2, parent=first)
@@ -145,7 +145,7 @@ def _add_endings(suite: Suite) -> None:
     scenario.receive(scenario.peer2, messages.GetBlockHeaders(closing.digest, count=2))
     scenario.expect("block_headers")
 
-    scenario = suite.case("The closing block's finalization is broadcast and ends voting", "E4.5", epoch_ms=EPOCH_MS)
+    scenario = suite.case("The closing block's finalization is broadcast and ends voting", "E4b.2", epoch_ms=EPOCH_MS)
     closing = _notarize_closing(scenario)
     scenario.certify(FINALIZE, closing)
     scenario.expect("certificate")
@@ -156,7 +156,7 @@ def _add_endings(suite: Suite) -> None:
     scenario.expect("hello")
 
     scenario = suite.negative(
-        "A finalized suffix block delivers only the closing block", "E4.3 E4.5", epoch_ms=EPOCH_MS
+        "A finalized suffix block delivers only the closing block", "E4.3 E4b.2", epoch_ms=EPOCH_MS
     )
     closing = _notarize_closing(scenario)
     suffix = scenario.propose_block(view=2, parent=closing, flags=FLAG_SUFFIX)
@@ -166,12 +166,12 @@ def _add_endings(suite: Suite) -> None:
     scenario.connect(scenario.peer1)
     scenario.expect_sent("finalized_height", 1)
 
-    scenario = suite.case("A notarized closing block does not end voting", "E4.4", epoch_ms=EPOCH_MS)
+    scenario = suite.case("A notarized closing block does not end voting", "E4b.1", epoch_ms=EPOCH_MS)
     _notarize_closing(scenario)
     scenario.fail_views(count=1)
     scenario.expect("certificate", view=3)
 
-    scenario = suite.case("A finalization ends voting only once its header is known", "E4.4 E4.5", epoch_ms=EPOCH_MS)
+    scenario = suite.case("A finalization ends voting only once its header is known", "E4b.1 E4b.2", epoch_ms=EPOCH_MS)
     closing = _make_closing(scenario)
     scenario.certify(FINALIZE, closing)
     scenario.expect_silence()

@@ -5,7 +5,12 @@ L6 does not order the peers of one rank, so each rank has two peers wherever a c
 
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.fetches import MAX_REQUESTS_PER_PEER, MAX_VOTE_ATTEMPTS, PEERS_PER_ATTEMPT
-from sequencer_spec.consensus.validator.delivery import BACKLOG_BLOCKS, BACKLOG_DELAY_MS, OLD_BLOCK_MS, SYNC_DELAY_MS
+from sequencer_spec.consensus.validator.delivery import (
+    OLD_BLOCK_MS,
+    SYNC_DELAY_MS,
+    UNDELIVERED_BLOCKS,
+    UNDELIVERED_DELAY_MS,
+)
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import (
@@ -48,7 +53,7 @@ def _add_votes(suite: Suite) -> None:
     scenario.expect_sent("low", 2, 2)
     scenario.expect_after(DEFAULTS.fetch_retry_ms, "fetch")
 
-    scenario = suite.negative("A fetch for a vote in a view that has ended stops after 8 attempts", "L6")
+    scenario = suite.negative("A fetch for a vote in a view that has ended stops after 8 attempts", "L6b")
     scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer1)])
     scenario.nullify_views(1)
     scenario.wait(6_000)
@@ -80,7 +85,7 @@ def _add_concurrent_fetches(suite: Suite) -> None:
     scenario.expect_silence()
 
     scenario = suite.negative(
-        "Two fetches that reach the same batch request it once, and share their peers", "I14.4 L6"
+        "Two fetches that reach the same batch request it once, and share their peers", "I14.4 L6b"
     )
     scenario.boot(offline=[scenario.peer3])
     lane = scenario.make_lane(scenario.peer3, length=2)
@@ -96,7 +101,7 @@ def _add_concurrent_fetches(suite: Suite) -> None:
     scenario.expect_sent("to", scenario.peer1, scenario.peer2)
 
     name = "A digest that a leader names in two lanes is fetched in each, and is valid in one"
-    scenario = suite.case(name, "L6.3 V6.1", observe="consensus fetches")
+    scenario = suite.case(name, "L6c.1 V6.1", observe="consensus fetches")
     scenario.boot(offline=[scenario.peer2])
     batch = scenario.make_batch(scenario.peer2)
     cut = list(scenario.root.cut)
@@ -107,7 +112,7 @@ def _add_concurrent_fetches(suite: Suite) -> None:
     scenario.respond(batch)
     scenario.expect_silence()
 
-    scenario = suite.negative("A ninth request to one peer waits until a fetch ends", "L6 I11.1", powers=(1,) * 10)
+    scenario = suite.negative("A ninth request to one peer waits until a fetch ends", "L6b I11.1", powers=(1,) * 10)
     scenario.boot(offline=scenario.others[1:])
     batches = [scenario.make_batch(owner) for owner in scenario.others]
     scenario.propose_block(view=1, tips=batches)
@@ -164,7 +169,7 @@ def _add_delivery(suite: Suite) -> None:
     scenario.commit_without_proposals(lane[1])
     scenario.expect_sent("to", *peers[2:])
 
-    scenario = suite.negative("A peer that has announced only a lower batch is not asked first", "L6", powers=(1,) * 5)
+    scenario = suite.negative("A peer that has announced only a lower batch is not asked first", "L6b", powers=(1,) * 5)
     lane = scenario.make_lane(scenario.peer1, length=2)
     peers = sorted(scenario.others)
     scenario.announce(peers[:2], lane[0])
@@ -174,7 +179,7 @@ def _add_delivery(suite: Suite) -> None:
     scenario.expect_sent("to", *peers[2:])
 
     scenario = suite.case(
-        "A fetch for a vote goes on to the other peers once its block is final", "L6 O1", powers=(1,) * 5
+        "A fetch for a vote goes on to the other peers once its block is final", "L6b O1", powers=(1,) * 5
     )
     scenario.commit(scenario.make_batch(scenario.peer2))
     scenario.wait(PUSH_WAIT_MS)
@@ -189,7 +194,10 @@ def _add_delivery(suite: Suite) -> None:
     scenario.wait(PUSH_WAIT_MS + MAX_VOTE_ATTEMPTS * DEFAULTS.fetch_retry_ms)
     scenario.expect_sent("to", *scenario.others)
 
-    delay_ms_by_block_count = {BACKLOG_BLOCKS: PUSH_WAIT_MS, BACKLOG_BLOCKS + 1: PUSH_WAIT_MS + BACKLOG_DELAY_MS}
+    delay_ms_by_block_count = {
+        UNDELIVERED_BLOCKS: PUSH_WAIT_MS,
+        UNDELIVERED_BLOCKS + 1: PUSH_WAIT_MS + UNDELIVERED_DELAY_MS,
+    }
     for count, delay_ms in delay_ms_by_block_count.items():
         scenario = suite.case(
             f"With {count} waiting blocks, a fetch starts after {delay_ms} ms", "R2 L6", observe="lanes"
@@ -223,7 +231,7 @@ def _add_responses(suite: Suite) -> None:
     scenario.expect("notarize")
 
     name = "During a fetch, an empty response and batches that it does not name are discarded"
-    scenario = suite.negative(name, "L6.5", observe="lanes")
+    scenario = suite.negative(name, "L6c.3", observe="lanes")
     scenario.boot(offline=[scenario.peer2])
     batch = scenario.make_batch(scenario.peer2)
     scenario.propose_block(view=1, tips=[batch])
@@ -234,7 +242,7 @@ def _add_responses(suite: Suite) -> None:
     scenario.receive(scenario.peer1, messages.Batches(lane=scenario.peer3, batches=(batch,)))
     scenario.expect(stored=None)
 
-    scenario = suite.negative("A fetched parent from another epoch bans its sender", "L6.4", observe="consensus")
+    scenario = suite.negative("A fetched parent from another epoch bans its sender", "L6c.2", observe="consensus")
     scenario.boot(offline=[scenario.peer2])
     lane = scenario.make_lane(scenario.peer2, length=2, epoch=1)
     scenario.propose_block(view=1, tips=[lane[1]])
@@ -279,7 +287,7 @@ def _add_gaps(suite: Suite) -> None:
     scenario.expect_after(HAVE_DELAY_MS, "have")
 
     name = "The announced one of two batches is logged if the other was written first"
-    scenario = suite.negative(name, "L4.3 L4.4", observe="consensus")
+    scenario = suite.negative(name, "L4d.1 L4d.2", observe="consensus")
     forked_lane = scenario.make_forked_lane(scenario.peer1, length=2)
     scenario.propose_block(view=1, tips=[forked_lane[1]])
     scenario.wait(PUSH_WAIT_MS)
@@ -318,7 +326,7 @@ def _add_headers(suite: Suite) -> None:
 
     for index in range(3):
         name = f"A final block's header is obtained if only signer {index + 1} of 3 answers"
-        scenario = suite.case(name, "C4.3 I14.4", idle_ms=60_000, observe="bounds")
+        scenario = suite.case(name, "C4.2 I14.4", idle_ms=60_000, observe="bounds")
         block = scenario.make_block(view=1)
         scenario.certify(FINALIZE, block)
         scenario.serve([scenario.others[index]], block)
@@ -326,7 +334,7 @@ def _add_headers(suite: Suite) -> None:
         scenario.expect_count("delivered", 1)
 
     scenario = suite.case(
-        "A header is still requested after a minute without an answer", "C4.3 I14.4", observe="bounds"
+        "A header is still requested after a minute without an answer", "C4.2 I14.4", observe="bounds"
     )
     block = scenario.make_block(view=1)
     scenario.certify(FINALIZE, block)
@@ -353,7 +361,7 @@ def _add_headers(suite: Suite) -> None:
     scenario.expect_count("delivered", 1)
 
     name = "A leader fetches its parent's header although an older block has become final"
-    scenario = suite.case(name, "P1.2", observe="consensus")
+    scenario = suite.case(name, "P1.1", observe="consensus")
     grandparent = scenario.propose_block(view=1)
     parent = scenario.make_block(view=2, parent=grandparent)
     scenario.certify(NOTARIZE, parent)

@@ -148,7 +148,7 @@ def _list_finalizations() -> Iterator[Case]:
     )
     yield _make_case(
         "After a snapshot, the finalization of its block is adopted, but not that of another",
-        "R2 C2.4",
+        "R2 C2b.2",
         head=2,
         finalized=2,
         forks=_fork(block=3, parent=1, view=2),
@@ -190,14 +190,14 @@ def _list_chain_ends() -> Iterator[Case]:
     """Yield cases in which a conflict or the closing block ends delivery."""
     yield _make_case(
         "A finalization of a longer fork stops the node",
-        "C4.4 I1.1",
+        "C4.3 I1.1",
         forks=_fork(block=2, parent=0, view=2),
         steps=[_headers(1, through=3) | _finalize(1), _finalize(3)],
         is_negative=True,
     )
     yield _make_case(
         "A finalization of another block at the executed height stops the node",
-        "C4.4 I1.1",
+        "C4.3 I1.1",
         head=1,
         finalized=1,
         forks=_fork(block=2, parent=0, view=2),
@@ -206,7 +206,7 @@ def _list_chain_ends() -> Iterator[Case]:
     )
     yield _make_case(
         "A finalization of another block in the executed block's view stops the node",
-        "C4.4 I1.1",
+        "C4.3 I1.1",
         head=1,
         forks=_fork(block=2, parent=0, view=1),
         steps=[_headers(2) | _finalize(2)],
@@ -214,14 +214,14 @@ def _list_chain_ends() -> Iterator[Case]:
     )
     yield _make_case(
         "Descendants of the closing block prove it final and are not delivered",
-        "E4.3 E4.5",
+        "E4.3 E4b.2",
         closing=2,
         steps=[_headers(1, through=4) | _finalize(3), _finalize(4)],
         is_negative=True,
     )
     yield _make_case(
         "After a restart, an older finalization does not prove the closing block, and voted headers are kept",
-        "E4.4 E4.6",
+        "E4b.1 E4b.3",
         closing=3,
         head=3,
         finalized=1,
@@ -285,12 +285,12 @@ def _list_permissions() -> Iterator[Case]:
     yield Case("Everything may be signed in a new view", "V1.1 V12.1", usual)
     yield refusal("No vote may be signed in an earlier view", "V1.1 V12.3", current_view=6, kinds=votes)
     yield refusal("Only a finalize vote may be signed in a later view", "V1.1 V12.1", view=6, kinds=votes)
-    yield refusal("No vote may be signed in the finalized view", "V1.2 C4.2", finalized_view=5, kinds=votes)
+    yield refusal("No vote may be signed in the finalized view", "V1.2 C4.1", finalized_view=5, kinds=votes)
     yield refusal("Nothing may be signed below the highest logged view", "R1.1", signed=[["notarize", 6]])
     yield refusal("No finalize vote may be signed in a nullified view", "V12.1", is_nullified=True, kinds=["finalize"])
     for kinds in (*combinations(KINDS, 1), *combinations(KINDS, 2)):
         name = f"A log with {' and '.join(kinds)} records forbids the signatures that conflict with them"
-        yield refusal(name, "P1.1 V1.3 V11.4 V11.5 V12.1", signed=[[kind, 5] for kind in kinds])
+        yield refusal(name, "P5.4 V1.3 V11.4 V11.5 V12.1", signed=[[kind, 5] for kind in kinds])
 
 
 HANDLERS = [

@@ -1,4 +1,4 @@
-"""Cases for the rules of ordering.md that need no validator: G1, E7, O2, O3, E2 and L9."""
+"""Cases for the rules of ordering that need no validator: G1, E7, O2, O3, E2 and L9."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -203,7 +203,7 @@ def _list_throttling() -> Iterator[Case]:
             "snapshot_height": snapshot_height,
             "items": [items(1, "EXPIRED")],
         }
-        return Case(name, "L9.1 L9.3", given)
+        return Case(name, "L9.1 L9b.2", given)
 
     yield case("An empty window throttles no lane")
     yield case("One admitted bundle does not throttle its lane", items(1))

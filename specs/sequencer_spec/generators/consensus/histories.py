@@ -165,7 +165,7 @@ def _run_batching(given: Json) -> Json:
         if "restart" in step:
             lanes = Lanes(host, header.cut, 0)
         lanes.confirmations = {0} if step.get("is_unconfirmed") else set(range(given["validators"]))
-        # Certificates go first (A14). The cases give them only when enough items wait for a batch to be due anyway.
+        # Certificates go first (A14h). The cases give them only when enough items wait for a batch to be due anyway.
         lanes.waiting = [*map(bytes, step.get("certificates", ())), *lanes.waiting, *map(bytes, step.get("items", ()))]
         lanes.act()
         sizes = [sorted(map(len, decode_payload(batch.payload))) for batch in list(disk.batches.values())[before:]]
@@ -205,14 +205,14 @@ def _list_batching() -> Iterator[Case]:
     )
     yield case(
         "No batch of items is created until a quorum has confirmed the lane",
-        "D3.3",
+        "D3b.1",
         {"items": [10], "is_unconfirmed": True},
         {},
         is_negative=True,
     )
     yield case(
         "No queue of items exceeds its bound while the window is full",
-        "L1.1 I11.1",
+        "L1c.1 I11.1",
         small,
         # These items exceed the 4 MiB of the table `own_lane_waiting_bytes`.
         {"items": [65_000] * 72},
@@ -225,7 +225,7 @@ def _list_batching() -> Iterator[Case]:
     )
     yield case(
         "Each new certificate precedes the queued items",
-        "A14.19",
+        "A14h.6",
         {"items": [60_000] * 4},
         *({"certificates": [20_000], "delivered": position} for position in (1, 2, 3)),
         max_batch_bytes=LOWEST_BATCH_LIMIT,
@@ -233,7 +233,7 @@ def _list_batching() -> Iterator[Case]:
     )
     yield case(
         "Certificates that arrive together all precede the queued items",
-        "A14.19",
+        "A14h.6",
         {"certificates": [20_000], "items": [60_000] * 2},
         {"certificates": [10_000] * 3, "delivered": 1},
         max_batch_bytes=LOWEST_BATCH_LIMIT,
@@ -249,7 +249,7 @@ def _list_batching() -> Iterator[Case]:
         large = {"items": [65_276] * 3 + [65_279 - spare]}
         yield case(
             f"{outcome} of the share",
-            "L2.3",
+            "L1c.2",
             large,
             small,
             {"time": DEFAULTS.batch_interval_ms},
@@ -259,7 +259,7 @@ def _list_batching() -> Iterator[Case]:
         )
         yield case(
             f"{outcome} of the share after a restart",
-            "L2.3",
+            "L1c.2",
             large,
             {"restart": True, "time": DEFAULTS.batch_interval_ms},
             small,
@@ -292,7 +292,7 @@ HANDLERS = [
         A step does any of these, in this order: the clock jumps to `time`; a block that orders the lane up to the
         position `delivered` is finalized and delivered; the validator performs a `restart`; `items` of these sizes
         become ready for the lane; the validator is about to propose, and holds executor `certificates` of these sizes.
-        A quorum has confirmed the lane (D3) unless the step `is_unconfirmed`. The validator then creates the batches
+        A quorum has confirmed the lane (D3b) unless the step `is_unconfirmed`. The validator then creates the batches
         that are due.
         The result of each step is {batches, accepted, unfinalized, exceeded}: the sorted item sizes of each new batch,
         the number of newly accepted items (O5), the number of unfinalized batches, and the tables that exceed their

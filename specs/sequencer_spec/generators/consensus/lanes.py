@@ -42,17 +42,17 @@ def list_cases() -> list[Case]:
 
 def _add_own_batches(suite: Suite) -> None:
     """Add cases for when a validator creates a batch."""
-    scenario = suite.case("A single item forms a batch", "L1.2")
+    scenario = suite.case("A single item forms a batch", "L1b.1")
     scenario.submit(0)
     scenario.expect("batch")
 
     scenario = suite.case(
-        "The first items form a batch at once, which is durable before it is pushed", "L1.2 L1.3 L1.4 L2.1 X7.2"
+        "The first items form a batch at once, which is durable before it is pushed", "L1b.1 L1b.2 L1b.3 L2.1 X7.2"
     )
     scenario.submit(*range(12))
     scenario.expect("batch")
 
-    scenario = suite.case("The next batch waits for batch_interval_ms and names its parent", "L1.2 L1.3")
+    scenario = suite.case("The next batch waits for batch_interval_ms and names its parent", "L1b.1 L1b.2")
     scenario.submit(0)
     scenario.wait(30)
     scenario.submit(1)
@@ -68,33 +68,33 @@ def _add_own_batches(suite: Suite) -> None:
     scenario.submit(2)
     scenario.expect_after(2 * DEFAULTS.batch_interval_ms, "batch")
 
-    scenario = suite.negative("A resent item gets no second copy", "O5.2")
+    scenario = suite.negative("A resent item gets no second copy", "O5b.1")
     scenario.submit(0)
     scenario.wait(DEFAULTS.batch_interval_ms)
     scenario.submit(0)
     scenario.expect_silence()
     scenario.expect_silence_for(300)
 
-    scenario = suite.negative("No batch is created beyond the lane window", "L1.1", lane_window=2)
+    scenario = suite.negative("No batch is created beyond the lane window", "L1c.1", lane_window=2)
     for sequence, pause_ms in enumerate((100, 200, 300)):
         scenario.submit(sequence)
         scenario.wait(pause_ms)
     scenario.expect(stored=None)
 
-    scenario = suite.negative("No batch is created until a quorum has sent HELLOs", "D3.3")
+    scenario = suite.negative("No batch is created until a quorum has sent HELLOs", "D3b.1")
     scenario.boot(offline=[scenario.peer2, scenario.peer3])
     scenario.submit(0)
     scenario.wait(500)
     scenario.expect(stored=None)
 
-    scenario = suite.negative("A HELLO that reports a forgotten batch does not count towards that quorum", "D3.3")
+    scenario = suite.negative("A HELLO that reports a forgotten batch does not count towards that quorum", "D3b.1")
     scenario.boot(offline=[scenario.peer2, scenario.peer3])
     scenario.connect_with_hello(scenario.peer2, have=scenario.make_have(scenario.make_batch(scenario.me)))
     scenario.submit(0)
     scenario.wait(500)
     scenario.expect(stored=None)
 
-    scenario = suite.case("After a restart the lane continues after its logged position", "R1.3 L1.5 X5.1 L2b.1")
+    scenario = suite.case("After a restart the lane continues after its logged position", "R1.3 L1b.4 X5.1 L2b.1")
     scenario.submit(0)
     scenario.wait(DEFAULTS.batch_interval_ms)
     scenario.restart()
@@ -139,11 +139,11 @@ def _add_sent_pushes(suite: Suite) -> None:
 
 def _add_received_pushes(suite: Suite) -> None:
     """Add cases for the pushed batches that a validator does not store."""
-    scenario = suite.negative("A batch that another peer pushes bans that peer", "L3.1 G5.3")
+    scenario = suite.negative("A batch that another peer pushes bans that peer", "L3.1 G5b.1")
     scenario.receive(scenario.peer2, scenario.make_batch(scenario.peer1))
     scenario.expect(banned=[scenario.peer2], stored=None)
 
-    scenario = suite.negative("A batch with a forged signature bans its sender", "L3.1 G5.3")
+    scenario = suite.negative("A batch with a forged signature bans its sender", "L3.1 G5b.1")
     scenario.push(replace(scenario.make_batch(scenario.peer1), signature=FORGED_SIGNATURE))
     scenario.expect(banned=[scenario.peer1], stored=None)
 
@@ -163,7 +163,7 @@ def _add_received_pushes(suite: Suite) -> None:
     scenario.wait(HAVE_DELAY_MS)
     scenario.expect("have")
 
-    scenario = suite.negative("A second batch at one position is neither stored nor announced", "L3.1 L4.3")
+    scenario = suite.negative("A second batch at one position is neither stored nor announced", "L3.1 L4d.1")
     scenario.push_batch(scenario.peer1)
     scenario.wait(HAVE_DELAY_MS)
     scenario.push(scenario.make_fork(scenario.peer1))
@@ -181,7 +181,7 @@ def _add_received_pushes(suite: Suite) -> None:
     name = "A batch is not buffered if that leaves no room for a parent of maximum size"
     # One batch of maximum size fills a lane's whole share.
     scenario = suite.negative(
-        name, "L3.2", powers=(1,) * 64, max_batch_bytes=LANE_MEMORY_BYTES // 64 - BATCH_OVERHEAD_BYTES
+        name, "L3b.1", powers=(1,) * 64, max_batch_bytes=LANE_MEMORY_BYTES // 64 - BATCH_OVERHEAD_BYTES
     )
     parent = scenario.make_batch(scenario.peer1)
     child = scenario.make_batch(scenario.peer1, parent=parent, payload=encode([bytes(2_000)]))
@@ -204,7 +204,7 @@ def _add_received_pushes(suite: Suite) -> None:
 def _add_haves(suite: Suite) -> None:
     """Add cases for when a validator announces batches, and which of two conflicting ones."""
     scenario = suite.case(
-        "A HAVE waits a sixteenth of have_interval_ms, and the next one the whole interval", "L4.1 L4.6"
+        "A HAVE waits a sixteenth of have_interval_ms, and the next one the whole interval", "L4.1 L4.3"
     )
     lane = scenario.make_lane(scenario.peer1, length=3)
     scenario.push(*lane[:2])
@@ -218,7 +218,7 @@ def _add_haves(suite: Suite) -> None:
     scenario.propose_block(view=1, tips=[batch])
     scenario.expect("notarize have")
 
-    scenario = suite.case("Finalizing a quarter of the lane window causes a HAVE", "L4.6 L4.7", lane_window=8)
+    scenario = suite.case("Finalizing a quarter of the lane window causes a HAVE", "L4.3 L4b.1", lane_window=8)
     lane = scenario.push_lane(scenario.peer1, length=2)
     scenario.commit(lane[0])
     scenario.expect_silence_for(300)
@@ -230,26 +230,26 @@ def _add_haves(suite: Suite) -> None:
     scenario.expect(banned=[scenario.peer1])
 
     name = "Of two stored batches at one position, only the logged one is announced"
-    scenario = suite.negative(name, "L4.3 L4.4", observe="consensus")
+    scenario = suite.negative(name, "L4d.1 L4d.2", observe="consensus")
     fork = scenario.make_fork(scenario.peer1)
     scenario.boot(log=[make_have_record(fork)], batches=[scenario.make_batch(scenario.peer1), fork])
     scenario.connect(scenario.peer2)
     scenario.expect("hello")
 
     name = "Of two stored batches at one position, only the first one written is announced"
-    scenario = suite.negative(name, "L4.3 L4.5", observe="consensus")
+    scenario = suite.negative(name, "L4d.1 L4d.3", observe="consensus")
     scenario.boot(batches=[scenario.make_batch(scenario.peer1), scenario.make_fork(scenario.peer1)])
     scenario.connect(scenario.peer2)
     scenario.expect("hello")
 
     name = "A batch written second is not announced even if only it links to the chain"
-    scenario = suite.negative(name, "L4.2 L4.5", observe="consensus")
+    scenario = suite.negative(name, "L4.2 L4d.3", observe="consensus")
     lane = scenario.make_lane(scenario.peer1, length=2)
     forked_lane = scenario.make_forked_lane(scenario.peer1, length=2)
     scenario.boot(batches=[lane[0], forked_lane[1], lane[1]])
     scenario.connect(scenario.peer2)
     scenario.expect("hello")
-    scenario.forbid("L4.2 L4.5", sent=containing({"type": "hello", "have": containing([scenario.peer1, 2, "*"])}))
+    scenario.forbid("L4.2 L4d.3", sent=containing({"type": "hello", "have": containing([scenario.peer1, 2, "*"])}))
 
 
 def _propose_offline_lane(scenario: Scenario) -> list[Batch]:
@@ -276,19 +276,19 @@ def _add_fetches(suite: Suite) -> None:
     scenario.expect("get_batches")
     scenario.respond(lane[0])
 
-    # An implementation may keep the valid first batch (G5), so this case does not observe the lanes.
-    scenario = suite.negative("A response that is not a chain bans its sender", "L6.3", observe="consensus")
+    # An implementation may keep the valid first batch (G5b), so this case does not observe the lanes.
+    scenario = suite.negative("A response that is not a chain bans its sender", "L6c.1", observe="consensus")
     lane = _propose_offline_lane(scenario)
     scenario.respond(lane[1], scenario.make_fork(scenario.peer2))
     scenario.expect(banned=[scenario.peer1])
 
-    scenario = suite.negative("A fetched batch with a forged signature bans its sender", "L6.4")
+    scenario = suite.negative("A fetched batch with a forged signature bans its sender", "L6c.2")
     lane = _propose_offline_lane(scenario)
     scenario.expect("get_batches")
     scenario.respond(replace(lane[1], signature=FORGED_SIGNATURE))
     scenario.expect(banned=[scenario.peer1], stored=None)
 
-    scenario = suite.negative("Batches that were not requested are discarded", "L6.5")
+    scenario = suite.negative("Batches that were not requested are discarded", "L6c.3")
     scenario.respond(scenario.make_batch(scenario.peer2))
     scenario.expect(stored=None)
 
@@ -296,7 +296,7 @@ def _add_fetches(suite: Suite) -> None:
     scenario.announce(scenario.others, scenario.make_batch(scenario.peer2))
     scenario.expect_silence_for(1000)
 
-    scenario = suite.negative("A lane that has forked is not fetched for a vote", "L6.6")
+    scenario = suite.negative("A lane that has forked is not fetched for a vote", "L6.3")
     forked_lane = scenario.make_forked_lane(scenario.peer2, length=2)
     scenario.push_batch(scenario.peer2)
     scenario.push(forked_lane[0])
@@ -330,7 +330,7 @@ def _add_delivery(suite: Suite) -> None:
     scenario.respond(missing, sender=scenario.peer2)
     scenario.expect_count("delivered", 2)
 
-    scenario = suite.case("A finalized fork is fetched and delivered instead of the held batch", "O2.1 L6.1 L4.3")
+    scenario = suite.case("A finalized fork is fetched and delivered instead of the held batch", "O2.1 L6.1 L4d.1")
     scenario.push_batch(scenario.peer1)
     scenario.wait(HAVE_DELAY_MS)
     fork = scenario.make_fork(scenario.peer1)
@@ -348,7 +348,7 @@ def _add_delivery(suite: Suite) -> None:
     scenario.commit(forked_lane[1])
 
     name = "Blocks with a batch or the first of an interval get a commitment vote"
-    scenario = suite.case(name, "E2.1 E2.3", observe="commitments")
+    scenario = suite.case(name, "E2.1 E2b.1", observe="commitments")
     batch = scenario.push_batch(scenario.peer1)
     scenario.commit(batch)
     scenario.expect("commitment_vote")
@@ -374,7 +374,9 @@ def _add_connections(suite: Suite) -> None:
     scenario.announce([scenario.peer3])
     scenario.expect_silence()
 
-    scenario = suite.case("Tips of other lanes in a HELLO neither delay the lane nor replace its batches", "D3.3 L2b.1")
+    scenario = suite.case(
+        "Tips of other lanes in a HELLO neither delay the lane nor replace its batches", "D3b.1 L2b.1"
+    )
     have = scenario.make_have(scenario.make_batch(scenario.peer1))
     scenario.boot(offline=[scenario.peer2, scenario.peer3])
     scenario.connect_with_hello(scenario.peer2, have=have)
@@ -388,7 +390,7 @@ def _add_connections(suite: Suite) -> None:
     scenario.submit(0)
     scenario.expect_sent("to", *scenario.others)
 
-    scenario = suite.case("An own batch whose record was lost is logged before it is pushed", "L1.4")
+    scenario = suite.case("An own batch whose record was lost is logged before it is pushed", "L1b.3")
     scenario.boot(batches=[scenario.make_batch(scenario.me)])
     scenario.expect_sent("durable", *(["record", "batch"] for _ in scenario.others))
 

@@ -1,4 +1,4 @@
-"""Cases for link reports and for forwarding across missing links (F7, F8, D3)."""
+"""Cases for link reports and for forwarding across missing links (F7, F8, D3b)."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ def add_forwarding(suite: Suite) -> None:
     scenario.receive(scenario.peer1, CommitmentCertificate(0, height, digest, *quorum))
     scenario.expect("commitment_certificate")
 
-    scenario = suite.negative("Nothing is forwarded because of a validator that is down", "F8.5")
+    scenario = suite.negative("Nothing is forwarded because of a validator that is down", "F8b.3")
     scenario.boot(offline=[scenario.peer3])
     receive_report(scenario, scenario.peer2, unreachable=[scenario.peer3])
     block = scenario.propose_block(view=1)
@@ -139,7 +139,9 @@ def add_forwarding(suite: Suite) -> None:
     scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
     scenario.expect("finalize")
 
-    scenario = suite.case("A new report is answered with what its author has missed", "F8.3 F8.5", idle_ms=LONG_IDLE_MS)
+    scenario = suite.case(
+        "A new report is answered with what its author has missed", "F8b.1 F8b.3", idle_ms=LONG_IDLE_MS
+    )
     scenario.commit()
     scenario.nullify_views(2)
     scenario.propose_block(view=3)
@@ -151,7 +153,7 @@ def add_forwarding(suite: Suite) -> None:
     scenario.expect_silence()
 
     scenario = suite.negative(
-        "Forwarding ends with an empty report or with the connection", "F8.5", idle_ms=LONG_IDLE_MS
+        "Forwarding ends with an empty report or with the connection", "F8b.3", idle_ms=LONG_IDLE_MS
     )
     receive_report(scenario, scenario.peer2, unreachable=[scenario.peer1])
     receive_report(scenario, scenario.peer3, unreachable=[scenario.peer1])
@@ -161,7 +163,7 @@ def add_forwarding(suite: Suite) -> None:
     scenario.propose_block(view=1)
     scenario.expect("notarize")
 
-    scenario = suite.case("A peer that needs reports gets the signed ones of its unreachable validators", "F8.4")
+    scenario = suite.case("A peer that needs reports gets the signed ones of its unreachable validators", "F8b.2")
     receive_report(scenario, scenario.peer1, unreachable=[scenario.peer3])
     report = make_report(scenario, scenario.peer2, unreachable=[scenario.peer3])
     scenario.receive(scenario.peer2, replace(report, signature=None))
@@ -172,7 +174,7 @@ def add_forwarding(suite: Suite) -> None:
 
 def add_forwarded_proposals(suite: Suite) -> None:
     """Add the cases in which the validator receives a proposal from another peer than its leader."""
-    scenario = suite.case("A forwarded proposal gets a vote, and is forwarded further", "F8.6 F8.1")
+    scenario = suite.case("A forwarded proposal gets a vote, and is forwarded further", "F8c.1 F8.1")
     scenario.boot(offline=[scenario.peer1])
     receive_report(scenario, scenario.peer3, unreachable=[scenario.peer1])
     block = scenario.make_block(view=1)
@@ -182,24 +184,24 @@ def add_forwarded_proposals(suite: Suite) -> None:
     scenario.expect_silence()
 
     scenario = suite.negative(
-        "A forwarder is not asked for batches while the leader is reachable", "L6", observe="fetches"
+        "A forwarder is not asked for batches while the leader is reachable", "L6b", observe="fetches"
     )
     block = scenario.make_block(view=1, tips=[scenario.make_batch(scenario.peer3)])
     forward(scenario, block, signer=scenario.peer1, sender=scenario.peer2)
     scenario.expect_after(PUSH_WAIT_MS, "fetch")
     scenario.expect_sent("to", scenario.peer1, scenario.peer3)
 
-    scenario = suite.case("A forwarded proposal waits for its certificates", "F8.6")
+    scenario = suite.case("A forwarded proposal waits for its certificates", "F8c.1")
     forward(scenario, scenario.make_block(view=2), signer=scenario.peer2, sender=scenario.peer3)
     scenario.expect_silence()
     scenario.nullify_views(1)
     scenario.expect("notarize")
 
-    scenario = suite.negative("A forwarded proposal without the leader's signature is refused", "F8.7")
+    scenario = suite.negative("A forwarded proposal without the leader's signature is refused", "F8c.2")
     forward(scenario, scenario.make_block(view=1), signer=scenario.peer2, sender=scenario.peer2)
     scenario.expect(banned=[scenario.peer2])
 
-    scenario = suite.negative("A leader ignores a forwarded proposal for its own view", "F8.8", leads=1)
+    scenario = suite.negative("A leader ignores a forwarded proposal for its own view", "F8c.3", leads=1)
     forward(scenario, scenario.make_block(view=1), signer=scenario.me, sender=scenario.peer2)
     scenario.expect_silence()
 
@@ -215,27 +217,27 @@ def add_confirmations(suite: Suite) -> None:
     def forward_report(scenario: Scenario, **changes: Any) -> None:
         scenario.receive(scenario.peer1, make_report(scenario, scenario.peer2, unreachable=[scenario.me], **changes))
 
-    scenario = suite.case("A forwarded report completes the quorum that a restarted validator needs", "F8.9")
+    scenario = suite.case("A forwarded report completes the quorum that a restarted validator needs", "F8d.1")
     restart_and_withhold_vote(scenario)
     forward_report(scenario)
     scenario.expect("notarize")
 
-    scenario = suite.negative("A report from before the restart confirms nothing", "F8.9")
+    scenario = suite.negative("A report from before the restart confirms nothing", "F8d.1")
     restart_and_withhold_vote(scenario)
     forward_report(scenario, time_ms=scenario.run.host.wall_ms - 1)
     scenario.expect_silence()
 
-    scenario = suite.negative("A report from a later view confirms nothing", "F8.9")
+    scenario = suite.negative("A report from a later view confirms nothing", "F8d.1")
     restart_and_withhold_vote(scenario)
     forward_report(scenario, view=2)
     scenario.expect_silence()
 
-    scenario = suite.negative("A report of a forgotten batch confirms nothing", "F8.9")
+    scenario = suite.negative("A report of a forgotten batch confirms nothing", "F8d.1")
     restart_and_withhold_vote(scenario)
     forward_report(scenario, positions=(1, 1, 1, 1))
     scenario.expect_silence()
 
-    scenario = suite.negative("A forwarded report that has been altered is refused", "F8.10")
+    scenario = suite.negative("A forwarded report that has been altered is refused", "F8d.2")
     restart_and_withhold_vote(scenario)
     old_report = make_report(scenario, scenario.peer2, unreachable=[scenario.me], time_ms=0)
     scenario.receive(scenario.peer1, replace(old_report, time_ms=scenario.run.host.wall_ms))

@@ -43,8 +43,8 @@ def _add_batches(suite: Suite) -> None:
         scenario.wait(GRACE_MS)
         batch = scenario.own_batches[-1]
         for peer in scenario.others:
-            scenario.require("L1.2 L1.3 L2.1 R1.3 X7.2", sent=_message("batch", to=peer, batch=_name(batch)))
-        scenario.forbid("L1.4", sent=_message("batch", durable=other_than(["record", "batch"])))
+            scenario.require("L1b.1 L1b.2 L2.1 R1.3 X7.2", sent=_message("batch", to=peer, batch=_name(batch)))
+        scenario.forbid("L1b.3", sent=_message("batch", durable=other_than(["record", "batch"])))
 
     scenario = suite.case("A batch that was sent survives a crash, and no other takes its position", "L1")
     scenario.submit(0)
@@ -56,7 +56,7 @@ def _add_batches(suite: Suite) -> None:
     scenario.wait(GRACE_MS)
     for peer in scenario.others:
         scenario.require("L2b.1", sent=_message("batch", to=peer, batch=[lane, position, digest]))
-    scenario.forbid("L1.5 X5.1", sent=_message("batch", batch=[lane, position, other_than(digest)]))
+    scenario.forbid("L1b.4 X5.1", sent=_message("batch", batch=[lane, position, other_than(digest)]))
 
 
 def _add_windows(suite: Suite) -> None:
@@ -67,7 +67,7 @@ def _add_windows(suite: Suite) -> None:
     third_batch = [scenario.me, 3, "*"]
     scenario.submit(0)
     scenario.wait(GRACE_MS)
-    scenario.forbid("L1.1", stored=containing(third_batch))
+    scenario.forbid("L1c.1", stored=containing(third_batch))
     scenario.commit(lane[1])
     scenario.submit(0)
     scenario.wait(GRACE_MS)
@@ -98,13 +98,13 @@ def _add_announcements(suite: Suite) -> None:
     scenario.forbid("L4.1", sent=_message("have", durable=[]))
     scenario.push(fork)
     scenario.wait(GRACE_MS)
-    scenario.forbid("L4.3", sent=_announcement(fork))
+    scenario.forbid("L4d.1", sent=_announcement(fork))
 
-    scenario = suite.case("Peers learn that a quarter of a lane's window has become final", "L4", lane_window=8)
+    scenario = suite.case("Peers learn that a quarter of a lane's window has become final", "L4b", lane_window=8)
     lane = scenario.push_lane(scenario.peer1, length=2)
     scenario.commit(lane[1])
     scenario.wait(GRACE_MS)
-    scenario.require("L4.6 L4.7", sent=_message("have", finalized=[tip.position for tip in scenario.head.cut]))
+    scenario.require("L4.3 L4b.1", sent=_message("have", finalized=[tip.position for tip in scenario.head.cut]))
 
     def add_restart(subject: str, rule: str, *, is_second_logged: bool) -> None:
         name = f"After a restart, a validator never announces the fork {subject}"
@@ -117,24 +117,24 @@ def _add_announcements(suite: Suite) -> None:
         scenario.forbid(rule, sent=_message("hello", have=containing(_name(excluded))))
         scenario.forbid(rule, sent=_announcement(excluded))
 
-    add_restart("that its log omits", "L4.4", is_second_logged=True)
-    add_restart("that it wrote second", "L4.5", is_second_logged=False)
+    add_restart("that its log omits", "L4d.2", is_second_logged=True)
+    add_restart("that it wrote second", "L4d.3", is_second_logged=False)
 
 
 def _add_responses(suite: Suite) -> None:
     """Add cases which show that a validator accepts and serves only the requested batches."""
-    scenario = suite.negative("A final block is delivered with neither a forged batch nor another one", "L6")
+    scenario = suite.negative("A final block is delivered with neither a forged batch nor another one", "L6c")
     batch = scenario.make_batch(scenario.peer2)
     unrequested = scenario.make_batch(scenario.peer3)
     scenario.boot(offline=[scenario.peer2])
     scenario.commit(batch)
     scenario.wait(GRACE_MS)
     scenario.respond(unrequested)
-    scenario.forbid("L6.5", stored=containing(_name(unrequested)))
+    scenario.forbid("L6c.3", stored=containing(_name(unrequested)))
     scenario.respond(scenario.make_fork(scenario.peer2))
-    scenario.forbid("L6.3", delivered=containing("*"))
+    scenario.forbid("L6c.1", delivered=containing("*"))
     scenario.respond(replace(batch, signature=FORGED_SIGNATURE), sender=scenario.peer3)
-    scenario.forbid("L6.4", stored=containing(_name(batch)))
+    scenario.forbid("L6c.2", stored=containing(_name(batch)))
 
     scenario = suite.negative("A response has no batch above or below the requested positions", "I14")
     lane = scenario.push_lane(scenario.peer1, length=3)

@@ -1,4 +1,4 @@
-"""Cases for the leader (P1-P6), including the rules that limit its cut (L8, L9, O1, E2)."""
+"""Cases for the leader (P1-P6), including the rules that limit its cut (L8, L9, O1b, E2d)."""
 
 from sequencer_spec.consensus.host import Record
 from sequencer_spec.consensus.voting import FINALIZE, FULL_PACE_BATCHES, NOTARIZE, NULLIFY
@@ -10,7 +10,7 @@ from sequencer_spec.hashing import ZERO_DIGEST
 PROPOSES = "proposal notarize"
 """What a leader sends when it proposes."""
 PACE_PER_BATCH_MS = DEFAULTS.pace_ms // FULL_PACE_BATCHES
-"""How long a leader waits for each batch of the parent block, up to `pace_ms` in all (P4)."""
+"""How long a leader waits for each batch of the parent block, up to `pace_ms` in all (P4b)."""
 
 
 def list_cases() -> list[Case]:
@@ -29,18 +29,18 @@ def list_cases() -> list[Case]:
 
 def _add_parents(suite: Suite) -> None:
     """Add cases for the block that a leader extends."""
-    scenario = suite.case("The leader extends the notarized block of the previous view", "P1.2 P3.1 P5.1", leads=2)
+    scenario = suite.case("The leader extends the notarized block of the previous view", "P1.1 P3.1 P5.2", leads=2)
     scenario.notarize_block(view=1)
     scenario.expect_after(IDLE_MS, PROPOSES)
     scenario.expect_block(parent_view=1)
 
-    scenario = suite.case("The leader extends the finalized block across nullified views", "P1.2 P3.1 P5.1")
+    scenario = suite.case("The leader extends the finalized block across nullified views", "P1.1 P3.1 P5.2")
     scenario.commit()
     scenario.nullify_views(2, 3)
     scenario.wait(IDLE_MS)
     scenario.expect_block(parent_view=1)
 
-    scenario = suite.case("A view that is both notarized and nullified supplies the parent", "P1.2", leads=3)
+    scenario = suite.case("A view that is both notarized and nullified supplies the parent", "P1.1", leads=3)
     block = scenario.propose_block(view=1)
     scenario.nullify_views(1, 2)
     scenario.certify(NOTARIZE, block)
@@ -55,7 +55,7 @@ def _add_parents(suite: Suite) -> None:
     scenario.wait(IDLE_MS)
     scenario.expect_block(parent_view=1)
 
-    scenario = suite.case("A leader that lacks a certificate requests it and then proposes", "P1.2", leads=3)
+    scenario = suite.case("A leader that lacks a certificate requests it and then proposes", "P1.1", leads=3)
     scenario.nullify_views(2)
     scenario.expect("get_certificates")
     scenario.wait(100)
@@ -63,7 +63,7 @@ def _add_parents(suite: Suite) -> None:
     scenario.expect_after(IDLE_MS - 100, PROPOSES)
 
     scenario = suite.negative(
-        "A leader that cannot justify a parent nullifies and never proposes", "P6.1 P1.1", leads=3
+        "A leader that cannot justify a parent nullifies and never proposes", "P6.1 P5.4", leads=3
     )
     scenario.nullify_views(2)
     scenario.expect_after(VIEW_TIMEOUT_MS, "nullify")
@@ -79,21 +79,21 @@ def _add_parents(suite: Suite) -> None:
 
 def _add_permissions(suite: Suite) -> None:
     """Add cases which show that only a view's leader proposes, and at most once."""
-    scenario = suite.negative("A leader does not propose again after a restart", "P1.1 P5.2 X4.1", leads=1)
+    scenario = suite.negative("A leader does not propose again after a restart", "P5.4 P5.3 X4.1", leads=1)
     scenario.wait(IDLE_MS)
     scenario.restart()
     scenario.push_batch(scenario.peer1)
     scenario.expect_silence()
     scenario.expect_silence_for(1000)
 
-    scenario = suite.negative("A leader does not propose again when more batches arrive", "P5.2 X4.1", leads=1)
+    scenario = suite.negative("A leader does not propose again when more batches arrive", "P5.3 X4.1", leads=1)
     scenario.push_batch(scenario.peer1)
     scenario.expect(PROPOSES)
     scenario.push_batch(scenario.peer2)
     scenario.expect_silence()
     scenario.expect_silence_for(1000)
 
-    scenario = suite.negative("A leader with a logged nullify vote does not propose", "P1.1", leads=1)
+    scenario = suite.negative("A leader with a logged nullify vote does not propose", "P5.4", leads=1)
     scenario.boot(log=[Record(NULLIFY, epoch=0, number=1, digest=ZERO_DIGEST)])
     scenario.expect_silence_for(1000)
 
@@ -130,7 +130,7 @@ def _add_tips(suite: Suite) -> None:
     scenario.expect_block(parent_view=0, tips=[batch])
 
     scenario = suite.negative(
-        "Four views above the finalized one, only one supported batch per lane is proposed", "P2 L9.3 L5.1"
+        "Four views above the finalized one, only one supported batch per lane is proposed", "P2 L9b.2 L5.1"
     )
     lane = scenario.push_lane(scenario.peer1, length=2)
     scenario.push_batch(scenario.peer2)
@@ -146,7 +146,7 @@ def _add_tips(suite: Suite) -> None:
 
 def _add_limited_cuts(suite: Suite) -> None:
     """Add cases in which a lane has misbehaved, or the leader's delivery or certification lags."""
-    scenario = suite.negative("A forked lane is not advanced", "L8.1", leads=2)
+    scenario = suite.negative("A forked lane is not advanced", "L8b.1", leads=2)
     scenario.boot_without_lane()
     batch = scenario.push_batch(scenario.peer1)
     scenario.push(scenario.make_fork(scenario.peer1))
@@ -172,17 +172,17 @@ def _add_limited_cuts(suite: Suite) -> None:
     scenario.expect_block(parent_view=2, tips=[spam_lane[1], clean_lane[1]])
 
     scenario = suite.negative(
-        "A leader whose delivery lags proposes its parent's cut", "O1.1", leads=3, max_delivery_lag=1
+        "A leader whose delivery lags proposes its parent's cut", "O1b.1", leads=3, max_delivery_lag=1
     )
     scenario.commit(scenario.make_batch(scenario.peer1))
     scenario.commit()
     scenario.push_batch(scenario.peer2)
     scenario.expect_after(IDLE_MS, PROPOSES)
     scenario.expect_block(parent_view=2, tips=[])
-    scenario.forbid("O1.1", sent=_proposal_with(other_than([tip.position for tip in scenario.head.cut])))
+    scenario.forbid("O1b.1", sent=_proposal_with(other_than([tip.position for tip in scenario.head.cut])))
 
     scenario = suite.case(
-        "A leader whose delivery lags by exactly the limit proposes batches", "O1.1", leads=2, max_delivery_lag=1
+        "A leader whose delivery lags by exactly the limit proposes batches", "O1b.1", leads=2, max_delivery_lag=1
     )
     scenario.commit(scenario.make_batch(scenario.peer1))
     scenario.push_batch(scenario.peer2)
@@ -190,7 +190,7 @@ def _add_limited_cuts(suite: Suite) -> None:
     scenario.expect(PROPOSES)
 
     name = "A leader with too many uncertified signed heights proposes its parent's cut"
-    scenario = suite.negative(name, "E2.5", leads=2, max_uncertified_commitments=1)
+    scenario = suite.negative(name, "E2d.1", leads=2, max_uncertified_commitments=1)
     scenario.commit_signed_height()
     scenario.push_batch(scenario.peer2)
     scenario.expect_after(IDLE_MS, PROPOSES)
@@ -199,11 +199,11 @@ def _add_limited_cuts(suite: Suite) -> None:
 
 def _add_pace(suite: Suite) -> None:
     """Add cases for the timestamp of a proposal, and for the least time since its parent's."""
-    scenario = suite.case("An idle leader proposes an empty block with the wall clock's time", "P4 P5.1 P5.3", leads=1)
+    scenario = suite.case("An idle leader proposes an empty block with the wall clock's time", "P4 P5.2 P5.1", leads=1)
     scenario.step({"wall_offset": 7_000})
     scenario.expect_after(IDLE_MS, PROPOSES)
 
-    scenario = suite.case("A leader whose clock is behind adds 1 ms to the parent's time", "P5.3 G5.4", leads=1)
+    scenario = suite.case("A leader whose clock is behind adds 1 ms to the parent's time", "P5.1 G5c.1", leads=1)
     scenario.step({"wall_offset": -7_000})
     scenario.expect_after(IDLE_MS, PROPOSES)
 

@@ -49,7 +49,7 @@ PUSH_WAIT_MS = VIEW_TIMEOUT_MS // 2
 LATE_LANE_MS = VIEW_TIMEOUT_MS // 2
 """How long a missing batch must delay a vote for its lane to count as late (L8)."""
 HAVE_DELAY_MS = DEFAULTS.have_interval_ms // HAVE_WAIT_DIVISOR
-"""How long the first HAVE waits, which is a sixteenth of the default `have_interval_ms` (L4)."""
+"""How long the first HAVE waits, which is a sixteenth of the default `have_interval_ms` (L4b)."""
 
 
 def make_genesis(
@@ -71,7 +71,7 @@ def make_genesis(
 
 
 def make_have_record(batch: Batch) -> Record:
-    """Return the entry of the vote log which says that this batch was announced at its position (L4)."""
+    """Return the entry of the vote log which says that this batch was announced at its position (L4d)."""
     header = batch.header
     number = header.lane * POSITIONS_PER_LANE + header.position
     return Record(HAVE_RECORD, header.epoch, number=number, digest=batch.digest)
@@ -141,7 +141,7 @@ class Scenario(ObligationRecorder):
         return lane
 
     def boot_without_lane(self, batches: Iterable[Batch] = ()) -> None:
-        """Start with peers that send no HELLO, so that the validator may not create a batch (D3).
+        """Start with peers that send no HELLO, so that the validator may not create a batch (D3b).
 
         A leader that holds evidence would otherwise add an accusation to its block (K3), which the model does not do.
         """

@@ -91,7 +91,7 @@ If `observe` has "evidence":
 """
 
 FETCH_DESCRIPTION = """
-The regression cases assume that a disconnected peer keeps its turn in a fetch (L6), and they list the request to it as
+The regression cases assume that a disconnected peer keeps its turn in a fetch (L6b), and they list the request to it as
 sent.
 """
 

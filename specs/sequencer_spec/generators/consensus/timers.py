@@ -95,7 +95,7 @@ def _add_deadlines(suite: Suite) -> None:
     scenario.wait(1000)
     scenario.expect("certificate")
 
-    scenario = suite.negative("A jump of the wall clock does not fire a timer", "G5.4")
+    scenario = suite.negative("A jump of the wall clock does not fire a timer", "G5c.1")
     scenario.step({"wall_offset": 3_600_000})
     scenario.expect_silence()
     scenario.expect_after(IDLE_VIEW_MS, "nullify")

@@ -42,7 +42,7 @@ def list_cases() -> list[Case]:
 
 def _add_first_votes(suite: Suite) -> None:
     """Add an ordinary view, and cases for the view, the sender and the form of a proposal."""
-    rules = "ordering#votes.1 V10.1 V10.2 V12.1 V12.2 C3.1 G2.1 G5.1 G5.2 I9.2 ordering#durability-and-restart.1"
+    rules = "ordering#votes.1 V10.1 V10.2 V12.1 V12.2 C3.1 G2.1 G5.1 G5.2 I9.2 restarts#durability-and-restart.1"
     scenario = suite.case("A valid proposal is notarized, finalized and delivered", rules)
     block = scenario.propose_block(view=1)
     scenario.expect("notarize")
@@ -66,7 +66,7 @@ def _add_first_votes(suite: Suite) -> None:
     scenario.propose_block(view=1)
     scenario.expect_silence()
 
-    scenario = suite.negative("A proposal for the finalized view gets no vote", "V1.2 C4.2")
+    scenario = suite.negative("A proposal for the finalized view gets no vote", "V1.2 C4.1")
     block = scenario.make_block(view=1)
     scenario.certify(FINALIZE, block)
     scenario.propose(block)
@@ -105,7 +105,7 @@ def _add_first_votes(suite: Suite) -> None:
     scenario.propose_block(view=1, cut=scenario.root.cut[:3])
     scenario.expect(banned=[scenario.peer1])
 
-    scenario = suite.negative("A block with the reserved flag is nullified", "V9.1 V10.3 V11.1 V11.2")
+    scenario = suite.negative("A block with the reserved flag is nullified", "V9.1 V10b.1 V11.1 V11.2")
     scenario.propose_block(view=1, flags=FLAG_RESERVED)
     scenario.expect("nullify")
 
@@ -138,7 +138,7 @@ def _add_parents(suite: Suite) -> None:
     scenario.nullify_views(1)
     scenario.expect("notarize")
 
-    scenario = suite.negative("A block that skips the finalized view is nullified", "V3.1 V10.3")
+    scenario = suite.negative("A block that skips the finalized view is nullified", "V3.1 V10b.1")
     scenario.commit()
     scenario.propose_block(view=2, parent=scenario.root)
     scenario.expect("nullify")
@@ -173,7 +173,7 @@ def _add_cuts(suite: Suite) -> None:
     scenario.propose_block(view=1, tips=[lane[1]])
     scenario.expect("notarize")
 
-    scenario = suite.negative("A block that advances a lane too far is nullified", "V5.3 V10.3", max_lane_advance=2)
+    scenario = suite.negative("A block that advances a lane too far is nullified", "V5.3 V10b.1", max_lane_advance=2)
     lane = scenario.push_lane(scenario.peer2, length=3)
     scenario.propose_block(view=1, tips=[lane[2]])
     scenario.expect("nullify")
@@ -247,7 +247,7 @@ def _order_spam(scenario: Scenario) -> list[Batch]:
 def _add_throttled_lanes(suite: Suite) -> None:
     """Add cases in which block 1 is in the spam window of the proposal for view 3."""
     name = "A block that advances a throttled lane by two is nullified"
-    scenario = suite.negative(name, "L9.1 V10.3", max_delivery_lag=1)
+    scenario = suite.negative(name, "L9.1 V10b.1", max_delivery_lag=1)
     lane = _order_spam(scenario)
     scenario.commit()
     scenario.propose_block(view=3, tips=[lane[2]])
@@ -266,7 +266,7 @@ def _add_throttled_lanes(suite: Suite) -> None:
     scenario.propose_block(view=3, tips=[lane[1]])
     scenario.expect("notarize")
 
-    scenario = suite.negative("A vote for two batches of a lane waits for the spam window", "L9.2", max_delivery_lag=1)
+    scenario = suite.negative("A vote for two batches of a lane waits for the spam window", "L9b.1", max_delivery_lag=1)
     missing = scenario.make_batch(scenario.peer1)
     scenario.commit(missing)
     scenario.commit()
@@ -321,7 +321,7 @@ def _add_inclusion(suite: Suite) -> None:
     scenario.propose_block(view=6)
     scenario.expect("notarize")
 
-    scenario = suite.case("A withheld vote in a view that fails suspends the rule", "V8.3 V8.2", inclusion_views=1)
+    scenario = suite.case("A withheld vote in a view that fails suspends the rule", "V8b.1 V8.2", inclusion_views=1)
     _omit_twice(scenario)
     scenario.propose_block(view=3)
     scenario.expect_silence()
@@ -333,7 +333,7 @@ def _add_inclusion(suite: Suite) -> None:
         is_suspended = delay_ms > VIEW_TIMEOUT_MS
         outcome = "suspends" if is_suspended else "does not suspend"
         name = f"A withheld vote in a view that ends {delay_ms} ms after the proposal {outcome} the rule"
-        scenario = suite.case(name, "V8.3", is_negative=not is_suspended, inclusion_views=1)
+        scenario = suite.case(name, "V8b.1", is_negative=not is_suspended, inclusion_views=1)
         _omit_twice(scenario)
         block = scenario.propose_block(view=3)
         scenario.wait(delay_ms)
@@ -397,7 +397,7 @@ def _add_second_votes(suite: Suite) -> None:
     scenario.certify(NOTARIZE, scenario.make_block(view=1))
     scenario.expect(view=2)
 
-    scenario = suite.negative("A notarization of the finalized view gets no finalize vote", "V12.1 C4.2")
+    scenario = suite.negative("A notarization of the finalized view gets no finalize vote", "V12.1 C4.1")
     scenario.commit()
     scenario.certify(NOTARIZE, scenario.head)
     scenario.expect_silence()
@@ -465,7 +465,7 @@ def _add_restarts(suite: Suite) -> None:
     scenario.propose_block(view=1)
     scenario.expect("notarize")
 
-    scenario = suite.case("The validator resumes after its newest stored finalization", "R1 C4.2")
+    scenario = suite.case("The validator resumes after its newest stored finalization", "R1 C4.1")
     scenario.commit_signed_height()
     scenario.restart()
     scenario.expect(view=2, finalized_view=1)
@@ -494,12 +494,14 @@ def _add_forgotten_signatures(suite: Suite) -> None:
     scenario.certify(NOTARIZE, scenario.make_rival_block(), signers=_list_own_quorum(scenario))
     scenario.expect(observer=True)
 
-    scenario = suite.case("A validator whose newest block is 10 s old votes at once after a restart", "D3.4")
+    scenario = suite.case("A validator whose newest block is 10 s old votes at once after a restart", "D3b.2")
     scenario.restart_with_one_peer(age_ms=MAX_RESUME_AGE_MS)
     scenario.propose_block(view=1)
     scenario.expect("notarize")
 
-    scenario = suite.negative("A validator that restarts with an old block votes only after a quorum of HELLOs", "D3.4")
+    scenario = suite.negative(
+        "A validator that restarts with an old block votes only after a quorum of HELLOs", "D3b.2"
+    )
     scenario.restart_with_one_peer(age_ms=MAX_RESUME_AGE_MS + 1)
     scenario.propose_block(view=1)
     scenario.expect_silence()
@@ -507,7 +509,7 @@ def _add_forgotten_signatures(suite: Suite) -> None:
     scenario.expect("notarize")
 
     scenario = suite.negative(
-        "A leader that restarts with an old block neither proposes nor nullifies", "D3.4", leads=1
+        "A leader that restarts with an old block neither proposes nor nullifies", "D3b.2", leads=1
     )
     scenario.restart_with_one_peer(age_ms=MAX_RESUME_AGE_MS + 1)
     scenario.expect_silence_for(3_000)
@@ -548,7 +550,7 @@ def _add_boundaries(suite: Suite) -> None:
 
     for vote, advance in {"notarize": 1, "nullify": DEFAULTS.max_lane_advance + 1}.items():
         name = f"An advance by {advance} gets a {vote} vote without waiting for the spam window"
-        scenario = suite.case(name, "L9.2 V5.3", is_negative=vote == "nullify", max_delivery_lag=1)
+        scenario = suite.case(name, "L9b.1 V5.3", is_negative=vote == "nullify", max_delivery_lag=1)
         scenario.commit(scenario.make_batch(scenario.peer1))
         scenario.commit()
         lane = scenario.push_lane(scenario.peer2, length=advance)
@@ -587,7 +589,7 @@ def _add_boundaries(suite: Suite) -> None:
 def _add_observers(suite: Suite) -> None:
     """Add cases for what an observer still does, and for what does not make a validator an observer."""
     name = "An observer follows no nullify vote and creates no batch, also after a restart"
-    scenario = suite.negative(name, "D3.1 D3.2", observe="consensus lanes")
+    scenario = suite.negative(name, "D3.1 D1b.2", observe="consensus lanes")
     scenario.commit_signed_height()
     scenario.certify(NULLIFY, 2, signers=_list_own_quorum(scenario))
     scenario.vote([scenario.peer3], NULLIFY, 3)
@@ -676,7 +678,7 @@ def _add_overdue_boundaries(suite: Suite) -> None:
     scenario.propose_block(view=3)
     scenario.expect("notarize")
 
-    scenario = suite.case("The suspension of the rule ends after 64 views per validator", "V8.3", inclusion_views=1)
+    scenario = suite.case("The suspension of the rule ends after 64 views per validator", "V8b.1", inclusion_views=1)
     _omit_twice(scenario)
     scenario.propose_block(view=3)
     # View 3 fails, so the rule applies again from view 3 + 64 * 4 = 259.

@@ -52,7 +52,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA))
 
 
-@FEES.case("the fee counts bytes, signers, work and prepaid bytes", "A17.1 A28.1", **PRIMES)
+@FEES.case("the fee counts bytes, signers, work and prepaid bytes", "A17.1 A28b.1", **PRIMES)
 def _(scenario: Scenario) -> None:
     read = op("read", "kv/n")
     scenario.bundle(leg(ALPHA, read, read, read, access={"kv/n": READ, "kv/o": READ}), leg(BETA, signer=BOB))
@@ -65,7 +65,10 @@ def _(scenario: Scenario) -> None:
 
 
 @FEES.case(
-    "a pending bundle pays its fee at once and gets its deposit back", "A17.2 A17.3 A28.3", has_executors=True, **PRIMES
+    "a pending bundle pays its fee at once and gets its deposit back",
+    "A17b.1 A17b.2 A28c.1",
+    has_executors=True,
+    **PRIMES,
 )
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(ALPHA, NonceIs(ALICE, 0), op("set", "kv/a", b"bytes")), put(DELTA, value=b"free"))
@@ -73,14 +76,14 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle)
 
 
-@FEES.case("growth is the net change over all rollups, and shrinking earns nothing", "A28.2", **PRIMES)
+@FEES.case("growth is the net change over all rollups, and shrinking earns nothing", "A28.1", **PRIMES)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA, value=bytes(20)), leg(ALPHA, op("delete", "kv/text")))
     scenario.advance()
     scenario.bundle(leg(GAMMA, op("delete", "kv/a")))
 
 
-@FEES.case("growth may fill the room but not exceed it", "A28.2", rollup_room=36)
+@FEES.case("growth may fill the room but not exceed it", "A28.1", rollup_room=36)
 def _(scenario: Scenario) -> None:
     # The entry `kv/a` takes 36 bytes: 4 for its key and 32 of overhead.
     scenario.bundle(put(GAMMA, "kv/ab"), expect="STATE_FULL")
@@ -88,7 +91,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA, "kv/a", value=2))
 
 
-@FEES.case("each rollup has its own room, and shrinking one makes no room on another", "A28.2", rollup_room=36)
+@FEES.case("each rollup has its own room, and shrinking one makes no room on another", "A28.1", rollup_room=36)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA))
     scenario.bundle(put(GAMMA, "kv/b"), leg(ALPHA, op("delete", "kv/text")), expect="STATE_FULL")
@@ -96,13 +99,15 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(pay(CAROL, 1))
 
 
-@FEES.case("a full system state leaves room on the rollups", "A28.2", room=NONCE_KEY_BYTES)
+@FEES.case("a full system state leaves room on the rollups", "A28.1", room=NONCE_KEY_BYTES)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA))
 
 
 @FEES.case(
-    "a nonce key and a send need room for their prepaid bytes", "A3.3 A28.1", room=NONCE_KEY_BYTES + DELIVERY_BYTES - 1
+    "a nonce key and a send need room for their prepaid bytes",
+    "A3b.1 A28b.1",
+    room=NONCE_KEY_BYTES + DELIVERY_BYTES - 1,
 )
 def _(scenario: Scenario) -> None:
     scenario.bundle(send(), expect="STATE_FULL")
@@ -111,25 +116,25 @@ def _(scenario: Scenario) -> None:
 
 
 @FEES.case(
-    "a payer must afford the growth after the other fees", "A28.2", fee_balances={ALICE: 1144, BOB: 1143}, **STATE_FEES
+    "a payer must afford the growth after the other fees", "A28.1", fee_balances={ALICE: 1144, BOB: 1143}, **STATE_FEES
 )
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA), payer=BOB, expect="STATE_UNFUNDED")
     scenario.bundle(put(GAMMA), payer=ALICE)
 
 
-@FEES.case("NO and DEP precede STATE_FULL", "A8.8 A41.1", rollup_room=0)
+@FEES.case("NO and DEP precede STATE_FULL", "A8.3 A41.1", rollup_room=0)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), fail(BETA), expect="NO:*")
     scenario.bundle(put(ALPHA), deps=[bytes(32)], expect="DEP:*")
 
 
-@FEES.case("STATE_FULL precedes STATE_UNFUNDED", "A28.2 A41.1", rollup_room=0, fee_balances={ALICE: 1108}, **STATE_FEES)
+@FEES.case("STATE_FULL precedes STATE_UNFUNDED", "A28.1 A41.1", rollup_room=0, fee_balances={ALICE: 1108}, **STATE_FEES)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA), expect="STATE_FULL")
 
 
-@FEES.case("STATE_FULL precedes RESERVE", "A28.2 A41.1", rollup_room=0, has_executors=True)
+@FEES.case("STATE_FULL precedes RESERVE", "A28.1 A41.1", rollup_room=0, has_executors=True)
 def _(scenario: Scenario) -> None:
     overdraft = scenario.bundle(*move(DELTA, BETA, 1001), expect="STATE_FULL")
     scenario.yes(overdraft, is_false=True)
@@ -137,7 +142,7 @@ def _(scenario: Scenario) -> None:
 
 @FEES.case(
     "the deposit covers the growth of a payer who spends everything else",
-    "A28.3",
+    "A28c.1",
     has_executors=True,
     fee_balances={ALICE: 12_429, BOB: 1},
     **STATE_FEES,
@@ -151,7 +156,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle)
 
 
-@FEES.case("deliveries exceed the room of their destination, which then refuses sends", "A28.4 A3.3", rollup_room=1)
+@FEES.case("deliveries exceed the room of their destination, which then refuses sends", "A28b.2 A3b.1", rollup_room=1)
 def _(scenario: Scenario) -> None:
     scenario.bundle(send(ALPHA, BETA, 5))
     scenario.advance()
@@ -160,19 +165,19 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {1: [5], 2: [6]}
 
 
-@FEES.case("pay moves fee balance and has no leg leaf", "A27.4 A27.6")
+@FEES.case("pay moves fee balance and has no leg leaf", "A27.1 A27.3")
 def _(scenario: Scenario) -> None:
     scenario.bundle(pay(BOB, 500))
     scenario.bundle(pay(ALICE, 500))
 
 
-@FEES.case("a pay that creates a fee balance pays for it and funds the next item", "A27.7")
+@FEES.case("a pay that creates a fee balance pays for it and funds the next item", "A27.4")
 def _(scenario: Scenario) -> None:
     scenario.bundle(pay(CAROL, 50_000))
     scenario.bundle(leg(ALPHA), payer=CAROL)
 
 
-@FEES.case("pay spends what remains after its fee", "A27.4 A27.5", fee_balances={ALICE: 1500, BOB: 1500}, **FLAT_FEES)
+@FEES.case("pay spends what remains after its fee", "A27.1 A27.2", fee_balances={ALICE: 1500, BOB: 1500}, **FLAT_FEES)
 def _(scenario: Scenario) -> None:
     scenario.bundle(pay(BOB, 501), expect="NO:system:INSUFFICIENT@legs[0].operations[0]")
     scenario.bundle(pay(ALICE, 500, signer=BOB), payer=BOB)
@@ -180,7 +185,7 @@ def _(scenario: Scenario) -> None:
 
 @FEES.case(
     "a new fee balance is paid for from what remains after the transfer",
-    "A27.7",
+    "A27.4",
     fee_balances={ALICE: 1311, BOB: 1312},
     **STATE_FEES,
 )
@@ -190,7 +195,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(pay(CAROL, 100, signer=BOB), payer=BOB)
 
 
-@FEES.case("a system item fails like any other leg, and NO precedes STATE_FULL", "A27.5 A41.1", room=NONCE_KEY_BYTES)
+@FEES.case("a system item fails like any other leg, and NO precedes STATE_FULL", "A27.2 A41.1", room=NONCE_KEY_BYTES)
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(SYSTEM_NAMESPACE, HeightWindow(2, 3), op("pay", BOB, 0)), expect="NO:system:OUTSIDE_HEIGHTS*")
     scenario.bundle(system_leg("pay", BOB, 1, 1), expect="NO:system:BAD_ARGUMENT*")
@@ -200,14 +205,14 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(pay(CAROL, 1), expect="STATE_FULL")
 
 
-@FEES.case("a system item with further legs, deps or a deadline is malformed", "A27.1 A27.3")
+@FEES.case("a system item with further legs, deps or a deadline is malformed", "A27b.1 A27b.3")
 def _(scenario: Scenario) -> None:
     scenario.bundle(pay(BOB, 1), put(ALPHA), expect="MALFORMED")
     scenario.bundle(pay(BOB, 1), deps=[bytes(32)], expect="MALFORMED")
     scenario.bundle(pay(BOB, 1), within=5, expect="MALFORMED")
 
 
-@FEES.case("a system item whose leg has another shape is malformed", "A27.2 A27.3")
+@FEES.case("a system item whose leg has another shape is malformed", "A27b.2 A27b.3")
 def _(scenario: Scenario) -> None:
     payment = op("pay", BOB, 1)
     for malformed in (
@@ -220,12 +225,12 @@ def _(scenario: Scenario) -> None:
         scenario.bundle(malformed, expect="MALFORMED")
 
 
-@FEES.case("a bundle that shrinks one rollup more than it grows another earns nothing", "A28.2")
+@FEES.case("a bundle that shrinks one rollup more than it grows another earns nothing", "A28.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA), leg(ALPHA, op("delete", "kv/text")))
 
 
-@FEES.case("a destination that is exactly at its quota refuses sends", "A28.4 A3.3", rollup_room=0)
+@FEES.case("a destination that is exactly at its quota refuses sends", "A28b.2 A3b.1", rollup_room=0)
 def _(scenario: Scenario) -> None:
     scenario.bundle(send(), expect="STATE_FULL")
 
@@ -238,14 +243,14 @@ def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@TRANSFERS.case("a transfer is credited in the block of its bundle", "A19.1 A19.3 A19.5 A24.4 A24.5 A28.4 A2.2")
+@TRANSFERS.case("a transfer is credited in the block of its bundle", "A19.1 A19b.1 A19d.1 A24.4 A24.5 A28b.2 A2.2")
 def _(scenario: Scenario) -> None:
     scenario.bundle(send())
     scenario.advance(restart=True)
     scenario.expected_credits = {1: [5]}
 
 
-@TRANSFERS.case("a transfer of an external rollup is credited in the block of its verdict", "A19.1 A19.7 A24.1")
+@TRANSFERS.case("a transfer of an external rollup is credited in the block of its verdict", "A19.1 A19c.1 A24.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(send(source=DELTA))
     scenario.advance(restart=True)
@@ -253,13 +258,13 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {2: [5]}
 
 
-@TRANSFERS.case("deliveries are in order of destination, and then of their sends", "A19.1 A19.3")
+@TRANSFERS.case("deliveries are in order of destination, and then of their sends", "A19.1 A19b.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(send(ALPHA, DELTA, 1), send(BETA, DELTA, 2), send(ALPHA, DELTA, 3), send(ALPHA, BETA, 4))
     scenario.expected_credits = {1: [4, 1, 2, 3]}
 
 
-@TRANSFERS.case("an aborted bundle sends nothing, and its sends are no longer in flight", "A11.2 A11.4 A19.7")
+@TRANSFERS.case("an aborted bundle sends nothing, and its sends are no longer in flight", "A11.2 A11.4 A19c.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(send(), fail(BETA), expect="NO:*")
     # Delta is external, so this send stays in flight until the verdict aborts its bundle.
@@ -285,14 +290,14 @@ def _queue_transfer(scenario: Scenario) -> Transfer:
     )
 
 
-@TRANSFERS.case("a delivery in a batch is invalid, even if its transfer is queued", "A19.3")
+@TRANSFERS.case("a delivery in a batch is invalid, even if its transfer is queued", "A19b.1")
 def _(scenario: Scenario) -> None:
     transfer = _queue_transfer(scenario)
     scenario.add(transfer.item_bytes, "delivery", expect="UNKNOWN_KIND")
     scenario.expected_credits = {1: [5]}
 
 
-@TRANSFERS.case("a delivery waits for a bundle on the same balance and satisfies a dep", "A19.5 A24.4 A24.5 A16.1")
+@TRANSFERS.case("a delivery waits for a bundle on the same balance and satisfies a dep", "A19d.1 A24.4 A24.5 A16.1")
 def _(scenario: Scenario) -> None:
     transfer = _queue_transfer(scenario)
     holder = scenario.bundle(leg(BETA, op("transfer", "usd", BOB, 1)), put(DELTA))
@@ -303,7 +308,7 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {3: [5]}
 
 
-@TRANSFERS.case("a delivery is an ancestor in the assumptions of its external destination", "A19.5 A9.5")
+@TRANSFERS.case("a delivery is an ancestor in the assumptions of its external destination", "A19d.1 A9c.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(send(destination=DELTA))
     holder = scenario.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)))
@@ -317,7 +322,7 @@ def _(scenario: Scenario) -> None:
 
 @TRANSFERS.case(
     "a destination at its pending limit delays no other, and is served in the block of a timeout",
-    "A19.3 A19.4 A19.7 A28.4 S2.1",
+    "A19b.1 A19b.2 A19c.1 A28b.2 S2.1",
     max_pending_items_per_rollup=1,
     epoch_ms=3_000,
 )
@@ -329,7 +334,7 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {1: [7], 7: [5, 6]}
 
 
-@TRANSFERS.case("a block delivers 1,024 transfers to one destination", "A19.4")
+@TRANSFERS.case("a block delivers 1,024 transfers to one destination", "A19b.2")
 def _(scenario: Scenario) -> None:
     sends = [op("send", DELTA, "usd", BOB, 1)] * 64
     for source in (ALPHA, BETA):
@@ -360,7 +365,7 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {2: [5]}
 
 
-@TRANSFERS.case("a destination cannot be a reference", "A19.8")
+@TRANSFERS.case("a destination cannot be a reference", "A19c.2")
 def _(scenario: Scenario) -> None:
     legs = leg(ALPHA, op("read", "kv/n")), leg(ALPHA, op("send", ref(0, "value"), "usd", BOB, 1))
     scenario.bundle(*legs, expect="BAD_REFERENCE")
@@ -407,7 +412,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(overdraft, EPSILON, is_false=True)
 
 
-@TRANSFERS.case("DEP precedes RESERVE", "A8.8 A41.1")
+@TRANSFERS.case("DEP precedes RESERVE", "A8.3 A41.1")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(fail(EPSILON), expect="NO:*")
     overdraft = scenario.bundle(*move(DELTA, ALPHA, 1001), deps=[dep], expect="DEP:*")
@@ -416,7 +421,7 @@ def _(scenario: Scenario) -> None:
 
 
 @TRANSFERS.case(
-    "a commit and a delivery in either direction change a rollup, but an abort does not", "A49.1", has_executors=True
+    "a commit and a delivery in either direction change a rollup, but an abort does not", "A49b.1", has_executors=True
 )
 def _(scenario: Scenario) -> None:
     sending = scenario.bundle(
@@ -442,7 +447,7 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {1: [2]}
 
 
-@FEES.case("the stored sizes follow a state that grows and shrinks", "A28.7")
+@FEES.case("the stored sizes follow a state that grows and shrinks", "A28e.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA, value=bytes(100)))
     scenario.advance(restart=True)
@@ -450,7 +455,7 @@ def _(scenario: Scenario) -> None:
 
 
 @FEES.case(
-    "the name of an exit opens nonce key 0 of a funded payer without room", "A28.6", room=0, fee_base=0, **FLAT_FEES
+    "the name of an exit opens nonce key 0 of a funded payer without room", "A28d.1", room=0, fee_base=0, **FLAT_FEES
 )
 def _(scenario: Scenario) -> None:
     withdraw = op("withdraw", BOB[:20], 1)
@@ -459,3 +464,8 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, withdraw), nonce_key=1, expect="STATE_FULL")
     scenario.bundle(leg(ALPHA, withdraw), expect="NO:alpha:NO_BRIDGE@*")
     scenario.bundle(leg(ALPHA, op("unbond"), signer=BOB), payer=BOB, expect="NO:alpha:*")
+
+
+@TRANSFERS.case("a system operation named send pays for a send, although it is unknown", "A19c")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(system_leg("send", BETA), expect="NO:system:UNKNOWN_OPERATION@*")

@@ -89,14 +89,14 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), sequence=0, expect="SEQUENCE_USED")
 
 
-@ADMISSION.case("a bundle behind a gap is admitted once the gap is closed", "A3.3 A4.2")
+@ADMISSION.case("a bundle behind a gap is admitted once the gap is closed", "A3b.1 A4.2")
 def _(scenario: Scenario) -> None:
     early = scenario.bundle(put(ALPHA), sequence=1, expect="SEQUENCE_GAP")
     scenario.bundle(put(BETA), sequence=0)
     scenario.repeat(early)
 
 
-@ADMISSION.case("each payer and nonce key has its own sequence number, which costs 108 bytes", "A6.1 A28.1")
+@ADMISSION.case("each payer and nonce key has its own sequence number, which costs 108 bytes", "A6.1 A28b.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA), sequence=0)
     scenario.bundle(leg(ALPHA), sequence=1)
@@ -104,7 +104,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA), sequence=0, payer=BOB)
 
 
-@ADMISSION.case("the validity window includes both ends", "A3.3 A4.1")
+@ADMISSION.case("the validity window includes both ends", "A3b.1 A4.1")
 def _(scenario: Scenario) -> None:
     scenario.advance()
     scenario.bundle(put(ALPHA), window=(3, 9), expect="NOT_YET_VALID")
@@ -112,25 +112,25 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), window=(2, 2))
 
 
-@ADMISSION.case("a payer needs the whole fee", "A3.3 A4.2", fee_balances={ALICE: 1000, BOB: 999}, **FLAT_FEES)
+@ADMISSION.case("a payer needs the whole fee", "A3b.1 A4.2", fee_balances={ALICE: 1000, BOB: 999}, **FLAT_FEES)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), payer=BOB, expect="UNFUNDED")
     scenario.bundle(put(ALPHA), payer=ALICE)
 
 
-@ADMISSION.case("an account without a fee balance can pay a fee of 0", "A3.3", fee_base=0, **FLAT_FEES)
+@ADMISSION.case("an account without a fee balance can pay a fee of 0", "A3b.1", fee_base=0, **FLAT_FEES)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), payer=CAROL)
 
 
-@ADMISSION.case("the sequence number is checked before the validity window", "A3.3")
+@ADMISSION.case("the sequence number is checked before the validity window", "A3b.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA))
     scenario.bundle(put(ALPHA), sequence=0, window=(0, 0), expect="SEQUENCE_USED")
     scenario.bundle(put(ALPHA), sequence=2, window=(5, 9), expect="SEQUENCE_GAP")
 
 
-@ADMISSION.case("the window is checked before the fee, and the fee before the room", "A3.3", room=0)
+@ADMISSION.case("the window is checked before the fee, and the fee before the room", "A3b.1", room=0)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), payer=CAROL, window=(5, 9), expect="NOT_YET_VALID")
     scenario.bundle(put(ALPHA), payer=CAROL, window=(0, 0), expect="EXPIRED")
@@ -150,13 +150,13 @@ def _(scenario: Scenario) -> None:
         scenario.bundle(burn, leg(BETA, mint), expect="UNBALANCED")
 
 
-@ADMISSION.case("a reference to the same or a later leg is inadmissible", "A15.3")
+@ADMISSION.case("a reference to the same or a later leg is inadmissible", "A15b.1")
 def _(scenario: Scenario) -> None:
     for leg_index in (0, 1):
         scenario.bundle(put(ALPHA, value=ref(leg_index, "value")), put(BETA), expect="BAD_REFERENCE")
 
 
-@ADMISSION.case("a value may not return to the external rollup that produced it", "A15.4", has_executors=True)
+@ADMISSION.case("a value may not return to the external rollup that produced it", "A15b.2", has_executors=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(
         leg(DELTA, op("read", "kv/n")),
@@ -166,7 +166,7 @@ def _(scenario: Scenario) -> None:
     )
 
 
-@ADMISSION.case("an embedded leg of a partly external bundle needs an access set", "A7.2 A7.3", has_executors=True)
+@ADMISSION.case("an embedded leg of a partly external bundle needs an access set", "A7b.1 A7b.2", has_executors=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), put(DELTA), undeclared=[ALPHA], expect="ACCESS_REQUIRED")
     scenario.bundle(put(ALPHA), put(DELTA), undeclared=[DELTA], expect="PENDING")
@@ -204,7 +204,7 @@ def _(scenario: Scenario) -> None:
 
 
 def _slots(count: int) -> dict[str, int]:
-    """Return the parameter that gives each rollup this many slots for pending items (A3)."""
+    """Return the parameter that gives each rollup this many slots for pending items (A3c)."""
     return {"max_pending_items_per_rollup": count}
 
 
@@ -237,17 +237,17 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), sequence=0)
 
 
-@LIMITS.case("empty blocks take no slot", "A3")
+@LIMITS.case("empty blocks take no slot", "A3c")
 def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@LIMITS.case("a single waiting bundle takes a slot", "A3")
+@LIMITS.case("a single waiting bundle takes a slot", "A3c")
 def _(scenario: Scenario) -> None:
     scenario.hold(expect="PENDING")
 
 
-@LIMITS.case("a full backlog excludes only bundles that would wait", "A3.3", **_slots(2))
+@LIMITS.case("a full backlog excludes only bundles that would wait", "A3b.1", **_slots(2))
 def _(scenario: Scenario) -> None:
     holder = scenario.hold()
     scenario.bundle(put(ALPHA, value=2))
@@ -258,7 +258,7 @@ def _(scenario: Scenario) -> None:
     scenario.repeat(excluded)
 
 
-@LIMITS.case("one partner can take three quarters of the slots", "A3.3", **_slots(4))
+@LIMITS.case("one partner can take three quarters of the slots", "A3b.1", **_slots(4))
 def _(scenario: Scenario) -> None:
     for key in ("kv/a", "kv/b", "kv/c"):
         scenario.hold(key, expect="PENDING")
@@ -266,7 +266,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA, "kv/d"), put(EPSILON), expect="PENDING")
 
 
-@LIMITS.case("bundles with several partners count as having one common partner", "A3.3", **_slots(4))
+@LIMITS.case("bundles with several partners count as having one common partner", "A3b.1", **_slots(4))
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA), leg(DELTA), leg(EPSILON), expect="PENDING")
     scenario.bundle(leg(ALPHA), leg(DELTA), leg(ZETA), expect="PENDING")
@@ -275,7 +275,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA), leg(DELTA), expect="PENDING")
 
 
-@LIMITS.case("the work limit excludes only heavy bundles", "A3.3", **_slots(2))
+@LIMITS.case("the work limit excludes only heavy bundles", "A3b.1", **_slots(2))
 def _(scenario: Scenario) -> None:
     # A bundle has one unit of work, and one more per four operations. These 124 operations reach the limit of 16 units
     # for each of two slots. It then excludes bundles above 16 units, which have at least 64 operations.
@@ -284,7 +284,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(_make_work(63), expect="PENDING")
 
 
-@LIMITS.case("the limit on dependency edges excludes only bundles with an ancestor", "A3.3", **_slots(35))
+@LIMITS.case("the limit on dependency edges excludes only bundles with an ancestor", "A3b.1", **_slots(35))
 def _(scenario: Scenario) -> None:
     # These bundles have (0 + 1 + ... + 32) + 32 = 560 edges, which is the limit of 16 for each of 35 slots.
     for key in range(34):
@@ -293,7 +293,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(DELTA, access={"other": READ}), expect="PENDING")
 
 
-@LIMITS.case("the limit on excess bytes excludes only large bundles", "A3.3", **_slots(2))
+@LIMITS.case("the limit on excess bytes excludes only large bundles", "A3b.1", **_slots(2))
 def _(scenario: Scenario) -> None:
     # A bundle's bytes beyond 4,096 are excess, and the first bundle reaches the limit of 2,048 for each of two slots.
     scenario.bundle(leg(FEED, entries=[bytes(8200)]), leg(DELTA), expect="PENDING")
@@ -301,7 +301,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(FEED, entries=[b"small"]), leg(EPSILON), expect="PENDING")
 
 
-@LIMITS.case("more than 512 waiting sends congest their source", "A25.2")
+@LIMITS.case("more than 512 waiting sends congest their source", "A25b.1")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(*_make_sends(source=DELTA, count=511), expect="PENDING")
     scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), deps=[dep], expect="TIMEOUT:*", at=12)
@@ -310,7 +310,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(10)
 
 
-@LIMITS.case("768 transfers may be in flight for waiting bundles and 1,024 for others", "A3.3 A19.7")
+@LIMITS.case("768 transfers may be in flight for waiting bundles and 1,024 for others", "A3b.1 A19c.1")
 def _(scenario: Scenario) -> None:
     scenario.hold(expect="PENDING")
     scenario.bundle(*_make_sends(source=ALPHA, count=768), expect="PENDING")
@@ -320,7 +320,7 @@ def _(scenario: Scenario) -> None:
 
 
 @LIMITS.case(
-    "the limit on transfers binds neither other pairs of rollups nor forced bundles", "A19.7 B8.3", has_l1=True
+    "the limit on transfers binds neither other pairs of rollups nor forced bundles", "A19c.1 B8.3", has_l1=True
 )
 def _(scenario: Scenario) -> None:
     # These sends from delta to beta reach the limit for waiting bundles.
@@ -333,32 +333,32 @@ def _(scenario: Scenario) -> None:
     scenario.advance(restart=True)
 
 
-@LIMITS.case("STATE_FULL precedes PENDING_FULL", "A3.3", room=NONCE_KEY_BYTES, **_slots(1))
+@LIMITS.case("STATE_FULL precedes PENDING_FULL", "A3b.1", room=NONCE_KEY_BYTES, **_slots(1))
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), expect="PENDING")
     scenario.bundle(put(DELTA), nonce_key=1, expect="STATE_FULL")
 
 
-@LIMITS.case("PENDING_FULL precedes TRANSFERS_FULL", "A3.3", **_slots(1))
+@LIMITS.case("PENDING_FULL precedes TRANSFERS_FULL", "A3b.1", **_slots(1))
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), expect="PENDING")
     scenario.bundle(*_make_sends(source=DELTA, count=769), expect="PENDING_FULL")
 
 
-@LIMITS.case("a bundle that aborts as CONTENDED skips the limits on pending items and transfers", "A3.4", **_slots(1))
+@LIMITS.case("a bundle that aborts as CONTENDED skips the limits on pending items and transfers", "A3b.2", **_slots(1))
 def _(scenario: Scenario) -> None:
     scenario.hold(expect="PENDING")
     scenario.bundle(*_make_sends(source=ALPHA, count=769), no_wait=True, expect="CONTENDED")
 
 
-@LIMITS.case("a bundle that aborts as SUSPENDED skips the pending limits", "A3.4", **_slots(1))
+@LIMITS.case("a bundle that aborts as SUSPENDED skips the pending limits", "A3b.2", **_slots(1))
 def _(scenario: Scenario) -> None:
     scenario.suspend(DELTA)
     scenario.bundle(put(EPSILON), expect="PENDING")
     scenario.bundle(put(DELTA), put(EPSILON), expect="SUSPENDED:delta")
 
 
-@LIMITS.case("a decided bundle frees its slot and its partner's share at once", "A3.3 A54.3", **_slots(4))
+@LIMITS.case("a decided bundle frees its slot and its partner's share at once", "A3b.1 A54b.1", **_slots(4))
 def _(scenario: Scenario) -> None:
     for _ in range(3):
         bundle = scenario.hold()
@@ -369,14 +369,14 @@ def _(scenario: Scenario) -> None:
     scenario.advance(interval_ms=300)
 
 
-@LIMITS.case("bundles without a partner can take all slots", "A3.3", **_slots(4))
+@LIMITS.case("bundles without a partner can take all slots", "A3b.1", **_slots(4))
 def _(scenario: Scenario) -> None:
     for rollup in (ALPHA, ALPHA, BETA, BETA):
         scenario.bundle(leg(rollup), leg(DELTA), expect="PENDING")
     scenario.bundle(leg(FEED), leg(DELTA), expect="PENDING_FULL")
 
 
-@LIMITS.case("work congests a rollup and takes slots until it is resolved", "A25.2 A54.3", **_slots(4))
+@LIMITS.case("work congests a rollup and takes slots until it is resolved", "A25b.1 A54b.1", **_slots(4))
 def _(scenario: Scenario) -> None:
     # 193 operations make 49 units of work. That takes three of four slots, so the next bundle may wait only ten ticks.
     heavy = scenario.bundle(fail(DELTA), *[_make_work(64)] * 3, expect="NO:*")
@@ -388,7 +388,7 @@ def _(scenario: Scenario) -> None:
 
 
 @LIMITS.case(
-    "excess bytes congest a rollup and take slots, and 2,048 for each slot fill it", "A3.3 A25.2 A54.3", **_slots(4)
+    "excess bytes congest a rollup and take slots, and 2,048 for each slot fill it", "A3b.1 A25b.1 A54b.1", **_slots(4)
 )
 def _(scenario: Scenario) -> None:
     large = scenario.bundle(leg(FEED, entries=[bytes(10_000)]), leg(DELTA))
@@ -403,7 +403,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@LIMITS.case("dependency edges congest a rollup and take slots until they are resolved", "A25.2 A54.3", **_slots(73))
+@LIMITS.case("dependency edges congest a rollup and take slots until they are resolved", "A25b.1 A54b.1", **_slots(73))
 def _(scenario: Scenario) -> None:
     # These bundles have 0 + 1 + ... + 34 = 595 edges. At 16 edges each, they take 37 slots, which is over half.
     oldest = [_add_reader(scenario, key, ancestors=key, expect="COMMIT") for key in range(4)]
@@ -417,7 +417,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@LIMITS.case("a credited delivery frees its room in a full backlog", "A19.4", **_slots(4))
+@LIMITS.case("a credited delivery frees its room in a full backlog", "A19b.2", **_slots(4))
 def _(scenario: Scenario) -> None:
     holder = scenario.bundle(leg(DELTA, op("read_balance", "usd", BOB)))
     for _ in range(3):
@@ -428,7 +428,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), expect="PENDING")
 
 
-@LIMITS.case("the gas burst does not limit the backlog of a built-in rollup", "A3.3", evm_gas_burst=1)
+@LIMITS.case("the gas burst does not limit the backlog of a built-in rollup", "A3b.1", evm_gas_burst=1)
 def _(scenario: Scenario) -> None:
     scenario.hold(expect="PENDING")
     scenario.hold(expect="PENDING")

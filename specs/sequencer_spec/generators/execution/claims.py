@@ -4,10 +4,22 @@ from __future__ import annotations
 
 from sequencer_spec.execution.inbox import WITHDRAWN_BYTES
 from sequencer_spec.execution.vm import measure
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, CAROL, DELTA, EPSILON, FLAT_FEES
+from sequencer_spec.generators.execution.network import (
+    ALICE,
+    ALPHA,
+    BETA,
+    BOB,
+    CAROL,
+    DELTA,
+    EPSILON,
+    FLAT_FEES,
+    change_rollup,
+    make_genesis,
+)
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, system_leg
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.types.bundle import Leg
+from sequencer_spec.types.genesis import Genesis
 
 CLAIMS = Suite(epoch_ms=3_000)
 """Every third block is a closing one."""
@@ -29,12 +41,22 @@ def _(scenario: Scenario) -> None:
     scenario.advance(2)
 
 
+def _make_genesis_with_unowned_balances(epoch_ms: int) -> Genesis:
+    keys = ("balance/usd", "balance/usd/alice", f"balance/usd/{ALICE.hex().upper()}", f"balance/usd/{ALICE.hex()}/x")
+    return change_rollup(make_genesis(epoch_ms=epoch_ms), ALPHA, dict.fromkeys(keys, 5))
+
+
+@CLAIMS.case("a balance whose key names no account has a claim", "S2.1", make=_make_genesis_with_unowned_balances)
+def _(scenario: Scenario) -> None:
+    scenario.advance(2)
+
+
 @CLAIMS.case("an account sets its exit address", "S7.1", has_l1=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("set_exit", PAYEE))
 
 
-@CLAIMS.case("an exit address changes only its owner's claims and can be replaced", "S7.1 S2.3 S5.1", has_l1=True)
+@CLAIMS.case("an exit address changes only its owner's claims and can be replaced", "S7.1 S2.2 S5.1", has_l1=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("set_exit", PAYEE))
     scenario.advance(2)
@@ -60,7 +82,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("set_exit", PAYEE, signer=BOB), payer=ALICE, expect="MALFORMED")
 
 
-@CLAIMS.case("withdrawals add up per payee and stay in the ether tree", "S10.1 S5.3", has_l1=True)
+@CLAIMS.case("withdrawals add up per payee and stay in the ether tree", "S10.1 S5b.1", has_l1=True)
 def _(scenario: Scenario) -> None:
     _fund_alice(scenario, gwei=100)
     scenario.bundle(_withdraw(30))
@@ -74,7 +96,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(2)
 
 
-@CLAIMS.case("a full rollup admits a withdrawal of 0.001 ether to a new payee", "A28.5", has_l1=True, rollup_room=0)
+@CLAIMS.case("a full rollup admits a withdrawal of 0.001 ether to a new payee", "A28d.1", has_l1=True, rollup_room=0)
 def _(scenario: Scenario) -> None:
     _fund_alice(scenario, gwei=10**7)
     scenario.bundle(_withdraw(10**6 - 1), expect="STATE_FULL")
@@ -83,7 +105,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(_withdraw(1), put(ALPHA), expect="STATE_FULL")
 
 
-@CLAIMS.case("small withdrawals may exceed the quota by a sixteenth", "A28.5", has_l1=True, rollup_room=1_200)
+@CLAIMS.case("small withdrawals may exceed the quota by a sixteenth", "A28d.1", has_l1=True, rollup_room=1_200)
 def _(scenario: Scenario) -> None:
     # The deposit's 108 bytes and the two entries of 1,036 and 56 fill the room. A sixteenth of the quota of 1,495 bytes
     # is 93, and each new payee takes 82.
@@ -93,9 +115,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(_withdraw(1, OTHER_PAYEE), expect="STATE_FULL")
 
 
-@CLAIMS.case(
-    "a full system state admits an exit address and the first nonce key for it", "A28.5 A28.6", room=0, has_l1=True
-)
+@CLAIMS.case("a full system state admits an exit address and the first nonce key for it", "A28d.1", room=0, has_l1=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("set_exit", PAYEE))
     scenario.bundle(system_leg("set_exit", PAYEE), nonce_key=1, expect="STATE_FULL")
@@ -108,7 +128,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(BETA, op("withdraw")), expect="NO:beta:NO_BRIDGE@*")
 
 
-@CLAIMS.case("a pending transfer stays with its sender", "S2.5", has_executors=True)
+@CLAIMS.case("a pending transfer stays with its sender", "S2.4", has_executors=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("transfer", "usd", BOB, 5)), put(DELTA), expect="PENDING")
     scenario.advance(2)
@@ -128,7 +148,7 @@ def _(scenario: Scenario) -> None:
 
 
 @CLAIMS.case(
-    "an exit address redirects ether, whether or not the balance changes in its epoch", "S2.3 S7.1 S12.1", has_l1=True
+    "an exit address redirects ether, whether or not the balance changes in its epoch", "S2.2 S7.1 S12.1", has_l1=True
 )
 def _(scenario: Scenario) -> None:
     _fund_alice(scenario, gwei=100)
@@ -161,7 +181,9 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(*legs)
 
 
-@CLAIMS.case("small withdrawals may reach a sixteenth above the quota exactly", "A28.5", has_l1=True, rollup_room=2_000)
+@CLAIMS.case(
+    "small withdrawals may reach a sixteenth above the quota exactly", "A28d.1", has_l1=True, rollup_room=2_000
+)
 def _(scenario: Scenario) -> None:
     _fund_alice(scenario, gwei=100)
     quotas = scenario.state.quotas
@@ -176,7 +198,7 @@ def _(scenario: Scenario) -> None:
 
 @CLAIMS.case(
     "a first exit needs room if its payer has no fee balance or if it also sends",
-    "A28.6",
+    "A28d.1",
     has_l1=True,
     room=0,
     fee_base=0,

@@ -33,10 +33,10 @@ from sequencer_spec.types.control import (
     ChainSettings,
     EditAccounts,
     EditChain,
+    Fragment,
     IncreaseTime,
     Mine,
     MineItems,
-    Part,
     Reset,
     RestoreSnapshot,
     SetMining,
@@ -76,18 +76,18 @@ def _mine_items(*transactions: Transaction) -> MineItems:
     return MineItems(tuple(map(encode_plain, transactions)), Trigger.AUTOMATIC)
 
 
-def _split(control: object, size: int) -> list[Part]:
-    """Return the control in parts of at most `size` bytes."""
+def _split(control: object, size: int) -> list[Fragment]:
+    """Return the control in fragments of at most `size` bytes."""
     data = encode(control)
     starts = range(0, len(data), size)
     return [
-        Part(id=7, index=index, is_last=start == starts[-1], data=data[start : start + size])
+        Fragment(id=7, index=index, is_last=start == starts[-1], data=data[start : start + size])
         for index, start in enumerate(starts)
     ]
 
 
-def _in_one_part(control: object) -> Part:
-    return Part(id=1, index=0, is_last=True, data=encode(control))
+def _in_one_fragment(control: object) -> Fragment:
+    return Fragment(id=1, index=0, is_last=True, data=encode(control))
 
 
 def _expect_heads(scenario: Scenario, *, number: int, timestamp: int, rollups: Sequence[RollupId] = (ONE, TWO)) -> None:
@@ -213,7 +213,7 @@ def _(scenario: Scenario) -> None:
     for control in (TakeSnapshot(1), RestoreSnapshot(1), Reset(), _edit(ONE, ADDRESS), _edit(ALPHA, ADDRESS)):
         _control(scenario, control, expect="UNKNOWN_KIND")
     transact(scenario, _impersonate(ALICE_ADDRESS), expect="MALFORMED")
-    _control(scenario, _in_one_part(Reset()), expect="BAD_CONTROL")
+    _control(scenario, _in_one_fragment(Reset()), expect="BAD_CONTROL")
     _apply(scenario, MINE_ONE)
     scenario.state.has_inbox_item = True
     _control(scenario, IncreaseTime(0), expect="BUSY")
@@ -245,12 +245,12 @@ def _(scenario: Scenario) -> None:
         _edit(ONE, ADDRESS, balance=bytes(32)),  # A balance has 30 bytes.
         _edit(ONE, ADDRESS, storage=((fill(1), b"\1"),)),
         (MineItems.KIND, (), 3),  # Its trigger is unknown.
-        (Part.KIND + 1,),  # Its kind is unknown.
+        (Fragment.KIND + 1,),  # Its kind is unknown.
         SetStep(MAX_SECONDS + 1),
         EditChain(ONE, coinbase=ADDRESS[1:]),
         EditChain(ONE, gas_limit=4_999),  # The lowest limit is 5,000.
         EditChain(ONE, base_fee=MAX_BASE_FEE + 1),
-        Part(id=1, index=512, is_last=False, data=b""),  # The highest index is 511.
+        Fragment(id=1, index=512, is_last=False, data=b""),  # The highest index is 511.
     ):
         _control(scenario, control, expect="MALFORMED")
     for rollup in (0, ALPHA, 99):
@@ -417,11 +417,11 @@ def _(scenario: Scenario) -> None:
     _expect_heads(scenario, number=1, timestamp=2)
 
 
-@DEVELOPMENT.case("the last part applies a control, and a first part replaces the stored ones", "A44.12 A44.13")
+@DEVELOPMENT.case("the last fragment applies a control, and a first fragment replaces the stored ones", "A44.12 A44.13")
 def _(scenario: Scenario) -> None:
     first, second, last = _split(_edit(ONE, ADDRESS, code=bytes(2_300)), size=1_100)
     _control(scenario, second, expect="BUSY")
-    _control(scenario, Part(id=1, index=0, is_last=False, data=b"abandoned"))
+    _control(scenario, Fragment(id=1, index=0, is_last=False, data=b"abandoned"))
     _control(scenario, second, expect="BUSY")
     _control(scenario, first)
     transact(scenario, pay(ONE))
@@ -433,15 +433,15 @@ def _(scenario: Scenario) -> None:
 
     scenario.state.excludes_transactions = True
     transact(scenario, pay(TWO), expect="GAS_FULL")
-    for part in _split(_mine_items(pay(TWO)), size=100):
-        _control(scenario, part)
+    for fragment in _split(_mine_items(pay(TWO)), size=100):
+        _control(scenario, fragment)
     scenario.apply_mined("COMMIT")
 
 
-@DEVELOPMENT.case("a last part that aborts still deletes the stored parts", "A44.13")
+@DEVELOPMENT.case("a last fragment that aborts still deletes the stored fragments", "A44.13")
 def _(scenario: Scenario) -> None:
-    for control in (UNKNOWN_CONTROL, _in_one_part(Reset()), EditChain(ALPHA), EditChain(ONE, gas_limit=2**40)):
-        _control(scenario, _in_one_part(control), expect="BAD_CONTROL")
+    for control in (UNKNOWN_CONTROL, _in_one_fragment(Reset()), EditChain(ALPHA), EditChain(ONE, gas_limit=2**40)):
+        _control(scenario, _in_one_fragment(control), expect="BAD_CONTROL")
     first, last = _split(RestoreSnapshot(1), size=2)
     _control(scenario, first)
     _control(scenario, last, expect="NO_SNAPSHOT")

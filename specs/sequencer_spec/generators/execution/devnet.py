@@ -249,17 +249,17 @@ def _use_every_rollup(scenario: Scenario) -> None:
     scenario.advance(3)
 
 
-@DEVNET.case("empty blocks have a commitment for built-in and EVM rollups", "A11.5")
+@DEVNET.case("empty blocks have a commitment for built-in and EVM rollups", "A11b.1")
 def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@DEVNET.case("one built-in write commits beside idle EVM rollups", "A11.5")
+@DEVNET.case("one built-in write commits beside idle EVM rollups", "A11b.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA))
 
 
-@DEVNET.case("built-in and EVM rollups share one commitment", "A11.5 A32.4 A33.2 A46.1 A48.4", epoch_ms=4_000)
+@DEVNET.case("built-in and EVM rollups share one commitment", "A11b.1 A32.4 A33.2 A46.1 A48.4", epoch_ms=4_000)
 def _(scenario: Scenario) -> None:
     _use_every_rollup(scenario)
 
@@ -437,7 +437,7 @@ def _make_small_genesis() -> Genesis:
 
 
 @DEVNET.case(
-    "state growth raises the price of gas in its call group and nowhere else", "A54.2 A54.4", make=_make_small_genesis
+    "state growth raises the price of gas in its call group and nowhere else", "A54.2 A54c.1", make=_make_small_genesis
 )
 def _(scenario: Scenario) -> None:
     # The price rises once growth exceeds half of the quota, which is 2,200 bytes. That takes 16 accounts of 146 bytes.
@@ -454,7 +454,7 @@ def _make_withdrawal_genesis() -> Genesis:
 
 
 @DEVNET.case(
-    "a full EVM rollup admits a withdrawal of 0.001 ether to a new payee", "A28.5", make=_make_withdrawal_genesis
+    "a full EVM rollup admits a withdrawal of 0.001 ether to a new payee", "A28d.1", make=_make_withdrawal_genesis
 )
 def _(scenario: Scenario) -> None:
     payee_slot = BATCH.rjust(32, b"\0")

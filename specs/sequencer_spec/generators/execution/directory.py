@@ -528,7 +528,7 @@ def _start_secured_rollups(scenario: Scenario) -> int:
 
 
 @DIRECTORY.case(
-    "a secured send to a validity rollup or an unknown one counts until it is final", "A19 A28.7 W7", **SECURED
+    "a secured send to a validity rollup or an unknown one counts until it is final", "A19c A28e.1 W7", **SECURED
 )
 def _(scenario: Scenario) -> None:
     proven = _start_secured_rollups(scenario)
@@ -647,7 +647,7 @@ def _(scenario: Scenario) -> None:
     register(scenario, "new", vm="transfer", **OPTIMISTIC)
 
 
-@DIRECTORY.case("verdicts and the roots of a closing block outlast a change of the directory", "A50.1 A8.9 A11.6")
+@DIRECTORY.case("verdicts and the roots of a closing block outlast a change of the directory", "A50.1 A8f.1 A11b.2")
 def _(scenario: Scenario) -> None:
     register(scenario, "news", vm="data")
     scenario.bundle(put(ALPHA), put(EPSILON), within=6, expect="TIMEOUT:epsilon")

@@ -19,19 +19,19 @@ def _make_unequal_network(**options: Any) -> Genesis:
     return replace(make_genesis(**options), validators=list_validators(*_POWERS))
 
 
-@EPOCHS.case("an epoch without items closes", "E1.4")
+@EPOCHS.case("an epoch without items closes", "E1b.2")
 def _(scenario: Scenario) -> None:
     scenario.advance(2)
 
 
-@EPOCHS.case("the closing block records the next start and the committee after the next", "E1.1 E1.3 E1.4 E5.12")
+@EPOCHS.case("the closing block records the next start and the committee after the next", "E1.1 E1b.1 E1b.2 E5c.1")
 def _(scenario: Scenario) -> None:
     scenario.advance(2)
     scenario.bundle(put(ALPHA))
     scenario.advance(restart=True)
 
 
-@EPOCHS.case("the records of earlier epochs are deleted", "E1.1 E1.2 E1.3", epoch_ms=1_000)
+@EPOCHS.case("the records of earlier epochs are deleted", "E1.1 E1.2 E1b.1", epoch_ms=1_000)
 def _(scenario: Scenario) -> None:
     for _ in range(3):
         scenario.advance()
@@ -39,20 +39,20 @@ def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@EPOCHS.case("the closing time counts from the previous closing block", "E1.4", epoch_ms=1_500)
+@EPOCHS.case("the closing time counts from the previous closing block", "E1b.2", epoch_ms=1_500)
 def _(scenario: Scenario) -> None:
     for _ in range(3):
         scenario.advance()
 
 
-@EPOCHS.case("a sequence number stays used in the next epoch", "E5.14")
+@EPOCHS.case("a sequence number stays used in the next epoch", "E5d.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(put(ALPHA))
     scenario.advance(3)
     scenario.repeat(bundle, expect="SEQUENCE_USED")
 
 
-@EPOCHS.case("a pending bundle commits in a later epoch", "E5.14", has_executors=True)
+@EPOCHS.case("a pending bundle commits in a later epoch", "E5d.1", has_executors=True)
 def _(scenario: Scenario) -> None:
     bundle = scenario.hold(at=5)
     scenario.advance(3, restart=True)
@@ -60,7 +60,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle)
 
 
-@EPOCHS.case("a pending bundle keeps its deadline across epochs", "E5.14", has_executors=True)
+@EPOCHS.case("a pending bundle keeps its deadline across epochs", "E5d.1", has_executors=True)
 def _(scenario: Scenario) -> None:
     scenario.hold(within=6, expect="TIMEOUT:delta", at=7)
     scenario.advance(6)

@@ -29,13 +29,13 @@ def _(scenario: Scenario) -> None:
     scenario.no(bundle, EPSILON)
 
 
-@EXECUTOR.case("an executor times a bundle out at the same height as a validator", "A8.9")
+@EXECUTOR.case("an executor times a bundle out at the same height as a validator", "A8f.1")
 def _(scenario: Scenario) -> None:
     scenario.hold(within=6, expect="TIMEOUT:delta", at=7)
     scenario.advance(6)
 
 
-@EXECUTOR.case("an executor applies sends and deliveries", "A19.1 A19.5")
+@EXECUTOR.case("an executor applies sends and deliveries", "A19.1 A19d.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", DELTA, "usd", BOB, 6)))
     scenario.yes(bundle)
@@ -45,7 +45,7 @@ def _(scenario: Scenario) -> None:
 
 
 @EXECUTOR.case(
-    "a false YES freezes the rollup, and the dispute survives a restart", "A12.1 A12.3 A12.5 A12.7", is_negative=True
+    "a false YES freezes the rollup, and the dispute survives a restart", "A12.1 A12.3 A12b.1 A12b.3", is_negative=True
 )
 def _(scenario: Scenario) -> None:
     failing = scenario.bundle(put(DELTA), fail(DELTA), put(ALPHA))
@@ -57,14 +57,14 @@ def _(scenario: Scenario) -> None:
 
 
 @EXECUTOR.case(
-    "false outputs freeze the rollup, and embedded legs still use them", "A12.1 A12.4 A12.5", is_negative=True
+    "false outputs freeze the rollup, and embedded legs still use them", "A12.1 A12.4 A12b.1", is_negative=True
 )
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")))
     scenario.yes(bundle, outputs=[(0, "value", 8)], is_false=True)
 
 
-@EXECUTOR.case("a false NO or a false reason is disputed without a freeze", "A12.5")
+@EXECUTOR.case("a false NO or a false reason is disputed without a freeze", "A12b.1")
 def _(scenario: Scenario) -> None:
     valid = scenario.hold(expect="NO:delta:*")
     scenario.no(valid, is_false=True)
@@ -72,7 +72,7 @@ def _(scenario: Scenario) -> None:
     scenario.no(failing, reason="VM_ERROR@legs[0]", is_false=True)
 
 
-@EXECUTOR.case("a false YES is disputed when its bundle aborts, without a freeze", "A12.5")
+@EXECUTOR.case("a false YES is disputed when its bundle aborts, without a freeze", "A12b.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(fail(EPSILON), fail(DELTA), expect="NO:epsilon:*")
     scenario.yes(bundle, DELTA, is_false=True)
@@ -80,7 +80,7 @@ def _(scenario: Scenario) -> None:
     scenario.no(bundle, EPSILON)
 
 
-@EXECUTOR.case("false roots are disputed, but they enter the commitment", "A12.6 A11.6", is_negative=True)
+@EXECUTOR.case("false roots are disputed, but they enter the commitment", "A12b.2 A11b.2", is_negative=True)
 def _(scenario: Scenario) -> None:
     bundle = scenario.hold()
     scenario.yes(bundle)
@@ -90,7 +90,16 @@ def _(scenario: Scenario) -> None:
     scenario.roots(of_height=2, state_root=bytes(32))
 
 
-@EXECUTOR.case("a false verdict that never counted is not disputed", "A12.5")
+@EXECUTOR.case("a frozen executor still disputes the roots of an earlier height", "A12b.2", is_negative=True)
+def _(scenario: Scenario) -> None:
+    failing = scenario.bundle(fail(DELTA))
+    scenario.advance()
+    scenario.yes(failing, is_false=True)
+    scenario.advance()
+    scenario.roots(of_height=1, state_root=bytes(32))
+
+
+@EXECUTOR.case("a false verdict that never counted is not disputed", "A12b.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), expect="PENDING")
     bundle = scenario.bundle(fail(EPSILON), put(DELTA), expect="NO:epsilon:*")
@@ -98,7 +107,7 @@ def _(scenario: Scenario) -> None:
     scenario.no(bundle, EPSILON)
 
 
-@EXECUTOR.case("after 16 disputes of one kind, a new signer and a freeze are still disputed", "A12.1 A12.5")
+@EXECUTOR.case("after 16 disputes of one kind, a new signer and a freeze are still disputed", "A12.1 A12b.1")
 def _(scenario: Scenario) -> None:
     def lie_without_freeze(signers: dict[int, int]) -> None:
         aborting = scenario.bundle(fail(DELTA), put(ALPHA, value=ref(0, "absent")), expect="NO:alpha:NO_OUTPUT*")

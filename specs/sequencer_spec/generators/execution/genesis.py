@@ -35,7 +35,9 @@ _EMBEDDED_SUPPLY = 12_100
 def list_cases() -> Iterator[Case]:
     """Return genesis files that differ in whether a node may start from them."""
     yield _accept(
-        "the network of the execution vectors is valid", rules="A24 A28 A11.6", genesis=make_genesis(has_executors=True)
+        "the network of the execution vectors is valid",
+        rules="A24 A28 A11b.2",
+        genesis=make_genesis(has_executors=True),
     )
     yield from _list_account_cases()
     yield from _list_supply_cases()
@@ -61,7 +63,7 @@ def _list_account_cases() -> Iterator[Case]:
     )
     yield _refuse(
         "fee balances and stakes above 2^64 - 1 in total are invalid",
-        rules="A19.6",
+        rules="A19e.1",
         genesis=make_genesis(fee_balances={ALICE: U64_MAX - _STAKE, BOB: 1}),
     )
     owned_by_alice = tuple(replace(validator, account=ALICE) for validator in list_validators(1, 1))
@@ -81,16 +83,16 @@ def _list_account_cases() -> Iterator[Case]:
 def _list_supply_cases() -> Iterator[Case]:
     """Vary the balances and the pools of a rollup."""
     largest_balance = U64_MAX - _EMBEDDED_SUPPLY
-    yield _accept("a supply of 2^64 - 1 is valid", rules="A19.6", genesis=_add_rollup({balance(BOB): largest_balance}))
+    yield _accept("a supply of 2^64 - 1 is valid", rules="A19e.1", genesis=_add_rollup({balance(BOB): largest_balance}))
     yield _refuse(
-        "a supply of 2^64 is invalid", rules="A19.6", genesis=_add_rollup({balance(BOB): largest_balance + 1})
+        "a supply of 2^64 is invalid", rules="A19e.1", genesis=_add_rollup({balance(BOB): largest_balance + 1})
     )
-    yield _refuse("a balance that holds bytes is invalid", rules="A19.6", genesis=_add_rollup({balance(BOB): b"1"}))
+    yield _refuse("a balance that holds bytes is invalid", rules="A19e.1", genesis=_add_rollup({balance(BOB): b"1"}))
     yield _refuse(
-        "a pool reserve that holds bytes is invalid", rules="A19.6", genesis=_add_rollup({"pool/eth-usd/eth": b"1"})
+        "a pool reserve that holds bytes is invalid", rules="A19e.1", genesis=_add_rollup({"pool/eth-usd/eth": b"1"})
     )
     yield _refuse(
-        "an asset of 17 characters is invalid", rules="A19.6", genesis=_add_rollup({balance(BOB, "a" * 17): 1})
+        "an asset of 17 characters is invalid", rules="A19e.1", genesis=_add_rollup({balance(BOB, "a" * 17): 1})
     )
 
 
@@ -111,7 +113,11 @@ def _list_settlement_cases() -> Iterator[Case]:
         rules="W5.1",
         genesis=make_secured_genesis(fee_balances={ALICE: U64_MAX - _STAKE}),
     )
-    yield _refuse("a key under withdrawn/ is invalid", rules="S10.3", genesis=_add_rollup({"withdrawn/00": 1}))
+    yield _refuse(
+        "a key under withdrawn/ is invalid",
+        rules="genesis#the-initial-state.1",
+        genesis=_add_rollup({"withdrawn/00": 1}),
+    )
 
 
 def _list_validity_rollup_cases() -> Iterator[Case]:
@@ -133,14 +139,18 @@ def _list_validity_rollup_cases() -> Iterator[Case]:
 def _list_vm_cases() -> Iterator[Case]:
     """Vary the VM of a rollup."""
     yield _accept(
-        "an embedded rollup with an installed plug-in is valid", rules="A40.1 A40.2", genesis=make_plugin_genesis()
+        "an embedded rollup with an installed plug-in is valid", rules="A40b.1 A40b.2", genesis=make_plugin_genesis()
     )
     yield _refuse(
         "one with another version of it is invalid",
-        rules="A40.1",
+        rules="A40b.1",
         genesis=make_plugin_genesis(Plugin(version="2", has_balances=True)),
     )
     yield _refuse("an external data rollup is invalid", rules="A22.1", genesis=_add_rollup({}, vm="data"))
+    rules = "genesis#the-initial-state"
+    yield _accept("an external rollup may have an unknown VM", rules=rules, genesis=_add_rollup({}, vm="other"))
+    unknown = replace(make_genesis(), rollups=(make_rollup(1, "extra", "other", {}),))
+    yield _refuse("an embedded rollup with an unknown VM is invalid", rules=rules, genesis=unknown)
 
 
 def _add_rollup(state: Mapping[str, StateValue], vm: str = "amm") -> Genesis:

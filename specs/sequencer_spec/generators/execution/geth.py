@@ -23,7 +23,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@GETH_BLOCKS.case("a block takes the items of its second, and is sealed once they are decided", "A38.1 A49.1")
+@GETH_BLOCKS.case("a block takes the items of its second, and is sealed once they are decided", "A38.1 A49b.1")
 def _(scenario: Scenario) -> None:
     _publish(scenario, nonce=0)
     wrap(scenario, pay(GETH, nonce=1), deps=[fill(1)], expect="DEP:*")
@@ -42,7 +42,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@GETH_BLOCKS.case("keys are free for 18 blocks", "A25.4")
+@GETH_BLOCKS.case("keys are free for 18 blocks", "A25e.1")
 def _(scenario: Scenario) -> None:
     for nonce, blocks in enumerate((18, 19)):
         bundle = wrap(scenario, pay(GETH, nonce), pay(REMOTE, 5 + nonce), within=40, expect="NO:*")
@@ -78,7 +78,7 @@ def _(scenario: Scenario) -> None:
         scenario.advance(restart=True)
 
 
-@GETH_BLOCKS.case("a false state root is disputed without the client", "A12.6", is_negative=True)
+@GETH_BLOCKS.case("a false state root is disputed without the client", "A12b.2", is_negative=True)
 def _(scenario: Scenario) -> None:
     scenario.advance()
     scenario.certify(replace(scenario.own_roots[GETH, 1], state_root=fill(1)), "roots of height 1, false state_root")

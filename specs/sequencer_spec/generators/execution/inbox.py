@@ -28,7 +28,7 @@ def _(scenario: Scenario) -> None:
         scenario.entry(deposit(ALPHA, ALICE, 5), "deposit of 5 to alice on alpha")
 
 
-@INBOX.case("entries run at the position of their item", "B3.2 B4.9 B4.10 B5.1 B8.1")
+@INBOX.case("entries run at the position of their item", "B3.2 B4.8 B4.9 B5.1 B8.1")
 def _(scenario: Scenario) -> None:
     spend = leg(ALPHA, op("transfer", "eth", BOB, 2))
     scenario.bundle(spend, expect="NO:alpha:INSUFFICIENT*")
@@ -40,7 +40,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(spend)
 
 
-@INBOX.case("a range has the current epoch and the valid entries that were signed", "B4.7 B4.8")
+@INBOX.case("a range has the current epoch and the valid entries that were signed", "B4.6 B4.7")
 def _(scenario: Scenario) -> None:
     entry = deposit(ALPHA, ALICE, 5)
     scenario.add(scenario.certify_range([entry], epoch=1), "range of epoch 1", expect="STALE")
@@ -65,12 +65,12 @@ def _sign_range(scenario: Scenario, draft: Draft) -> bytes:
 
 def _add_certificate_cases() -> None:
     """Add one case per committee, which has the faults that every kind of certificate can have."""
-    valid, invalid = list_certificate_rows("inbox_range", "B4.8", "B4.7", lambda draft: draft, has_bitmap=False)
+    valid, invalid = list_certificate_rows("inbox_range", "B4.7", "B4.6", lambda draft: draft, has_bitmap=False)
 
     def add_case(powers: tuple[int, ...]) -> None:
         name = f"a range needs one valid signature for each signer of a quorum of the powers {powers}"
 
-        @INBOX.case(name, "B4.7 B4.8", powers=powers)
+        @INBOX.case(name, "B4.6 B4.7", powers=powers)
         def _(scenario: Scenario) -> None:
             for text, _, draft in invalid:
                 if draft.powers == powers:
@@ -89,7 +89,7 @@ def _add_certificate_cases() -> None:
 _add_certificate_cases()
 
 
-@INBOX.case("a block admits only the next range, and only one", "B4.8")
+@INBOX.case("a block admits only the next range, and only one", "B4.7")
 def _(scenario: Scenario) -> None:
     entry = deposit(ALPHA, ALICE, 5)
     first = scenario.certify_range([entry])

@@ -10,8 +10,8 @@ from sequencer_spec.types.bundle import AtLeast, Equals, HeightWindow, InRange, 
 OPERATIONS = Suite()
 CONDITIONS = Suite()
 FAILURES = Suite()
-VM_RULES = "atomicity#built-in-vms"
-CONDITION_RULES = "atomicity#conditions"
+VM_RULES = "vms#built-in-vms"
+CONDITION_RULES = "vms#conditions"
 NONCE_KEY = f"nonce/{ALICE.hex()}"
 MISSING_OUTPUT = ref(0, "missing")
 
@@ -35,7 +35,7 @@ def _add_condition_case(name: str, *, legs: list[Leg], rules: str = CONDITION_RU
 def _add_order_case(code: str, *, precedes: str, where: str, legs: list[Leg]) -> None:
     """Add a bundle that reverts with `code`, although it also has the fault that `precedes` names."""
     name = f"{code} precedes {precedes} ({where})"
-    _add_case(FAILURES, name, rules="atomicity#built-in-vms.1 A41.1", legs=legs, reverts=f"{code}@")
+    _add_case(FAILURES, name, rules="vms#built-in-vms.1 A41.1", legs=legs, reverts=f"{code}@")
 
 
 # The simplest cases of each suite
@@ -286,18 +286,18 @@ _add_condition_case(
 
 _add_condition_case(
     "the rest of the bundle sees the incremented nonce",
-    rules="A6.3 A6.4",
+    rules="A6b.2 A6b.3",
     legs=[leg(ALPHA, NonceIs(ALICE, 0), Equals(NONCE_KEY, 1)), leg(ALPHA, NonceIs(ALICE, 1))],
 )
 _add_condition_case(
     "an abort undoes the nonce increment",
-    rules="A6.4",
+    rules="A6b.3",
     legs=[leg(ALPHA, NonceIs(ALICE, 0)), leg(BETA, AtLeast("kv/n", 1))],
     reverts="TOO_LOW",
 )
 _add_condition_case("a wrong nonce aborts the bundle", legs=[leg(ALPHA, NonceIs(ALICE, 1))], reverts="WRONG_NONCE")
 _add_condition_case(
-    "a leg cannot use another account's nonce", rules="A6.2", legs=[leg(ALPHA, NonceIs(BOB, 0))], reverts="NOT_SIGNER"
+    "a leg cannot use another account's nonce", rules="A6b.1", legs=[leg(ALPHA, NonceIs(BOB, 0))], reverts="NOT_SIGNER"
 )
 _add_condition_case(
     "NonceIs needs write access",
@@ -307,7 +307,7 @@ _add_condition_case(
 )
 
 
-@CONDITIONS.case("nonces persist across bundles and are separate for each rollup", "A6.4")
+@CONDITIONS.case("nonces persist across bundles and are separate for each rollup", "A6b.3")
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, NonceIs(ALICE, 0)))
     scenario.advance()
@@ -442,49 +442,55 @@ _add_order_case(
 _add_case(
     FAILURES,
     "an earlier condition precedes a later one",
-    rules="A8.4 A41.1",
+    rules="A8b.2 A41.1",
     legs=[leg(ALPHA, AtLeast("kv/n", 8), Equals("kv/n", 8))],
     reverts="TOO_LOW@legs[0].conditions[0]",
 )
 _add_case(
     FAILURES,
     "a condition precedes an operation",
-    rules="A8.4 A41.1",
+    rules="A8b.2 A41.1",
     legs=[leg(ALPHA, Equals("kv/n", 8), op("nothing"))],
     reverts="NOT_EQUAL@legs[0].conditions[0]",
 )
 _add_case(
     FAILURES,
     "an earlier operation precedes a later unknown one",
-    rules="A8.4 A41.1",
+    rules="A8b.2 A41.1",
     legs=[leg(ALPHA, op("require_equal", 1, 2), op("nothing"))],
     reverts="VALUES_DIFFER@legs[0].operations[0]",
 )
 _add_case(
     FAILURES,
     "an operation precedes a condition of a later leg on its rollup",
-    rules="A8.5 A41.1",
+    rules="A8b.3 A41.1",
     legs=[leg(ALPHA, op("nothing")), leg(ALPHA, Equals("kv/n", 8))],
     reverts="UNKNOWN_OPERATION@legs[0]",
 )
 _add_case(
     FAILURES,
     "a lower rollup precedes an earlier leg",
-    rules="A8.8 A41.1",
+    rules="A8.3 A41.1",
     legs=[leg(BETA, op("nothing")), leg(ALPHA, Equals("kv/n", 8))],
     reverts="NOT_EQUAL@legs[1]",
 )
 _add_case(
     FAILURES,
     "a leg that references a failed leg does not check its conditions",
-    rules="A8.6 A41.1",
+    rules="A8b.4 A41.1",
     legs=[leg(BETA, op("nothing")), leg(ALPHA, Equals("kv/n", 8), op("set", "kv/a", MISSING_OUTPUT))],
     reverts="UNKNOWN_OPERATION@legs[0]",
 )
 _add_case(
     FAILURES,
     "a leg behind a skipped leg on its rollup does not run",
-    rules="A8.6 A41.1",
+    rules="A8b.4 A41.1",
     legs=[leg(BETA, op("nothing")), leg(ALPHA, op("set", "kv/a", MISSING_OUTPUT)), leg(ALPHA, Equals("kv/n", 8))],
     reverts="UNKNOWN_OPERATION@legs[0]",
 )
+
+
+@CONDITIONS.case("an empty range is well-formed and never holds", "vms#conditions")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(leg(ALPHA, InRange("kv/n", 8, 6)), expect="NO:alpha:OUT_OF_RANGE@*")
+    scenario.bundle(leg(ALPHA, HeightWindow(2, 0)), expect="NO:alpha:OUTSIDE_HEIGHTS@*")

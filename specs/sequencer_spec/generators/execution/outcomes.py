@@ -12,12 +12,12 @@ CERTIFICATES = Suite(has_executors=True)
 UNKNOWN = b"\xee" * 32
 
 
-@EMBEDDED.case("an empty block changes only the resolved heights", "A11.5")
+@EMBEDDED.case("an empty block changes only the resolved heights", "A11b.1")
 def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@EMBEDDED.case("a bundle commits on all its rollups", "A8.1 A11.1 A11.5 A2.2 A17.1")
+@EMBEDDED.case("a bundle commits on all its rollups", "A8.1 A11.1 A11b.1 A2.2 A17.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA), leg(ALPHA, op("transfer", "usd", ALICE, 5), signer=BOB), put(BETA), put(GAMMA, "kv/b"))
 
@@ -32,7 +32,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(BETA), put(ALPHA), fail(ALPHA), put(GAMMA), expect="NO:alpha:*")
 
 
-@EMBEDDED.case("a leg sees earlier legs and earlier items, but no aborted write", "A8.3 A11.1 A11.2")
+@EMBEDDED.case("a leg sees earlier legs and earlier items, but no aborted write", "A8b.1 A11.1 A11.2")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), leg(ALPHA, Equals("kv/a", 1), op("add", "kv/a", 1)))
     scenario.bundle(put(ALPHA, value=9), fail(BETA), expect="NO:beta:*")
@@ -49,7 +49,7 @@ def _(scenario: Scenario) -> None:
     )
 
 
-@EMBEDDED.case("a state of more than eight entries has a branch at its root", "A11.5")
+@EMBEDDED.case("a state of more than eight entries has a branch at its root", "A11b.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(GAMMA, *[op("set", f"kv/{key}", 1) for key in range(9)]))
     scenario.advance()
@@ -78,7 +78,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(BETA), deps=[inadmissible], expect="DEP:*")
 
 
-@EMBEDDED.case("DEP names the first failed dep in the order of the list", "A8.8 A41.1")
+@EMBEDDED.case("DEP names the first failed dep in the order of the list", "A8.3 A41.1")
 def _(scenario: Scenario) -> None:
     committed = scenario.bundle(put(ALPHA))
     aborted = scenario.bundle(fail(ALPHA), expect="NO:*")
@@ -86,7 +86,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(BETA), deps=[aborted, UNKNOWN], expect=f"DEP:{aborted.hex()}")
 
 
-@EMBEDDED.case("NO precedes DEP", "A8.8 A41.1")
+@EMBEDDED.case("NO precedes DEP", "A8.3 A41.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(fail(ALPHA), deps=[UNKNOWN], expect="NO:*")
 
@@ -129,7 +129,9 @@ def _(scenario: Scenario) -> None:
 # External rollups
 
 
-@EXTERNAL.case("a partly external bundle has no effect until a YES is certified", "A8.1 A9.7 A11.4 A11.5 A17.2 A17.3")
+@EXTERNAL.case(
+    "a partly external bundle has no effect until a YES is certified", "A8.1 A9d.2 A11.4 A11b.1 A17b.1 A17b.2"
+)
 def _(scenario: Scenario) -> None:
     bundle = scenario.hold(at=3)
     scenario.advance(2)
@@ -144,7 +146,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(waiting)
 
 
-@EXTERNAL.case("a re-evaluation that leaves a bundle undecided has no effect", "A11.4 A8.11")
+@EXTERNAL.case("a re-evaluation that leaves a bundle undecided has no effect", "A11.4 A8d.1")
 def _(scenario: Scenario) -> None:
     first = scenario.hold()
     second = scenario.bundle(leg(ALPHA, op("add", "kv/a", 5)), put(DELTA, "kv/b"), at=3)
@@ -161,7 +163,7 @@ def _(scenario: Scenario) -> None:
     scenario.no(bundle)
 
 
-@EXTERNAL.case("a bundle needs the YES of every external rollup, even across a restart", "A8.1 A9.7")
+@EXTERNAL.case("a bundle needs the YES of every external rollup, even across a restart", "A8.1 A9d.2")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(put(DELTA), put(EPSILON), at=3)
     scenario.advance()
@@ -170,20 +172,20 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, DELTA)
 
 
-@EXTERNAL.case("an embedded NO aborts a partly external bundle at its position", "A8.8")
+@EXTERNAL.case("an embedded NO aborts a partly external bundle at its position", "A8.3")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), put(ALPHA), fail(ALPHA), expect="NO:alpha:*", at=1)
     scenario.bundle(put(ALPHA), at=1)
 
 
-@EXTERNAL.case("a NO decides at once, although a lower rollup would give NO later", "A8.8 A41.1")
+@EXTERNAL.case("a NO decides at once, although a lower rollup would give NO later", "A8.3 A41.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(fail(DELTA), fail(EPSILON), expect="NO:epsilon:*")
     scenario.no(bundle, EPSILON, "VALUES_DIFFER@legs[1].operations[0]")
     scenario.no(bundle, DELTA, expect="STALE")
 
 
-@EXTERNAL.case("the lower rollup gives the reason if two verdicts count at once", "A8.8 A41.1")
+@EXTERNAL.case("the lower rollup gives the reason if two verdicts count at once", "A8.3 A41.1")
 def _(scenario: Scenario) -> None:
     first = scenario.bundle(put(DELTA), put(EPSILON))
     second = scenario.bundle(fail(EPSILON), fail(DELTA), put(DELTA), put(EPSILON), expect="NO:delta:*")
@@ -193,12 +195,12 @@ def _(scenario: Scenario) -> None:
     scenario.yes(first, EPSILON)
 
 
-@EXTERNAL.case("a failed dep aborts a bundle that lacks a verdict", "A8.8 A16.1 A41.1")
+@EXTERNAL.case("a failed dep aborts a bundle that lacks a verdict", "A8.3 A16.1 A41.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), deps=[UNKNOWN], expect="DEP:*", at=1)
 
 
-@EXTERNAL.case("a bundle waits for an undecided dep and then commits", "A16.1 A8.11")
+@EXTERNAL.case("a bundle waits for an undecided dep and then commits", "A16.1 A8d.1")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(put(DELTA))
     scenario.bundle(put(BETA), deps=[dep], at=2)
@@ -206,7 +208,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(dep)
 
 
-@EXTERNAL.case("an abort spreads along a chain of deps", "A16.1 A8.11 A8.12")
+@EXTERNAL.case("an abort spreads along a chain of deps", "A16.1 A8d.1 A8d.2")
 def _(scenario: Scenario) -> None:
     first = scenario.bundle(fail(DELTA), expect="NO:*")
     second = scenario.bundle(put(BETA), deps=[first], expect="DEP:*")
@@ -215,14 +217,14 @@ def _(scenario: Scenario) -> None:
     scenario.no(first)
 
 
-@EXTERNAL.case("NO precedes DEP if one abort causes both", "A8.8 A41.1")
+@EXTERNAL.case("NO precedes DEP if one abort causes both", "A8.3 A41.1")
 def _(scenario: Scenario) -> None:
     holder = scenario.bundle(fail(DELTA), put(ALPHA), expect="NO:*")
     scenario.bundle(leg(ALPHA, Equals("kv/a", 1)), deps=[holder], expect="NO:alpha:NOT_EQUAL*")
     scenario.no(holder)
 
 
-@EXTERNAL.case("an embedded bundle waits only for the keys that it implies", "A7.4 A8.7 A11.1")
+@EXTERNAL.case("an embedded bundle waits only for the keys that it implies", "A7c.1 A8c.1 A11.1")
 def _(scenario: Scenario) -> None:
     holder = scenario.hold("kv/a")
     scenario.bundle(leg(ALPHA, Equals("kv/a", 1), op("add", "kv/a", 1)), at=2)
@@ -232,7 +234,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(holder)
 
 
-@EXTERNAL.case("an external leg without an access set conflicts with every key", "A7.4 A8.7")
+@EXTERNAL.case("an external leg without an access set conflicts with every key", "A7c.1 A8c.1")
 def _(scenario: Scenario) -> None:
     on_whole_rollup = scenario.bundle(put(DELTA), undeclared=[DELTA])
     on_other_key = scenario.bundle(put(DELTA, "kv/b"), at=2)
@@ -241,7 +243,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(on_whole_rollup)
 
 
-@EXTERNAL.case("readers do not wait for each other, but a writer waits for all of them", "A9 A8.7 A11.1")
+@EXTERNAL.case("readers do not wait for each other, but a writer waits for all of them", "A9b A8c.1 A11.1")
 def _(scenario: Scenario) -> None:
     first_reader = scenario.bundle(leg(ALPHA, Equals("kv/n", 7)), put(DELTA, "kv/a"))
     second_reader = scenario.bundle(leg(ALPHA, Equals("kv/n", 7)), put(DELTA, "kv/b"))
@@ -253,7 +255,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(first_reader)
 
 
-@EXTERNAL.case("one certificate releases the waiting bundles in log order", "A8.11 A8.12")
+@EXTERNAL.case("one certificate releases the waiting bundles in log order", "A8d.1 A8d.2")
 def _(scenario: Scenario) -> None:
     holder = scenario.bundle(put(ALPHA), put(BETA), put(DELTA))
     for rollup in (BETA, BETA, ALPHA):
@@ -263,7 +265,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(BETA, Equals("kv/a", 3)))
 
 
-@EXTERNAL.case("an aborted bundle stays pending in the root until its ancestor is decided", "A9 A8.7 A11.5")
+@EXTERNAL.case("an aborted bundle stays pending in the root until its ancestor is decided", "A9b A8c.1 A11b.1")
 def _(scenario: Scenario) -> None:
     holder = scenario.hold()
     aborted = scenario.bundle(fail(EPSILON), put(ALPHA, value=2), expect="NO:*", at=2)
@@ -283,7 +285,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(holder)
 
 
-@EXTERNAL.case("an embedded leg runs on a certified output", "A15 A8.6")
+@EXTERNAL.case("an embedded leg runs on a certified output", "A15 A8b.4")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")))
     scenario.advance()
@@ -296,7 +298,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle)
 
 
-@EXTERNAL.case("a claim on a whole rollup follows the last users of each key, and replaces them", "A7.4 A8.7 A9")
+@EXTERNAL.case("a claim on a whole rollup follows the last users of each key, and replaces them", "A7c.1 A8c.1 A9b")
 def _(scenario: Scenario) -> None:
     resolved = scenario.bundle(put(DELTA, "kv/d"))
     for access in ({"a": WRITE, "b": WRITE}, {"c": READ}, {"a": WRITE}, {"b": WRITE}):
@@ -308,7 +310,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(DELTA), undeclared=[DELTA], expect="PENDING")
 
 
-@EXTERNAL.case("a key that one leg writes stays written if a later leg reads it", "A7.4 A8.7")
+@EXTERNAL.case("a key that one leg writes stays written if a later leg reads it", "A7c.1 A8c.1")
 def _(scenario: Scenario) -> None:
     holder = scenario.bundle(put(ALPHA), leg(ALPHA, op("read", "kv/a")), put(DELTA))
     scenario.bundle(leg(ALPHA, Equals("kv/a", 1)))
@@ -322,7 +324,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(holder)
 
 
-@EXTERNAL.case("legs before and after a stored output apply their writes once", "A8.6 A11.1 A15")
+@EXTERNAL.case("legs before and after a stored output apply their writes once", "A8b.4 A11.1 A15")
 def _(scenario: Scenario) -> None:
     holder = scenario.hold("kv/a")
     waiting = scenario.bundle(
@@ -332,7 +334,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(holder)
 
 
-@EXTERNAL.case("an output passes through an embedded rollup to a second external one", "A8.6 A9.5 A15")
+@EXTERNAL.case("an output passes through an embedded rollup to a second external one", "A8b.4 A9c.1 A15")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(
         leg(DELTA, op("read", "kv/n")),
@@ -345,7 +347,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, EPSILON)
 
 
-@EXTERNAL.case("a leg that references a rollup with a certified NO does not run", "A8.6 A8.8")
+@EXTERNAL.case("a leg that references a rollup with a certified NO does not run", "A8b.4 A8.3")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(fail(DELTA), put(ALPHA, value=ref(0, "value")), expect=f"NO:delta:{DIFFER}")
     scenario.no(bundle)
@@ -358,7 +360,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, outputs=[(0, "value", 8), (1, "value", 9)])
 
 
-@EXTERNAL.case("a bundle waits only for those of its deps that are undecided, even across a restart", "A16.1 A8.10")
+@EXTERNAL.case("a bundle waits only for those of its deps that are undecided, even across a restart", "A16.1 A8e.1")
 def _(scenario: Scenario) -> None:
     committed = scenario.bundle(put(GAMMA))
     undecided = scenario.bundle(put(DELTA))
@@ -367,7 +369,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(undecided)
 
 
-@EXTERNAL.case("an aborted bundle behind an ancestor fails a dep, and takes no further verdict", "A16.1 A9.6")
+@EXTERNAL.case("an aborted bundle behind an ancestor fails a dep, and takes no further verdict", "A16.1 A9d.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), put(ZETA), expect="PENDING")
     holder = scenario.bundle(put(DELTA))
@@ -399,7 +401,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle)
 
 
-@CERTIFICATES.case("a verdict counts only for the inputs that it assumes", "A9.5 A15")
+@CERTIFICATES.case("a verdict counts only for the inputs that it assumes", "A9c.1 A15")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(ALPHA, op("read", "kv/n")), put(DELTA, value=ref(0, "value")))
     scenario.yes(bundle, inputs=[(0, "value", 8)], expect="STALE")
@@ -407,7 +409,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle)
 
 
-@CERTIFICATES.case("a verdict may arrive before the output that it assumes", "A9.5 A9.7 A15")
+@CERTIFICATES.case("a verdict may arrive before the output that it assumes", "A9c.1 A9d.2 A15")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("read", "kv/n")), put(EPSILON, value=ref(0, "value")), at=2)
     scenario.yes(bundle, EPSILON, inputs=[(0, "value", 7)])
@@ -415,7 +417,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, DELTA, outputs=[(0, "value", 7)])
 
 
-@CERTIFICATES.case("an assumption covers the inputs of a committed ancestor", "A9.5")
+@CERTIFICATES.case("an assumption covers the inputs of a committed ancestor", "A9c.1")
 def _(scenario: Scenario) -> None:
     ancestor = scenario.bundle(leg(ALPHA, op("read", "kv/n")), put(DELTA, value=ref(0, "value")))
     descendant = scenario.bundle(leg(DELTA, Equals("kv/a", 7)), at=2)
@@ -424,7 +426,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(descendant)
 
 
-@CERTIFICATES.case("an assumption omits the inputs of an aborted ancestor", "A9.5")
+@CERTIFICATES.case("an assumption omits the inputs of an aborted ancestor", "A9c.1")
 def _(scenario: Scenario) -> None:
     ancestor = scenario.bundle(
         fail(DELTA), leg(ALPHA, op("read", "kv/n")), put(DELTA, value=ref(1, "value")), expect="NO:*"
@@ -434,7 +436,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(descendant)
 
 
-@CERTIFICATES.case("early verdicts take effect when their assumptions come true", "A8.7 A9.7 A8.12")
+@CERTIFICATES.case("early verdicts take effect when their assumptions come true", "A8c.1 A9d.2 A8d.2")
 def _(scenario: Scenario) -> None:
     first = scenario.bundle(put(DELTA, value=1), at=3)
     second = scenario.bundle(put(DELTA, value=2), at=3)
@@ -446,7 +448,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(first)
 
 
-@CERTIFICATES.case("a stored verdict that assumed the wrong outcome does not count", "A9.5 A14.3")
+@CERTIFICATES.case("a stored verdict that assumed the wrong outcome does not count", "A9c.1 A14b.2")
 def _(scenario: Scenario) -> None:
     ancestor = scenario.bundle(fail(DELTA), put(DELTA), expect="NO:*")
     descendant = scenario.bundle(leg(DELTA, Equals("kv/a", 1)), expect="NO:delta:NOT_EQUAL*", at=2)
@@ -456,7 +458,7 @@ def _(scenario: Scenario) -> None:
     scenario.no(descendant, reason="NOT_EQUAL@legs[0].conditions[0]")
 
 
-@CERTIFICATES.case("the outcome of the ancestor selects among stored verdicts", "A9.5 A8.7")
+@CERTIFICATES.case("the outcome of the ancestor selects among stored verdicts", "A9c.1 A8c.1")
 def _(scenario: Scenario) -> None:
     ancestor = scenario.bundle(put(DELTA))
     descendant = scenario.bundle(leg(DELTA, Equals("kv/a", 1)))
@@ -482,7 +484,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, ALPHA, expect="UNKNOWN_ROLLUP")
 
 
-@CERTIFICATES.case("a verdict on an unknown or decided bundle or from another rollup is stale", "A9.6")
+@CERTIFICATES.case("a verdict on an unknown or decided bundle or from another rollup is stale", "A9d.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.hold()
     scenario.yes(UNKNOWN, assumption=UNKNOWN, expect="STALE")
@@ -491,7 +493,7 @@ def _(scenario: Scenario) -> None:
     scenario.repeat(certificate, expect="STALE")
 
 
-@CERTIFICATES.case("a second verdict under one assumption is a duplicate, unless its outputs are stale", "A9.6")
+@CERTIFICATES.case("a second verdict under one assumption is a duplicate, unless its outputs are stale", "A9d.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(put(DELTA), put(EPSILON), expect="PENDING")
     scenario.yes(bundle, DELTA)
@@ -499,13 +501,13 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, DELTA, outputs=[(0, "value", 1)], expect="STALE")
 
 
-@CERTIFICATES.case("a verdict with an output that no other rollup references is stale", "A9.6")
+@CERTIFICATES.case("a verdict with an output that no other rollup references is stale", "A9d.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("read", "kv/n")), expect="PENDING")
     scenario.yes(bundle, outputs=[(0, "value", 7)], expect="STALE")
 
 
-@CERTIFICATES.case("a ninth verdict evicts the oldest, which can be stored again", "A9.6 A9.7")
+@CERTIFICATES.case("a ninth verdict evicts the oldest, which can be stored again", "A9d.1 A9d.2")
 def _(scenario: Scenario) -> None:
     ancestor = scenario.bundle(put(DELTA))
     descendant = scenario.bundle(put(DELTA), at=3)
@@ -521,7 +523,7 @@ def _(scenario: Scenario) -> None:
     scenario.repeat(oldest)
 
 
-@CERTIFICATES.case("all verdicts of a list are stored before its bundles are decided in log order", "A9.7")
+@CERTIFICATES.case("all verdicts of a list are stored before its bundles are decided in log order", "A9d.2")
 def _(scenario: Scenario) -> None:
     bundles = [scenario.bundle(put(DELTA, key)) for key in ("kv/a", "kv/a", "kv/b")]
     scenario.advance()
@@ -529,7 +531,7 @@ def _(scenario: Scenario) -> None:
     assert [entry.item_id for entry in scenario.state.decided] == bundles
 
 
-@CERTIFICATES.case("a list is rejected only if all its verdicts are skipped, with the reason of the first", "A9.6")
+@CERTIFICATES.case("a list is rejected only if all its verdicts are skipped, with the reason of the first", "A9d.1")
 def _(scenario: Scenario) -> None:
     decided = scenario.bundle(put(DELTA))
     stored = scenario.bundle(put(DELTA), put(EPSILON), expect="PENDING")
@@ -540,7 +542,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes_to_all(decided, new, stored)
 
 
-@CERTIFICATES.case("an external rollup keeps its genesis roots until others are certified", "A11.6")
+@CERTIFICATES.case("an external rollup keeps its genesis roots until others are certified", "A11b.2")
 def _(scenario: Scenario) -> None:
     bundle = scenario.hold()
     scenario.yes(bundle)
@@ -549,7 +551,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(restart=True)
 
 
-@CERTIFICATES.case("roots must be newer than the last ones and older than their block", "A11.7")
+@CERTIFICATES.case("roots must be newer than the last ones and older than their block", "A11c.1")
 def _(scenario: Scenario) -> None:
     scenario.advance(2)
     scenario.roots(of_height=2, height=3, expect="STALE")
@@ -558,7 +560,7 @@ def _(scenario: Scenario) -> None:
     scenario.roots(of_height=1, expect="STALE")
 
 
-@CERTIFICATES.case("roots are stale after 1,024 blocks", "A11.7")
+@CERTIFICATES.case("roots are stale after 1,024 blocks", "A11c.1")
 def _(scenario: Scenario) -> None:
     scenario.advance(1025)
     scenario.roots(of_height=1, expect="STALE")
@@ -572,10 +574,24 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(BETA), deps=[certificate], expect="DEP:*")
 
 
-@CERTIFICATES.case("a verdict on a waiting delivery is stale", "A9.6")
+@CERTIFICATES.case("a verdict on a waiting delivery is stale", "A9d.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(DELTA, op("read_balance", "usd", BOB)), expect="PENDING")
     scenario.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)))
     scenario.advance()
     delivery = scenario.state.undecided[-1].item_id
     scenario.yes(delivery, assumption=UNKNOWN, expect="STALE")
+
+
+@EMBEDDED.case("deps may be in any order and may repeat", "A16.1")
+def _(scenario: Scenario) -> None:
+    first = scenario.bundle(put(ALPHA))
+    second = scenario.bundle(put(BETA))
+    scenario.bundle(put(GAMMA), deps=[first, second, first])
+
+
+@EXTERNAL.case("a leg without keys does not wait for one that writes every key", "A7c.1")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(DELTA), undeclared=[DELTA], expect="PENDING")
+    without_keys = scenario.bundle(leg(DELTA))
+    scenario.yes(without_keys)

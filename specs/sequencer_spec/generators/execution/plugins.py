@@ -37,7 +37,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("write", "kv/a", 1)))
 
 
-@PLUGINS.case("a node needs no plug-in of an external rollup, not even to deliver to it", "A40.2")
+@PLUGINS.case("a node needs no plug-in of an external rollup, not even to deliver to it", "A40b.2")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)), put(DELTA))
     scenario.yes(bundle)
@@ -45,7 +45,7 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {1: [5]}
 
 
-@PLUGINS.case("an unexpected error or an invalid write fails its operation, and later ones do not run", "A40.3")
+@PLUGINS.case("an unexpected error or an invalid write fails its operation, and later ones do not run", "A40.1")
 def _(scenario: Scenario) -> None:
     for operation in (
         op("crash"),
@@ -58,7 +58,7 @@ def _(scenario: Scenario) -> None:
     _run(scenario, op("write", "anything", b"1"), op("pad", 1_024))
 
 
-@PLUGINS.case("an invalid code fails the leg", "A40.3")
+@PLUGINS.case("an invalid code fails the leg", "A40.1")
 def _(scenario: Scenario) -> None:
     for code in ("", "lower", "1ST", "_A", "A-B", "A" * 33):
         _run(scenario, op("refuse", code), expect=_LEG_ERROR)
@@ -66,7 +66,7 @@ def _(scenario: Scenario) -> None:
     _run(scenario, op("refuse", longest_code), expect=f"NO:alpha:{longest_code}@legs[1].operations[0]")
 
 
-@PLUGINS.case("outputs and growth are checked after all operations have succeeded", "A40.3")
+@PLUGINS.case("outputs and growth are checked after all operations have succeeded", "A40.1")
 def _(scenario: Scenario) -> None:
     # A leg may have 32 outputs with lowercase names, and may add 320 + 2,048 = 2,368 bytes per operation. Three entries
     # take 36 bytes each beside their values, which leaves 1,024 + 1,024 + 212.
@@ -77,7 +77,7 @@ def _(scenario: Scenario) -> None:
     _run(scenario, op("pad", 1_024, 1_024, 212))
 
 
-@PLUGINS.case("only burn and mint change the supply, even if a later operation would restore it", "A40.5")
+@PLUGINS.case("only burn and mint change the supply, even if a later operation would restore it", "A40.2")
 def _(scenario: Scenario) -> None:
     # Alice has 1,000 usd, and Bob has 100.
     _run(scenario, op("write", balance(BOB), 101), expect=_OPERATION_ERROR)
@@ -88,14 +88,14 @@ def _(scenario: Scenario) -> None:
     _run(scenario, op("burn", "usd", 5), op("write", balance(ALICE), 995), op("mint", "usd", BOB, 5))
 
 
-@PLUGINS.case("a leg cannot leave its implied access set, but may declare a larger one", "A40.6")
+@PLUGINS.case("a leg cannot leave its implied access set, but may declare a larger one", "A40.3")
 def _(scenario: Scenario) -> None:
     _run(scenario, op("set", "kv/one", 1), op("follow", "kv/one"))
     _run(scenario, op("follow", "kv/n"), expect="NO:alpha:ACCESS@legs[1].operations[0]")
     scenario.bundle(leg(ALPHA, op("follow", "kv/n"), access={"kv/n": READ, "kv/7": WRITE}))
 
 
-@PLUGINS.case("a leg whose keys are unknown cannot wait, and any other has a larger deposit", "A26.1 A28")
+@PLUGINS.case("a leg whose keys are unknown cannot wait, and any other has a larger deposit", "A26.1 A28c")
 def _(scenario: Scenario) -> None:
     holder = scenario.hold("kv/1")
     _run(scenario, op("write", "kv/other", 1), expect="CONTENDED")
@@ -104,6 +104,6 @@ def _(scenario: Scenario) -> None:
     scenario.yes(holder)
 
 
-@PLUGINS.case("the key of an EVM's coinbase needs room on another VM", "A28.5", rollup_room=0)
+@PLUGINS.case("the key of an EVM's coinbase needs room on another VM", "A28d.1", rollup_room=0)
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("write", f"a/{bytes(20).hex()}", 1)), expect="STATE_FULL")

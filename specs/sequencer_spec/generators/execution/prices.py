@@ -5,7 +5,7 @@ from __future__ import annotations
 from sequencer_spec.execution.waiting import get_external_limit
 from sequencer_spec.generators.execution.accounting import pay, send
 from sequencer_spec.generators.execution.network import ALPHA, BETA, BOB, CAROL, DELTA, EPSILON, GAMMA
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
 
 PRICES = Suite(has_executors=True)
 
@@ -21,7 +21,9 @@ def _(scenario: Scenario) -> None:
 
 
 @PRICES.case(
-    "growth raises the price of one rollup's state, which falls with time", "A54.1 A54.2 A54.3 A54.4", rollup_room=1_600
+    "growth raises the price of one rollup's state, which falls with time",
+    "A54.1 A54.2 A54b.1 A54c.1",
+    rollup_room=1_600,
 )
 def _(scenario: Scenario) -> None:
     # With a small quota, the price rises once recent growth exceeds half of it, here 800 bytes. That growth is
@@ -34,7 +36,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA, "kv/c"), max_price=1)
 
 
-@PRICES.case("a deletion lowers the price of state", "A54.1 A54.3", rollup_room=1_600)
+@PRICES.case("a deletion lowers the price of state", "A54.1 A54b.1", rollup_room=1_600)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA, "kv/a", value=bytes(1_000)))
     scenario.bundle(leg(GAMMA, op("delete", "kv/a")), max_price=1)
@@ -47,7 +49,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(GAMMA, "kv/b"), max_price=1)
 
 
-@PRICES.case("a send and a deposit follow the destination's price of state", "A54.3 A54.4", rollup_room=1_500)
+@PRICES.case("a send and a deposit follow the destination's price of state", "A54b.1 A54c.1", rollup_room=1_500)
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(BETA, value=bytes(1_000)))
     scenario.bundle(send(destination=BETA), max_price=1, expect="UNDERPRICED")
@@ -57,7 +59,10 @@ def _(scenario: Scenario) -> None:
 
 
 @PRICES.case(
-    "nonce keys and fee balances follow the system's price of state", "A54.3 A54.4", room=700, fee_per_state_byte=10_000
+    "nonce keys and fee balances follow the system's price of state",
+    "A54b.1 A54c.1",
+    room=700,
+    fee_per_state_byte=10_000,
 )
 def _(scenario: Scenario) -> None:
     # The price rises once growth exceeds half of the quota of 908 bytes, which takes five nonce keys of 108 bytes.
@@ -68,7 +73,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(pay(CAROL, 1))
 
 
-@PRICES.case("a full backlog raises the price of slots", "A54.3 A54.4", max_pending_items_per_rollup=2)
+@PRICES.case("a full backlog raises the price of slots", "A54b.1 A54c.1", max_pending_items_per_rollup=2)
 def _(scenario: Scenario) -> None:
     first = scenario.bundle(put(DELTA, "kv/a"), within=256)
     second = scenario.bundle(put(DELTA, "kv/b"), within=256)
@@ -81,7 +86,7 @@ def _(scenario: Scenario) -> None:
         scenario.yes(bundle)
 
 
-@PRICES.case("a raised price of slots shortens a wait after congestion", "A54.5", max_pending_items_per_rollup=2)
+@PRICES.case("a raised price of slots shortens a wait after congestion", "A54d.1", max_pending_items_per_rollup=2)
 def _(scenario: Scenario) -> None:
     bundles = [scenario.bundle(put(DELTA, key), within=256) for key in ("kv/a", "kv/b")]
     scenario.advance(20)
@@ -91,7 +96,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(10)
 
 
-@PRICES.case("a raised price of keys leaves a bundle on external rollups the external limit", "A54.5", idle_ms=1_000)
+@PRICES.case("a raised price of keys leaves a bundle on external rollups the external limit", "A54d.1", idle_ms=1_000)
 def _(scenario: Scenario) -> None:
     for _ in range(4):
         blocking = scenario.bundle(put(DELTA), put(EPSILON))
@@ -106,7 +111,7 @@ def _(scenario: Scenario) -> None:
     assert waiting.deadline == waiting.tick + get_external_limit(scenario.state)
 
 
-@PRICES.case("waiting sends take slots on their source", "A54.3")
+@PRICES.case("waiting sends take slots on their source", "A54b.1")
 def _(scenario: Scenario) -> None:
     sends = [op("send", BETA, "usd", BOB, 1)] * 64
     sending_legs = [leg(ALPHA, *sends)] * 4
@@ -114,7 +119,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(2, restart=True)
 
 
-@PRICES.case("a slow bundle that blocks another raises the price of keys", "A54.3 A54.4", idle_ms=1_000)
+@PRICES.case("a slow bundle that blocks another raises the price of keys", "A54b.1 A54c.1", idle_ms=1_000)
 def _(scenario: Scenario) -> None:
     blocks_nobody = scenario.hold(within=20)
     scenario.advance(10)
@@ -133,7 +138,7 @@ def _(scenario: Scenario) -> None:
 
 @PRICES.case(
     "UNDERPRICED precedes UNFUNDED, and a deposit counts no price above the accepted one",
-    "A3.3 A54.4",
+    "A3b.1 A54c.1",
     rollup_room=1_500,
 )
 def _(scenario: Scenario) -> None:
@@ -142,7 +147,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(BETA, "kv/b"), put(DELTA), max_price=1, expect="PENDING")
 
 
-@PRICES.case("keys count only for a bundle that pays for them, and only where it waits elsewhere", "A54.3")
+@PRICES.case("keys count only for a bundle that pays for them, and only where it waits elsewhere", "A54b.1")
 def _(scenario: Scenario) -> None:
     holder = scenario.hold()
     scenario.bundle(put(DELTA), expect="PENDING")
@@ -150,3 +155,21 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(BETA))
     scenario.advance(5)
     scenario.yes(holder)
+
+
+@PRICES.case("the surcharge on a state deposit is rounded once for each rollup", "A28c.1", rollup_room=1_500)
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(BETA, value=bytes(1_000)))
+    legs = [put(BETA, f"kv/{number}") for number in range(12)]
+    scenario.bundle(*legs, put(DELTA), expect="PENDING")
+
+
+@PRICES.case("the sends of an aborted bundle take slots until it is resolved", "A54b.1")
+def _(scenario: Scenario) -> None:
+    # 256 sends take a quarter of the slots, from which on a block counts them.
+    sends = leg(ALPHA, *[op("send", BETA, "usd", BOB, 1)] * 64)
+    scenario.hold(expect="PENDING")
+    aborted = scenario.bundle(fail(EPSILON), put(ALPHA), *[sends] * 4, expect="NO:epsilon:*")
+    scenario.no(aborted, EPSILON)
+    scenario.advance()
+    assert (ALPHA, "slots") in scenario.state.meters

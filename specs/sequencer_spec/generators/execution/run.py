@@ -40,25 +40,29 @@ DESCRIPTION = """
     empty blocks. Each header is its parent's with these fields changed: height and view are 1 more than the parent's,
     and the view is further increased by the block's `skipped_views` if it has that field. Its parent_view is
     the parent's view, parent_digest is the parent's digest, time_ms is 1000 more than the parent's, and flags marks a
-    closing block (E3). The parent of the block after a closing one is the base header of the next epoch (E5).
-    With `is_lagging`, the block and the unlisted ones before it also have the lagging flag (O1). With `interval_ms`,
+    closing block (E3). The parent of the block after a closing one is the base header of the next epoch (E5c).
+    With `is_lagging`, the block and the unlisted ones before it also have the lagging flag (O1c). With `interval_ms`,
     their times advance by that many milliseconds instead of 1000.
     `restart` asks a node to restart from its stored state just before the block, which must change no result.
     Fields named `text` are comments.
     Output: `blocks` has one element for each listed block. "Since" below means since the previous listed block, or
     since the genesis. Fees and amounts are decimal strings, and a namespace has the name of its rollup or `system`.
+    A status is its name, such as COMMIT.
+    - `height`: the block's height.
     - `results`: each item's `id`, `status`, `reason` and `fee` just after the item was applied (A4, A17).
-    The block's deliveries come last (A19).
+    The block's deliveries come last (A19b).
     [bridge] The entries of an admitted INBOX item follow it in this list (B4).
-    - `decisions`: the `height`, `id`, `status`, `reason` and `fee` of the decisions since, in their order (A8).
+    - `decisions`: the `height`, `id`, `status`, `reason` and `fee` of the decisions since, in their order (A8d).
     - `pending`: the `id` and `deadline` of the elements under the pending root, in log order.
-    - `published`: the `rollup`, `signer` and `entry` of the data entries since, by rollup id and then in order (A23).
+    - `published`: the `rollup` (its name), `signer` and `entry` of the data entries since, by rollup id and then in
+    order (A23).
     - `changes`: by namespace, the keys whose values differ since, with null for a deleted key. It covers the system
     state and the embedded rollups, and omits namespaces without a difference.
     - `resolved_heights`: those of all entries under the exec root, in order.
     - `roots`: by namespace, the `state_root` and `receipt_root` under the exec root. Each appears only
     if it differs since, and namespaces without a difference are omitted.
-    - `commitment`: the five roots, `next_validators_hash` and the `digest` of the block's commitment.
+    - `commitment`: `batch_root`, `pending_root`, `outcome_root`, `exec_root`, `claims_root`,
+    `next_validators_hash` and the `digest` of the block's commitment.
     """
 SHARES_DESCRIPTION = """
     A block may have the further input `shares`, which lists encoded shares of validators (H7). Its `results` begin with

@@ -307,9 +307,7 @@ def _(scenario: Scenario) -> None:
     accuse(scenario, equivocate(scenario.genesis, "v0", epoch=0), "X1")
 
 
-@STAKING.case(
-    "a full system state admits unbonding and one rotation of an elected key", "A28.5 A28.6", system_state_quota=1
-)
+@STAKING.case("a full system state admits unbonding and one rotation of an elected key", "A28d.1", system_state_quota=1)
 def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "unbond", 1)
     set_keys(scenario, ALICE, name="v0", key="a1")

@@ -304,7 +304,7 @@ def _(scenario: Scenario) -> None:
     _submit(scenario, prove(scenario.state), final_segments={DELTA: 2})
 
 
-@VALIDITY.case("each payment takes 1,500,000 gas, whose price rises", "Z8.1 A54.4")
+@VALIDITY.case("each payment takes 1,500,000 gas, whose price rises", "Z8.1 A54c.1")
 def _(scenario: Scenario) -> None:
     # Escapes may overdraw the budget of 8,000,000 gas by an eighth, which six payments do exactly.
     for _ in range(6):

@@ -15,19 +15,19 @@ POOR_BOB = {ALICE: 10**9, BOB: 5000}
 """Fee balances with which Bob can pay a flat fee but no deposit."""
 
 
-@TIMEOUTS.case("empty blocks suspend no rollup", "A8")
+@TIMEOUTS.case("empty blocks suspend no rollup", "A8f")
 def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@TIMEOUTS.case("a bundle without a verdict times out at its deadline", "A8.9 A13.1 A17.1 A17.3 A25.4")
+@TIMEOUTS.case("a bundle without a verdict times out at its deadline", "A8f.1 A13.1 A17.1 A17b.2 A25e.1")
 def _(scenario: Scenario) -> None:
     scenario.hold(within=6, expect="TIMEOUT:delta", at=7)
     scenario.advance(5)
     scenario.advance(restart=True)
 
 
-@TIMEOUTS.case("a verdict in the block of the deadline precedes TIMEOUT", "A8.9 A41.1")
+@TIMEOUTS.case("a verdict in the block of the deadline precedes TIMEOUT", "A8f.1 A41.1")
 def _(scenario: Scenario) -> None:
     accepted = scenario.hold(within=6)
     refused = scenario.bundle(fail(DELTA), within=6, expect="NO:*")
@@ -36,21 +36,21 @@ def _(scenario: Scenario) -> None:
     scenario.no(refused)
 
 
-@TIMEOUTS.case("a verdict after the deadline is stale", "A8.9 A9.6")
+@TIMEOUTS.case("a verdict after the deadline is stale", "A8f.1 A9d.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.hold(within=6, expect="TIMEOUT:delta")
     scenario.advance(7)
     scenario.yes(bundle, expect="STALE")
 
 
-@TIMEOUTS.case("TIMEOUT lists the rollups without a verdict by id", "A8.9 A13.1 A41.1")
+@TIMEOUTS.case("TIMEOUT lists the rollups without a verdict by id", "A8f.1 A13.1 A41.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(put(ZETA), put(EPSILON), put(DELTA), within=6, expect="TIMEOUT:delta,zeta")
     scenario.yes(bundle, EPSILON)
     scenario.advance(6)
 
 
-@TIMEOUTS.case("TIMEOUT also names an embedded rollup that waits for an output", "A8.9 A13.1")
+@TIMEOUTS.case("TIMEOUT also names an embedded rollup that waits for an output", "A8f.1 A13.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(
         leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")), within=6, expect="TIMEOUT:alpha,delta"
@@ -58,7 +58,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(6)
 
 
-@TIMEOUTS.case("at the deadline, TIMEOUT precedes the DEP of an undecided dep", "A8.9 A17.1 A41.1")
+@TIMEOUTS.case("at the deadline, TIMEOUT precedes the DEP of an undecided dep", "A8f.1 A17.1 A41.1")
 def _(scenario: Scenario) -> None:
     older = scenario.bundle(put(DELTA, "kv/a"), expect="PENDING")
     newer = scenario.bundle(put(DELTA, "kv/b"), expect="PENDING")
@@ -68,14 +68,14 @@ def _(scenario: Scenario) -> None:
     scenario.advance(6)
 
 
-@TIMEOUTS.case("the DEP of a dep that times out precedes TIMEOUT", "A8.13 A8.14 A41.1")
+@TIMEOUTS.case("the DEP of a dep that times out precedes TIMEOUT", "A8f.2 A8f.3 A41.1")
 def _(scenario: Scenario) -> None:
     dep = scenario.hold(within=6, expect="TIMEOUT:*")
     scenario.bundle(put(EPSILON), deps=[dep], within=6, expect="DEP:*")
     scenario.advance(6)
 
 
-@TIMEOUTS.case("an earlier timeout lets a due bundle commit", "A8.13 A8.14")
+@TIMEOUTS.case("an earlier timeout lets a due bundle commit", "A8f.2 A8f.3")
 def _(scenario: Scenario) -> None:
     first = scenario.bundle(put(DELTA), put(EPSILON), within=6, expect="TIMEOUT:*")
     second = scenario.bundle(put(DELTA), within=6, at=7)
@@ -83,7 +83,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(6)
 
 
-@TIMEOUTS.case("due bundles time out in log order", "A8.13")
+@TIMEOUTS.case("due bundles time out in log order", "A8f.2")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(EPSILON), within=7, expect="TIMEOUT:*", at=8)
     scenario.advance()
@@ -91,14 +91,14 @@ def _(scenario: Scenario) -> None:
     scenario.advance(6)
 
 
-@TIMEOUTS.case("an embedded bundle outlasts the timeout of its ancestor", "A8.10")
+@TIMEOUTS.case("an embedded bundle outlasts the timeout of its ancestor", "A8e.1")
 def _(scenario: Scenario) -> None:
     scenario.hold("kv/a", within=8, expect="TIMEOUT:delta")
     scenario.bundle(leg(ALPHA, Equals("kv/a", None)), at=9)
     scenario.advance(8)
 
 
-@TIMEOUTS.case("an embedded bundle waits for a dep beyond the blocking limit", "A8.10")
+@TIMEOUTS.case("an embedded bundle waits for a dep beyond the blocking limit", "A8e.1")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(put(DELTA))
     scenario.bundle(put(ALPHA), deps=[dep], at=16)
@@ -119,7 +119,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), expect="PENDING")
 
 
-@TIMEOUTS.case("a suspension aborts new bundles and spares pending ones", "A13.2 A6.1 A17.1")
+@TIMEOUTS.case("a suspension aborts new bundles and spares pending ones", "A13b.1 A6.1 A17.1")
 def _(scenario: Scenario) -> None:
     pending = scenario.hold("kv/b")
     scenario.suspend(DELTA)
@@ -127,27 +127,27 @@ def _(scenario: Scenario) -> None:
     scenario.yes(pending)
 
 
-@TIMEOUTS.case("a suspension starts after the block of the timeout", "A13.2")
+@TIMEOUTS.case("a suspension starts after the block of the timeout", "A13b.1")
 def _(scenario: Scenario) -> None:
     scenario.hold(within=6, expect="TIMEOUT:delta")
     scenario.advance(6)
     scenario.hold("kv/b", expect="PENDING")
 
 
-@TIMEOUTS.case("SUSPENDED names the lowest suspended rollup", "A13.2 A41.1")
+@TIMEOUTS.case("SUSPENDED names the lowest suspended rollup", "A13b.1 A41.1")
 def _(scenario: Scenario) -> None:
     scenario.suspend(EPSILON, ZETA)
     scenario.bundle(put(ZETA), put(EPSILON), put(DELTA), expect="SUSPENDED:epsilon")
 
 
-@TIMEOUTS.case("SUSPENDED precedes CONTENDED, NO and DEP", "A13.2 A26.1 A41.1")
+@TIMEOUTS.case("SUSPENDED precedes CONTENDED, NO and DEP", "A13b.1 A26.1 A41.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), put(EPSILON), expect="PENDING")
     scenario.suspend(DELTA)
     scenario.bundle(put(ALPHA), fail(BETA), put(DELTA), deps=[bytes(32)], no_wait=True, expect="SUSPENDED:delta")
 
 
-@TIMEOUTS.case("only a heartbeat between the suspension and its block lifts the suspension", "A13.3 A13.4")
+@TIMEOUTS.case("only a heartbeat between the suspension and its block lifts the suspension", "A13c.1 A13c.2")
 def _(scenario: Scenario) -> None:
     scenario.suspend(DELTA)
     scenario.advance()
@@ -159,7 +159,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle)
 
 
-@TIMEOUTS.case("a later timeout moves the suspension", "A13.1 A13.4")
+@TIMEOUTS.case("a later timeout moves the suspension", "A13.1 A13c.2")
 def _(scenario: Scenario) -> None:
     scenario.hold("kv/b", within=8, expect="TIMEOUT:delta")
     scenario.suspend(DELTA)
@@ -200,38 +200,38 @@ def _(scenario: Scenario) -> None:
     scenario.advance(3, interval_ms=500)
 
 
-@TIMEOUTS.case("the backlog of the clock ends with the last waiting item", "A55.2")
+@TIMEOUTS.case("the uncounted time ends with the last waiting item", "A55.2")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(put(DELTA), within=6)
     scenario.advance(interval_ms=60_000)
     scenario.yes(bundle)
     scenario.advance(interval_ms=1)
-    assert scenario.state.clock_backlog == 0
+    assert scenario.state.uncounted_time == 0
 
 
 # Blocking
 
 
-@BLOCKING.case("empty blocks charge nothing for waiting", "A25")
+@BLOCKING.case("empty blocks charge nothing for waiting", "A25e")
 def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@BLOCKING.case("a bundle that is decided in the next block pays nothing for waiting", "A25")
+@BLOCKING.case("a bundle that is decided in the next block pays nothing for waiting", "A25e")
 def _(scenario: Scenario) -> None:
     holder = scenario.hold()
     scenario.advance()
     scenario.yes(holder)
 
 
-@BLOCKING.case("a bundle that blocks nobody keeps its deadline and pays no key fee", "A25.4 A25.5")
+@BLOCKING.case("a bundle that blocks nobody keeps its deadline and pays no key fee", "A25e.1 A25f.1")
 def _(scenario: Scenario) -> None:
     holder = scenario.hold(at=21)
     scenario.advance(20)
     scenario.yes(holder)
 
 
-@BLOCKING.case("a bundle with a bystander must be decided within the blocking limit", "A25.1 A8.10")
+@BLOCKING.case("a bundle with a bystander must be decided within the blocking limit", "A25.1 A8e.1")
 def _(scenario: Scenario) -> None:
     scenario.hold(expect="TIMEOUT:delta", at=13)
     scenario.advance(2)
@@ -253,7 +253,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(20)
 
 
-@BLOCKING.case("an embedded bundle that blocks another gives up its dep", "A25.1 A8.10")
+@BLOCKING.case("an embedded bundle that blocks another gives up its dep", "A25.1 A8e.1")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(put(DELTA), expect="PENDING")
     scenario.bundle(put(ALPHA), deps=[dep], expect="DEP:*", at=11)
@@ -261,7 +261,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(10)
 
 
-@BLOCKING.case("a backlog that is over half full shortens all deadlines", "A25.2", max_pending_items_per_rollup=4)
+@BLOCKING.case("a backlog that is over half full shortens all deadlines", "A25b.1", max_pending_items_per_rollup=4)
 def _(scenario: Scenario) -> None:
     scenario.hold("kv/a", expect="TIMEOUT:delta", at=13)
     scenario.hold("kv/b", expect="TIMEOUT:delta", at=13)
@@ -270,7 +270,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(10)
 
 
-@BLOCKING.case("aborted bundles congest a rollup, and so end their ancestor", "A25.2", max_pending_items_per_rollup=4)
+@BLOCKING.case("aborted bundles congest a rollup, and so end their ancestor", "A25b.1", max_pending_items_per_rollup=4)
 def _(scenario: Scenario) -> None:
     scenario.hold(within=256, expect="TIMEOUT:delta", at=11)
     for _ in range(2):
@@ -303,7 +303,7 @@ def _add_bystander(scenario: Scenario) -> Digest:
     return scenario.bundle(put(DELTA), within=60, expect="PENDING")
 
 
-@BLOCKING.case("bundles that need the same rollups keep their deadlines and pay no key fee", "A25.1 A25.3 A25.4")
+@BLOCKING.case("bundles that need the same rollups keep their deadlines and pay no key fee", "A25.1 A25c.1 A25e.1")
 def _(scenario: Scenario) -> None:
     swaps = [_add_swap(scenario, leg(ALPHA, access={"kv/a": WRITE}), within=40) for _ in range(2)]
     scenario.advance(11)
@@ -324,7 +324,7 @@ def _(scenario: Scenario) -> None:
     assert _list_deadlines(scenario) == [13, 11, 11, 13, 13]
 
 
-@BLOCKING.case("a bystander on an external rollup leaves slow executors the external limit", "A25.1 A25.3")
+@BLOCKING.case("a bystander on an external rollup leaves slow executors the external limit", "A25.1 A25c.1")
 def _(scenario: Scenario) -> None:
     swaps = [_add_swap(scenario, within=40) for _ in range(2)]
     _add_swap(scenario, within=40, expect="TIMEOUT:*", at=25)
@@ -335,7 +335,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(4)
 
 
-@BLOCKING.case("a stalled rollup's bundles that have a bystander time out together", "A25.3")
+@BLOCKING.case("a stalled rollup's bundles that have a bystander time out together", "A25c.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(EPSILON, "kv/b"), expect="PENDING")
     scenario.advance(3)
@@ -346,7 +346,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(7, restart=True)
 
 
-@BLOCKING.case("a verdict on another bundle postpones a stall, but its repetition does not", "A25.3")
+@BLOCKING.case("a verdict on another bundle postpones a stall, but its repetition does not", "A25c.1")
 def _(scenario: Scenario) -> None:
     other = scenario.bundle(put(EPSILON, "kv/b"))
     _add_swap(scenario, expect="TIMEOUT:*", at=16)
@@ -358,7 +358,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(8)
 
 
-@BLOCKING.case("roots postpone a stall", "A25.3")
+@BLOCKING.case("roots postpone a stall", "A25c.1")
 def _(scenario: Scenario) -> None:
     _add_swap(scenario, expect="TIMEOUT:*", at=16)
     scenario.bundle(put(EPSILON), within=60, expect="PENDING")
@@ -367,7 +367,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(10, restart=True)
 
 
-@BLOCKING.case("a verdict postpones a stall when it is stored, and not when it begins to count", "A25.3")
+@BLOCKING.case("a verdict postpones a stall when it is stored, and not when it begins to count", "A25c.1")
 def _(scenario: Scenario) -> None:
     ancestor = scenario.bundle(put(EPSILON, "kv/b"), put(ZETA))
     descendant = scenario.bundle(put(EPSILON, "kv/b"), at=8)
@@ -418,7 +418,7 @@ def _(scenario: Scenario) -> None:
     assert _list_deadlines(scenario) == [21, 12, 21, 22, 22]
 
 
-@BLOCKING.case("a stall also ends the wait of a bundle that has the verdict but an undecided dep", "A25.3")
+@BLOCKING.case("a stall also ends the wait of a bundle that has the verdict but an undecided dep", "A25c.1")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(put(EPSILON, "kv/b"), expect="PENDING")
     swap = _add_swap(scenario, deps=[dep], expect="DEP:*", at=11)
@@ -428,7 +428,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(10, restart=True)
 
 
-@BLOCKING.case("a bundle that has made another wait for its dep pays although that has committed", "A25.4")
+@BLOCKING.case("a bundle that has made another wait for its dep pays although that has committed", "A25e.1")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(put(ZETA))
     swap = _add_swap(scenario, deps=[dep])
@@ -438,7 +438,7 @@ def _(scenario: Scenario) -> None:
     _commit_swap(scenario, swap, key_fee=2 * 7)
 
 
-@BLOCKING.case("a bystander that needs the stalled rollup itself ends no wait early", "A25.3")
+@BLOCKING.case("a bystander that needs the stalled rollup itself ends no wait early", "A25c.1")
 def _(scenario: Scenario) -> None:
     swap = _add_swap(scenario, expect="PENDING")
     _add_bystander(scenario)
@@ -446,7 +446,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(11)
 
 
-@BLOCKING.case("a stall spares the bundles that have the verdict or only an embedded bystander", "A25.3")
+@BLOCKING.case("a stall spares the bundles that have the verdict or only an embedded bystander", "A25c.1")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), put(EPSILON, "kv/b"), expect="PENDING")
     swap = _add_swap(scenario, expect="PENDING")
@@ -457,7 +457,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(6)
 
 
-@BLOCKING.case("a bystander still counts after it and the bundle before it have aborted", "A25.3")
+@BLOCKING.case("a bystander still counts after it and the bundle before it have aborted", "A25c.1")
 def _(scenario: Scenario) -> None:
     _add_swap(scenario, expect="TIMEOUT:*", at=11)
     between = scenario.bundle(fail(EPSILON), put(DELTA), expect="NO:*")
@@ -467,7 +467,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(10, restart=True)
 
 
-@BLOCKING.case("on external rollups, a bundle that commits pays only for its time at the front", "A25.4")
+@BLOCKING.case("on external rollups, a bundle that commits pays only for its time at the front", "A25e.1")
 def _(scenario: Scenario) -> None:
     first = _add_swap(scenario)
     second = _add_swap(scenario)
@@ -481,7 +481,7 @@ def _(scenario: Scenario) -> None:
     _commit_swap(scenario, third, key_fee=0)
 
 
-@BLOCKING.case("a bundle that fails after a reversal pays for one tick", "A25.4")
+@BLOCKING.case("a bundle that fails after a reversal pays for one tick", "A25e.1")
 def _(scenario: Scenario) -> None:
     first = _add_swap(scenario)
     second = scenario.bundle(fail(DELTA), put(DELTA), put(EPSILON), expect="NO:*")
@@ -494,7 +494,7 @@ def _(scenario: Scenario) -> None:
     assert entry.fee - paid == 2 * scenario.state.parameters.fee_base
 
 
-@BLOCKING.case("a timeout renews the bundles behind it whose executors have answered", "A25.6")
+@BLOCKING.case("a timeout renews the bundles behind it whose executors have answered", "A25d.1")
 def _(scenario: Scenario) -> None:
     first = _add_swap(scenario, expect="TIMEOUT:epsilon", at=11)
     on_suspended_rollup = _add_swap(scenario, expect="TIMEOUT:*", at=11)
@@ -508,7 +508,7 @@ def _(scenario: Scenario) -> None:
     assert _list_deadlines(scenario) == [51, 21, 41]
 
 
-@BLOCKING.case("a timeout for lack of time takes along the bundles that lack it too", "A25.7")
+@BLOCKING.case("a timeout for lack of time takes along the bundles that lack it too", "A25d.2")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), within=6, expect="TIMEOUT:delta", at=7)
     scenario.bundle(put(DELTA), within=7, expect="TIMEOUT:delta", at=8)
@@ -517,7 +517,16 @@ def _(scenario: Scenario) -> None:
     scenario.advance(13)
 
 
-@BLOCKING.case("a bundle pays for its whole wait on an external rollup where it has inputs", "A25.4")
+@BLOCKING.case("a timeout for lack of time costs nothing for a bundle that keeps its deadline", "A25d.2")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(DELTA), within=6, expect="TIMEOUT:delta", at=7)
+    scenario.bundle(put(DELTA), within=7, expect="TIMEOUT:delta", at=8)
+    spared = scenario.hold(at=9)
+    scenario.advance(8)
+    scenario.yes(spared)
+
+
+@BLOCKING.case("a bundle pays for its whole wait on an external rollup where it has inputs", "A25e.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("read", "kv/n")), put(EPSILON, value=ref(0, "value")))
     scenario.bundle(put(EPSILON), expect="PENDING")
@@ -526,7 +535,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, EPSILON)
 
 
-@BLOCKING.case("keys are free for nine blocks", "A25.4 A25.5")
+@BLOCKING.case("keys are free for nine blocks", "A25e.1 A25f.1")
 def _(scenario: Scenario) -> None:
     free = scenario.hold("kv/a")
     charged = scenario.hold("kv/b")
@@ -537,7 +546,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(charged)
 
 
-@BLOCKING.case("keys are free for three ticks, however many blocks those have", "A25.4 A25.5", idle_ms=1_000)
+@BLOCKING.case("keys are free for three ticks, however many blocks those have", "A25e.1 A25f.1", idle_ms=1_000)
 def _(scenario: Scenario) -> None:
     free = _add_swap(scenario, leg(ALPHA, access={"kv/a": WRITE}))
     scenario.bundle(put(ALPHA))
@@ -553,7 +562,7 @@ def _(scenario: Scenario) -> None:
 _TEN_KEYS = {f"kv/{letter}": WRITE for letter in "abcdefghij"}
 
 
-@BLOCKING.case("a bundle that only queues pays for the keys beyond eight", "A25.4")
+@BLOCKING.case("a bundle that only queues pays for the keys beyond eight", "A25e.1")
 def _(scenario: Scenario) -> None:
     holder = scenario.hold()
     scenario.bundle(leg(ALPHA, access=_TEN_KEYS))
@@ -561,7 +570,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(holder)
 
 
-@BLOCKING.case("a bundle that aborts behind an ancestor pays for its further keys in advance", "A25.4")
+@BLOCKING.case("a bundle that aborts behind an ancestor pays for its further keys in advance", "A25e.1")
 def _(scenario: Scenario) -> None:
     scenario.hold(expect="PENDING")
     bundle = scenario.bundle(fail(EPSILON), leg(ALPHA, access=_TEN_KEYS), expect="NO:*")
@@ -569,7 +578,7 @@ def _(scenario: Scenario) -> None:
     scenario.no(bundle, EPSILON)
 
 
-@BLOCKING.case("a claim on a whole rollup counts as 256 keys", "A25.4 A25.5")
+@BLOCKING.case("a claim on a whole rollup counts as 256 keys", "A25e.1 A25f.1")
 def _(scenario: Scenario) -> None:
     bundle = _add_swap(scenario, undeclared=[DELTA])
     _add_bystander(scenario)
@@ -604,7 +613,7 @@ def _(scenario: Scenario) -> None:
 
 @BLOCKING.case(
     "a waiting bundle needs the fee and the whole deposit",
-    "A26.2 A25.5 A17.2",
+    "A26.2 A25f.1 A17b.1",
     fee_balances={ALICE: 11_000, BOB: 10_999},
     **FLAT_FEES,
 )

@@ -599,7 +599,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(24)
 
 
-@WRAPPERS.case("mixed bundles beyond half of the gas get only the blocking limit", "A25.2", evm_gas_burst=224_000)
+@WRAPPERS.case("mixed bundles beyond half of the gas get only the blocking limit", "A25b.1", evm_gas_burst=224_000)
 def _(scenario: Scenario) -> None:
     # Each bundle has 14 units of work, which count as 112,000 gas.
     wrap(scenario, pay(ONE), pay(REMOTE), within=100, expect="TIMEOUT:remote", at=12)

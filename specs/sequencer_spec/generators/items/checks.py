@@ -137,7 +137,7 @@ def _list_accepted_items() -> Iterator[Case]:
     yield case(
         "A partly external bundle with the minimum timeout",
         _sign(make_leg(access=()), EXTERNAL_LEG, decide_within=6),
-        rules="A7 A21",
+        rules="A7b A21",
     )
     yield case(
         "A reference cycle between embedded rollups",
@@ -159,7 +159,7 @@ def _list_accepted_items() -> Iterator[Case]:
     yield case(
         "A verdict by two of three executors",
         certify(samples.make_list(VERDICT)).item_bytes,
-        rules="objects#attestations.1 objects#signer-bitmaps.2",
+        rules="objects#attestations.1 encoding#signer-bitmaps.2",
     )
     heartbeat = HeartbeatAttestation(EXTERNAL, height=9)
     yield case("A heartbeat", certify(heartbeat).item_bytes, rules="objects#attestations.1")
@@ -173,14 +173,14 @@ def _list_undecodable_items() -> Iterator[Case]:
     yield _case("An item of 65,537 bytes", _pad(MAX_ITEM_BYTES + 1), rules=ORDER_RULE, reason="OVERSIZE")
 
     case = partial(_case, reason="UNKNOWN_KIND", rules=ORDER_RULE)
-    yield case("A delivery in a batch", TRANSFER.item_bytes, rules="A19")
+    yield case("A delivery in a batch", TRANSFER.item_bytes, rules="A19b")
     yield case("An item of kind 6", (6, good.bundle, good.signatures))
     yield case("An item of kind 127 with an undecodable body", b"\x93\x7f\xc1")
 
     case = partial(_case, reason="MALFORMED", rules=ORDER_RULE)
     yield case("An item of kind 128", (128, (), ()))
     yield case("An item of an unknown kind with two elements", (9, ()))
-    yield case("A bundle with a trailing byte", encode(good) + b"\0", rules="objects#encoding.3")
+    yield case("A bundle with a trailing byte", encode(good) + b"\0", rules="encoding#encoding.3")
     without_legs = replace(good.bundle, legs=(), network_id=fill(1))
     yield case("A bundle without legs on another network", replace(good, bundle=without_legs))
     yield case("A bundle with 17 legs", _sign(*[make_leg()] * 17), rules="objects#bundle")
@@ -282,7 +282,7 @@ def _list_inconsistent_bundles() -> Iterator[Case]:
         rules=f"A21 {ORDER_RULE}",
     )
 
-    case = partial(_case, reason="BAD_REFERENCE", rules=f"A15 {ORDER_RULE}")
+    case = partial(_case, reason="BAD_REFERENCE", rules=f"A15b {ORDER_RULE}")
     yield case("A reference to its own leg", _sign(spends_first), rules="A15")
     yield case("A forward reference in an unbalanced bundle", _sign(_spend(ALPHA, output_of=1), _burn(5)))
     yield case("A reference in a system item", _sign(_spend(rollup=0, output_of=0)), rules=ORDER_RULE)
@@ -313,7 +313,7 @@ def _list_false_signatures() -> Iterator[Case]:
     yield _case(
         "A partly external bundle without an access set and with a false signature",
         SignedBundle(make_bundle(make_leg(), EXTERNAL_LEG, decide_within=6), good.signatures),
-        rules=f"A7 {ORDER_RULE}",
+        rules=f"A7b {ORDER_RULE}",
         reason="ACCESS_REQUIRED",
     )
 
@@ -379,7 +379,7 @@ def _list_position_cases() -> Iterator[Case]:
         yield _case(
             f"A partly external bundle whose {position} embedded leg has no access set",
             _sign(EXTERNAL_LEG, *embedded, decide_within=6),
-            rules="A7",
+            rules="A7b",
             reason="ACCESS_REQUIRED",
         )
     good = _sign(*legs)
@@ -627,7 +627,7 @@ def _list_bad_bindings() -> Iterator[Case]:
 
 
 _FORMAT = """Input: {genesis, item}, both encoded. Output: {reason (null if the item passes), kind and item_id (as in
-    its envelope leaf), legs: [{rollup, digest}] (as in its leg leaves)}. See objects.md, "Batch root"."""
+    its envelope leaf), legs: [{rollup, digest}] (as in its leg leaves)}. See commitment-roots.md, "Batch root"."""
 HANDLERS = [
     Handler(
         "item_check",

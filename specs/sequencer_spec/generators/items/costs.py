@@ -1,4 +1,4 @@
-"""Vectors for the resources that a bundle uses, and for the prices of state (A3, A54, W4, W15)."""
+"""Vectors for the resources that a bundle uses, and for the prices of state (A3c, A54, W4, W15)."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -39,26 +39,26 @@ def _list_bundles() -> Iterator[Case]:
     def case(name: str, *, rules: str, legs: list[Leg], genesis: Genesis = core) -> Case:
         return Case(name, rules, {"genesis": to_wire(genesis), "bundle": to_wire(samples.make_bundle(*legs))})
 
-    yield case("A bundle of one empty leg uses no priced resource", rules="A3 A54", legs=[leg(ALPHA)])
-    yield case("A bundle of one small write has no excess size", rules="A3", legs=[leg(ALPHA, op("set", "kv/a", 1))])
+    yield case("A bundle of one empty leg uses no priced resource", rules="A3c A54b", legs=[leg(ALPHA)])
+    yield case("A bundle of one small write has no excess size", rules="A3c", legs=[leg(ALPHA, op("set", "kv/a", 1))])
     large = leg(ALPHA, HeightWindow(1, 9), *[op("set", "kv/a", bytes(1_024))] * 4, access={"kv/a": READ})
-    yield case("Each element of a leg adds to the excess size", rules="A3", legs=[large])
-    yield case("A send uses a slot", rules="A54", legs=[leg(ALPHA, op("send", BETA, "usd", BOB, 1))])
+    yield case("Each element of a leg adds to the excess size", rules="A3c", legs=[large])
+    yield case("A send uses a slot", rules="A54b", legs=[leg(ALPHA, op("send", BETA, "usd", BOB, 1))])
     wrapped = leg(REMOTE, op("transact", 50_000), entries=[b"?"])
     yield case(
         "An Ethereum leg uses gas at any position",
-        rules="A54",
+        rules="A54b",
         legs=[leg(ALPHA), wrapped],
         genesis=make_genesis(REMOTE),
     )
     encrypted = leg(0, op("decrypt", 9), entries=[bytes(256)])
     yield case(
-        "An encrypted bundle uses a decryption", rules="A54", legs=[encrypted], genesis=samples.add_encryption(core)
+        "An encrypted bundle uses a decryption", rules="A54b", legs=[encrypted], genesis=samples.add_encryption(core)
     )
     sends = leg(ALPHA, *(op("send", destination, "usd", BOB, 1) for destination in (BETA, OPTIMISTIC, VALIDITY)))
     yield case(
         "Each send uses a slot, and one to a secured rollup pays a step fee",
-        rules="A54 W15",
+        rules="A54b W15",
         legs=[sends],
         genesis=replace(secured, parameters=replace(secured.parameters, fee_per_work=32_000)),
     )
@@ -87,7 +87,7 @@ def _list_state_prices() -> Iterator[Case]:
 
     def case(name: str, *, growth: int, elapsed_ms: int = 0) -> Case:
         given = {"genesis": to_wire(genesis), "rollup": rollup.id, "bytes": growth, "elapsed_ms": elapsed_ms}
-        return Case(name, "A54", given)
+        return Case(name, "A54b", given)
 
     yield case("Without growth, state has the lowest price of 10^9", growth=0)
     yield case("One byte of growth keeps the lowest price", growth=1)
@@ -103,15 +103,15 @@ def _list_state_prices() -> Iterator[Case]:
         elapsed_ms=4_096_000,
     )
     yield case("The price stops rising at e^22 times the lowest", growth=tolerance + 23 * adjustment)
-    yield from list_drawn_cases(draw_state_price, "A54", count=20)
+    yield from list_drawn_cases(draw_state_price, "A54b", count=20)
 
 
 HANDLERS = [
     Handler(
         "bundle_costs",
         """Measure a bundle without checking it. Input: {genesis, bundle (without signatures)}, both encoded.
-        Output: {work and excess_bytes (A3), uses, step_fees (0 on a core network)}. uses has what the bundle pays for
-        at admission (A54) under "<namespace>/<resource>", for every resource but state.
+        Output: {work and excess_bytes (A3c), uses, step_fees (0 on a core network)}. uses has what the bundle pays for
+        at admission (A54b) under "<namespace id>/<resource>", for every resource but state. All are JSON numbers.
         [secured-rollups] step_fees is the sum of the fees of W15.""",
         _measure,
         _list_bundles,

@@ -56,19 +56,19 @@ def _ask(scenario: Scenario, name: str, *arguments: int | str | bytes) -> None:
     scenario.blocks[-1].setdefault("queries", []).append(query)
 
 
-@QUERIES.case("an empty block has no inclusion proof", "objects#proof-files")
+@QUERIES.case("an empty block has no inclusion proof", "proofs#proof-files")
 def _(scenario: Scenario) -> None:
     _ask(scenario, "inclusion", 0)
 
 
-@QUERIES.case("the only item of a block has an inclusion proof", "objects#proof-files")
+@QUERIES.case("the only item of a block has an inclusion proof", "proofs#proof-files")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA))
     _ask(scenario, "inclusion", 0)
 
 
 @QUERIES.case(
-    "each copy of an item has its own inclusion proof, and the admitted one has the receipt", "objects#proof-files"
+    "each copy of an item has its own inclusion proof, and the admitted one has the receipt", "proofs#proof-files"
 )
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(put(BETA), put(ALPHA), put(BETA), sequence=1, expect="SEQUENCE_GAP")
@@ -80,7 +80,7 @@ def _(scenario: Scenario) -> None:
     _ask(scenario, "outcome", bundle, 1)
 
 
-@QUERIES.case("the receipt of a bundle that has waited spans its blocks", "objects#proof-files")
+@QUERIES.case("the receipt of a bundle that has waited spans its blocks", "proofs#proof-files")
 def _(scenario: Scenario) -> None:
     bundle = scenario.hold()
     scenario.advance()
@@ -88,7 +88,7 @@ def _(scenario: Scenario) -> None:
     _ask(scenario, "outcome", bundle, 1)
 
 
-@QUERIES.case("an empty list is proven by the neighbours that it has", "objects#proof-files")
+@QUERIES.case("an empty list is proven by the neighbours that it has", "proofs#proof-files")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(BETA))
     for namespace in (0, ALPHA, BETA, GAMMA):
@@ -97,7 +97,7 @@ def _(scenario: Scenario) -> None:
     _ask(scenario, "list", ALPHA)
 
 
-@QUERIES.case("an executor proves the last certified state of its rollup", "objects#proof-files A11.6", executes=DELTA)
+@QUERIES.case("an executor proves the last certified state of its rollup", "proofs#proof-files A11b.2", executes=DELTA)
 def _(scenario: Scenario) -> None:
     certified = scenario.hold()
     scenario.yes(certified)
@@ -123,7 +123,7 @@ def _(scenario: Scenario) -> None:
 
 @QUERIES.case(
     "a transaction and its system transaction have the same effects proof",
-    "objects#proof-files A46.1",
+    "proofs#proof-files A46.1",
     make=make_devnet_genesis,
 )
 def _(scenario: Scenario) -> None:
@@ -136,7 +136,7 @@ def _(scenario: Scenario) -> None:
         _ask(scenario, "effects", digest)
 
 
-@QUERIES.case("a data proof has the committed and the aborted bundles of its rollup", "objects#data-proofs")
+@QUERIES.case("a data proof has the committed and the aborted bundles of its rollup", "proofs#data-proofs")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), leg(FEED, entries=[b"a"]))
     scenario.bundle(put(BETA))
@@ -144,7 +144,7 @@ def _(scenario: Scenario) -> None:
     _ask(scenario, "data", FEED)
 
 
-@QUERIES.case("a decided bundle has the verdicts that counted", "A8.6 A8.8")
+@QUERIES.case("a decided bundle has the verdicts that counted", "A8b.4 A8.3")
 def _(scenario: Scenario) -> None:
     embedded = scenario.bundle(fail(ALPHA), put(BETA, value=ref(0, "value")), put(GAMMA), expect="NO:*")
     _ask(scenario, "verdicts", embedded)
@@ -162,7 +162,10 @@ def _(scenario: Scenario) -> None:
 
 
 @QUERIES.case(
-    "a block ends with its mined items and its deliveries", "A44.8 A19.3", make=make_devnet_genesis, is_development=True
+    "a block ends with its mined items and its deliveries",
+    "A44.8 A19b.1",
+    make=make_devnet_genesis,
+    is_development=True,
 )
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 5)))
@@ -175,7 +178,7 @@ def _(scenario: Scenario) -> None:
 
 
 @QUERIES.case(
-    "only an undecided item has a deadline, and an assumption is final once the ancestors are resolved", "A9 A55.1"
+    "only an undecided item has a deadline, and an assumption is final once the ancestors are resolved", "A9c A55.1"
 )
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), undeclared=[DELTA], expect="PENDING")
@@ -191,7 +194,7 @@ def _(scenario: Scenario) -> None:
 
 @QUERIES.case(
     "a suspension and a missing bond show between blocks",
-    "A13.3 W5.2",
+    "A13c.1 W5.2",
     make=make_secured_genesis,
     has_seat_accounts=True,
 )
@@ -204,7 +207,7 @@ def _(scenario: Scenario) -> None:
         _ask(scenario, "heartbeat", rollup, 8)
 
 
-@QUERIES.case("a suspended rollup is not frozen, and may send a heartbeat", "A13.3", has_executors=True)
+@QUERIES.case("a suspended rollup is not frozen, and may send a heartbeat", "A13c.1", has_executors=True)
 def _(scenario: Scenario) -> None:
     _ask(scenario, "heartbeat", EPSILON, 1)
     scenario.suspend(EPSILON)

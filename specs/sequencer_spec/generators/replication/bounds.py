@@ -1,4 +1,4 @@
-"""Cases that fill the tables of attestation and replication (ordering.md, "Bounds")."""
+"""Cases that fill the tables of attestation and replication (bounds.md, "Bounds")."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def _flood(scenario: RollupScenario, verdict: BundleVerdict, *, count: int, outp
     """Deliver `count` revisions of seat 1 with other verdicts on the same bundle."""
     verdict_list = scenario.make_list(verdict)
     seat = {"rollup": OWN, "seat": 1, "secret_key": to_hex(get_seed("own-b"))}
-    subject = {"height": verdict_list.height, "part": verdict_list.part, "bundle": to_hex(verdict.bundle_id)}
+    subject = {"height": verdict_list.height, "group": verdict_list.group, "bundle": to_hex(verdict.bundle_id)}
     scenario.step(flood=seat | subject | {"count": count, "outputs": outputs}, wait=STEP_MS)
 
 
@@ -95,12 +95,12 @@ def _add_executor_votes(suite: Suite) -> None:
             scenario.gossip(true_list)
         scenario.expect_relayed([scenario.certify(true_list)])
 
-    add_revision("A seat's 64th revision is taken", "A14.11", revision=INITIAL_ALLOWANCE - 1)
+    add_revision("A seat's 64th revision is taken", "A14f.1", revision=INITIAL_ALLOWANCE - 1)
     add_revision(
-        "A seat's 65th revision is taken only after a tick", "A14.13", revision=INITIAL_ALLOWANCE, must_wait=True
+        "A seat's 65th revision is taken only after a tick", "A14k.2", revision=INITIAL_ALLOWANCE, must_wait=True
     )
     add_revision(
-        "A missing final verdict is taken beyond the allowance", "A14.12", revision=INITIAL_ALLOWANCE, is_final=True
+        "A missing final verdict is taken beyond the allowance", "A14f.2", revision=INITIAL_ALLOWANCE, is_final=True
     )
 
 

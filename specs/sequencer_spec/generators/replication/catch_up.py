@@ -107,7 +107,7 @@ def _add_missing_batches(suite: Suite) -> None:
     scenario.expect_after(1_000, "sync_request 1 to 1")
 
     name = "Headers without batches are final, and are requested again after 1 s"
-    scenario = suite.case(name, "R2.3", start_follower(network))
+    scenario = suite.case(name, "R2b.3", start_follower(network))
     scenario.respond(0, *strip_batches(blocks[:2]))
     scenario.expect_after(block_sync.DATA_WAIT_MS, "sync_request 1 to 0 1")
     scenario.respond(0)
@@ -166,13 +166,13 @@ def _add_unreliable_peers(suite: Suite) -> None:
     scenario.expect("sync_request 1 to 2")
 
     name = "An invalid finalization before the last block bans its sender"
-    scenario = suite.case(name, "R2.5", start_follower(network))
+    scenario = suite.case(name, "R2b.5", start_follower(network))
     without_quorum = network.finalize(blocks[0].header, signers=(0, 1))
     scenario.respond(0, replace(blocks[0], finalization=without_quorum), blocks[1])
     scenario.expect(banned=[0])
 
     name = "A response with batches has at most 32 blocks"
-    scenario = suite.case(name, "R2.5", start_follower(network, observe=""))
+    scenario = suite.case(name, "R2b.5", start_follower(network, observe=""))
     scenario.respond(0, *prove_by_last(blocks[:33]))
     scenario.expect(banned=[0])
     scenario.wait(block_sync.REQUEST_INTERVAL_MS)
@@ -204,7 +204,7 @@ def _add_ended_epochs(suite: Suite) -> None:
     scenario.expect_silence()
 
     name = "An invalid proof of the closing block bans its sender although the epoch's end is known"
-    scenario = suite.case(name, "E6.10 R2.5", start_follower(network))
+    scenario = suite.case(name, "E6c.3 R2b.5", start_follower(network))
     scenario.receive_changes(1, network.end_epoch(0))
     scenario.respond(0, *strip_finalizations([first, closing]), epoch_change=network.end_epoch(0, signers=(0, 1)))
     scenario.expect(banned=[0], height=0)
@@ -213,7 +213,7 @@ def _add_ended_epochs(suite: Suite) -> None:
     scenario.expect(banned=[1])
 
     name = "Epoch changes are requested until the peer that names them leaves"
-    scenario = suite.case(name, "E6.4", start_member(network, "get_epoch_changes"))
+    scenario = suite.case(name, "E6b.1", start_member(network, "get_epoch_changes"))
     scenario.hello(1, newest_epoch=1)
     scenario.hello(0)
     scenario.wait(epochs.TIMEOUT_MS)
@@ -226,7 +226,7 @@ def _add_ended_epochs(suite: Suite) -> None:
     network = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
     network.grow(2)
     # Epoch 0 ends at 2,000 ms, and is trusted for two thirds of the unbonding period after that.
-    scenario = suite.case(name, "E13.4", start_member(network, "sync_request", start_ms=4_000))
+    scenario = suite.case(name, "E13b.2", start_member(network, "sync_request", start_ms=4_000))
     scenario.hello(0, finalized_height=block_sync.BEHIND_HEIGHTS)
     scenario.expect("sync_request 1 to 0")
     scenario.receive_changes(0, network.end_epoch(0))
@@ -235,7 +235,7 @@ def _add_ended_epochs(suite: Suite) -> None:
 
     name = "A header of another epoch before the last one bans its sender"
     network = Network()
-    scenario = suite.case(name, "R2.5", start_follower(network))
+    scenario = suite.case(name, "R2b.5", start_follower(network))
     parent = network.make_block(network.genesis.header, epoch=1)
     child = network.make_block(parent.header, epoch=0)
     scenario.respond(0, *prove_by_last([parent, child]))
@@ -246,7 +246,7 @@ def _add_missing_parts(suite: Suite) -> None:
     """Add cases in which a validator lacks the shares, the header or the epoch change of a final block."""
     name = "Shares are requested from a peer that is behind, or has pruned the block, if no other is left"
     network = Network(has_encryption=True)
-    scenario = suite.case(name, "H10.2", start_member(network, "sync_request", offline=[1, 2]))
+    scenario = suite.case(name, "H10.1", start_member(network, "sync_request", offline=[1, 2]))
     scenario.finalize(network.extend_encrypted())
     scenario.step(disconnect=0)
     scenario.wait(block_sync.DATA_WAIT_MS)
@@ -270,7 +270,7 @@ def _add_missing_parts(suite: Suite) -> None:
     scenario.expect(height=1)
 
     name = "The end of an epoch is requested only from connected peers"
-    scenario = suite.case(name, "E6.5", start_member(network, "get_epoch_changes"))
+    scenario = suite.case(name, "E6b.2", start_member(network, "get_epoch_changes"))
     scenario.step(disconnect=0)
     scenario.finalize(closing)
     scenario.expect("get_epoch_changes 0 to 1")
@@ -300,7 +300,7 @@ def _add_long_run(suite: Suite) -> None:
     """
     name = "A long run is verified backwards from its finalization, and then executed forwards"
     network = Network()
-    scenario = suite.case(name, "R2.1 R2.2 R2.5", start_follower(network))
+    scenario = suite.case(name, "R2b.1 R2b.2 R2b.5", start_follower(network))
     run = _make_unproven_run(network, length=520)
 
     def finalized(height: int, signers: Sequence[int] = PEERS) -> FinalizedBlock:
@@ -354,7 +354,7 @@ def _add_synced_shares(suite: Suite) -> None:
     scenario.expect(height=2)
 
     name = "A full node asks the next peer for the shares of a closing block"
-    scenario = suite.case(name, "H10.2", start_follower(network, observe=""))
+    scenario = suite.case(name, "H10.1", start_follower(network, observe=""))
     scenario.respond(0, first_with_shares, closing)
     scenario.step(wait=1_000, observe=["sync_request"])
     scenario.expect("sync_request 2 to 0 1")
@@ -362,7 +362,7 @@ def _add_synced_shares(suite: Suite) -> None:
     scenario.expect(height=2)
 
     name = "A full node turns to state sync if a closing block that lacks shares is pruned"
-    scenario = suite.case(name, "H10.6", start_follower(network, "get_snapshot"))
+    scenario = suite.case(name, "H10.5", start_follower(network, "get_snapshot"))
     scenario.respond(0, first_with_shares, closing)
     scenario.wait(1_000)
     scenario.respond(1, oldest=3)
@@ -373,7 +373,7 @@ def _add_synced_shares(suite: Suite) -> None:
     for size in (MAX_BLOCK_SHARE_BYTES, MAX_BLOCK_SHARE_BYTES + 1):
         is_valid = size <= MAX_BLOCK_SHARE_BYTES
         name = f"A response with {size} bytes of shares for a block is {'valid' if is_valid else 'invalid'}"
-        scenario = suite.case(name, "H10.5", start_follower(network))
+        scenario = suite.case(name, "H10.4", start_follower(network))
         shares = (ValidatorShares(0, bytes(size - 1)), ValidatorShares(1, b"x"))
         scenario.respond(0, first_shares=BlockShares(height=9, shares=shares))
         scenario.expect(banned=None if is_valid else [0])
@@ -421,7 +421,7 @@ def _add_served_ranges(suite: Suite) -> None:
     name = "A node serves blocks up to the last proof, and the batches of an earlier epoch"
     network = Network(epoch_ms=4_000)
     blocks = [network.extend(b"item") for _ in range(5)]
-    scenario = suite.case(name, "E6.9 L6", start_follower(network, "sync_response batches details"))
+    scenario = suite.case(name, "E6c.2 L6", start_follower(network, "sync_response batches details"))
     # Heights 2 and 5 have finalizations, and the epoch change proves height 4.
     scenario.respond(
         0, *prove_by_last(blocks[:2]), *strip_finalizations(blocks[2:4]), epoch_change=network.end_epoch(0)
@@ -454,7 +454,7 @@ def _add_served_ranges(suite: Suite) -> None:
 
     name = "A block that lacks shares is served only to a peer that requests it"
     network = Network(has_encryption=True)
-    scenario = suite.case(name, "H10.4", start_member(network, "sync_response details"))
+    scenario = suite.case(name, "H10.3", start_member(network, "sync_response details"))
     scenario.finalize(network.extend_encrypted())
     scenario.receive_shares(height=1, peers=[0, 1])
     scenario.finalize(network.extend_encrypted())
@@ -473,7 +473,7 @@ def _add_serving_limits(suite: Suite) -> None:
 
     name = "A run of 33 blocks is served as headers, with the shares of the first"
     network = Network(has_encryption=True)
-    scenario = suite.case(name, "H10.3", start_member(network, "sync_response details"))
+    scenario = suite.case(name, "H10.2", start_member(network, "sync_response details"))
     scenario.finalize(network.extend_encrypted(), *network.grow(32))
     scenario.receive_shares(height=1, peers=[0, 1])
     _expect_served(scenario, request, heights=range(1, 34), with_shares=[1])
@@ -481,13 +481,13 @@ def _add_serving_limits(suite: Suite) -> None:
     name = "A run of 33 blocks is served up to the epoch change that proves it"
     network = Network(epoch_ms=33_000)
     blocks = network.grow(33)
-    scenario = suite.case(name, "E6.9 E6.10", start_follower(network, "sync_response details"))
+    scenario = suite.case(name, "E6c.2 E6c.3", start_follower(network, "sync_response details"))
     scenario.respond(0, *strip_finalizations(blocks), epoch_change=network.end_epoch(0))
     _expect_served(scenario, request, heights=range(1, 34), has_epoch_change=True)
 
     name = "A closing block with neither a finalization nor an epoch change is not served"
     network = Network(epoch_ms=1_000)
-    scenario = suite.case(name, "E6.9", start_member(network, "sync_response"))
+    scenario = suite.case(name, "E6c.2", start_member(network, "sync_response"))
     closing = network.extend()
     suffix = network.make_block(closing.header)
     scenario.finalize(closing, suffix)

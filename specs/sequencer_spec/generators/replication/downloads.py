@@ -1,4 +1,4 @@
-"""Cases for the rounds of state sync: when they start, whom they ask, and when they give up (R2)."""
+"""Cases for the rounds of state sync: when they start, whom they ask, and when they give up (R2f)."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class _Chain:
 def _add_round_starts(suite: Suite, chain: _Chain) -> None:
     """Add cases for the conditions under which a node requests offers."""
     name = "While a weak quorum is retain_heights ahead, rounds repeat with growing pauses"
-    scenario = suite.case(name, "R2", start_member(chain.network, OBSERVED))
+    scenario = suite.case(name, "R2f", start_member(chain.network, OBSERVED))
     scenario.hello(0, finalized_height=2)
     scenario.hello(1, finalized_height=1)
     scenario.expect_silence()
@@ -90,7 +90,7 @@ def _add_round_starts(suite: Suite, chain: _Chain) -> None:
         scenario.expect_after(pause_ms, NEW_ROUND)
 
     name = "If its only peer has pruned the next block, a node takes any newer snapshot"
-    scenario = suite.case(name, "R2", Scenario(chain.network, f"{OBSERVED} sync_request", offline=[1, 2, 3]))
+    scenario = suite.case(name, "R2f", Scenario(chain.network, f"{OBSERVED} sync_request", offline=[1, 2, 3]))
     scenario.expect_after(CONNECT_WAIT_MS, "get_snapshot to 0")
     scenario.receive(0, NO_OFFER)
     scenario.respond(0, oldest=2)
@@ -100,13 +100,13 @@ def _add_round_starts(suite: Suite, chain: _Chain) -> None:
     scenario.expect("get_snapshot_chunk 1 0 to 0")
 
     name = "A validator turns to state sync if the only peer that is ahead has pruned the next block"
-    scenario = suite.case(name, "R2", start_member(Network(), OBSERVED))
+    scenario = suite.case(name, "R2f", start_member(Network(), OBSERVED))
     scenario.hello(0, finalized_height=block_sync.BEHIND_HEIGHTS)
     scenario.respond(0, oldest=2)
     scenario.expect(NEW_ROUND)
 
     name = "Neither a peer that has the next block nor an old connection counts as having pruned it"
-    scenario = suite.case(name, "R2", start_follower(chain.network, OBSERVED))
+    scenario = suite.case(name, "R2f", start_follower(chain.network, OBSERVED))
     scenario.wait(FIRST_PAUSE_MS)
     scenario.respond(0, oldest=1)
     scenario.wait(block_sync.REQUEST_INTERVAL_MS)
@@ -120,14 +120,16 @@ def _add_round_starts(suite: Suite, chain: _Chain) -> None:
 def _add_offer_collection(suite: Suite, chain: _Chain) -> None:
     """Add cases for how long a node waits for offers, and for the alarm, which ends state sync."""
     name = "The wait for offers doubles up to 16 s while no weak quorum responds"
-    scenario = suite.case(name, "R2", chain.start_behind())
+    scenario = suite.case(name, "R2f", chain.start_behind())
     for failed_rounds in range(5):
         timeout_ms = state_sync.OFFER_TIMEOUT_MS * min(2**failed_rounds, state_sync.MAX_WAIT_FACTOR)
         pause_ms = min(FIRST_PAUSE_MS * 2**failed_rounds, state_sync.MAX_PAUSE_MS)
         scenario.receive(0, NO_OFFER)
         scenario.expect_after(timeout_ms + pause_ms, NEW_ROUND)
 
-    scenario = suite.case("The first requested offer of a peer is taken when the wait ends", "R2", chain.start_behind())
+    scenario = suite.case(
+        "The first requested offer of a peer is taken when the wait ends", "R2f", chain.start_behind()
+    )
     scenario.receive((0, 1), NO_OFFER)
     scenario.wait(state_sync.OFFER_TIMEOUT_MS + FIRST_PAUSE_MS)
     scenario.receive(0, chain.offers[2])
@@ -136,20 +138,20 @@ def _add_offer_collection(suite: Suite, chain: _Chain) -> None:
     scenario.receive(1, chain.offers[3])
     scenario.expect_after(state_sync.OFFER_TIMEOUT_MS, "get_snapshot_chunk 2 0 to 0")
 
-    scenario = suite.case("No offer is awaited from a connection that has ended", "R2", chain.start_behind())
+    scenario = suite.case("No offer is awaited from a connection that has ended", "R2f", chain.start_behind())
     scenario.receive(0, chain.offers[2])
     scenario.step(connect=2)
     scenario.step(disconnect=1)
     scenario.expect("get_snapshot_chunk 2 0 to 0")
 
     name = "A node whose alarm is raised requests no snapshot"
-    scenario = suite.case(name, "E2.4", start_member(chain.network, OBSERVED))
+    scenario = suite.case(name, "E2c.1", start_member(chain.network, OBSERVED))
     scenario.finalize(chain.network.blocks[0])
     scenario.receive(0, chain.network.certify_height(1, exec_root=WRONG_DIGEST))
     scenario.hello(PEERS, finalized_height=3)
     scenario.expect_silence()
 
-    scenario = suite.case("A node whose alarm is raised installs no snapshot", "E2.4", chain.start_behind())
+    scenario = suite.case("A node whose alarm is raised installs no snapshot", "E2c.1", chain.start_behind())
     scenario.receive(PEERS, chain.offers[2])
     scenario.finalize(chain.network.blocks[0])
     scenario.receive(0, chain.network.certify_height(1, exec_root=WRONG_DIGEST))
@@ -164,7 +166,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
     unrequested_chunk = replace(chunk, index=1, data=b"x")
 
     name = "A chunk goes to the next provider after a timeout or an empty response"
-    scenario = suite.case(name, "R2", chain.start_behind())
+    scenario = suite.case(name, "R2f", chain.start_behind())
     scenario.receive(PEERS, chain.offers[2])
     scenario.expect("get_snapshot_chunk 2 0 to 0")
     scenario.expect_after(state_sync.REQUEST_TIMEOUT_MS, "get_snapshot_chunk 2 0 to 1")
@@ -177,7 +179,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
     scenario.expect(height=2)
 
     name = "A chunk goes to the next provider after a ban or a disconnection"
-    scenario = suite.case(name, "R2", chain.start_behind())
+    scenario = suite.case(name, "R2f", chain.start_behind())
     scenario.receive(PEERS, chain.offers[2])
     scenario.receive(0, replace(chunk, data=b"x"))
     scenario.expect("get_snapshot_chunk 2 0 to 1", banned=[0])
@@ -185,7 +187,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
     scenario.expect("get_snapshot_chunk 2 0 to 2")
 
     name = "Three timeouts end a download and double the times until one succeeds"
-    scenario = suite.case(name, "R2", chain.start_behind())
+    scenario = suite.case(name, "R2f", chain.start_behind())
     scenario.receive((1, 2), NO_OFFER)
     scenario.receive(0, chain.offers[2])
     scenario.wait(state_sync.REQUEST_TIMEOUT_MS)
@@ -203,7 +205,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
 
     for failure in ("miss the deadline", "stop serving it"):
         name = f"The manifest with the most power wins until its providers {failure}"
-        scenario = suite.case(name, "R2", chain.start_behind())
+        scenario = suite.case(name, "R2f", chain.start_behind())
         chain.offer_two_heights(scenario)
         scenario.expect("get_snapshot_chunk 2 0 to 0")
         if failure == "miss the deadline":
@@ -221,7 +223,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
 def _add_dishonest_providers(suite: Suite, chain: _Chain) -> None:
     """Add cases in which a provider is banned."""
     name = "A peer that has offered other bytes for the installed block is banned"
-    scenario = suite.case(name, "R2", chain.start_behind())
+    scenario = suite.case(name, "R2f", chain.start_behind())
     scenario.receive(2, chain.make_false_offer(b"x"))
     scenario.receive((0, 1), chain.offers[2])
     scenario.receive(0, chain.chunks[2])
@@ -233,7 +235,7 @@ def _add_dishonest_providers(suite: Suite, chain: _Chain) -> None:
         "snapshot": chain.make_false_offer(b"x"),
     }
     for part, offer in offers_by_invalid_part.items():
-        scenario = suite.case(f"The sender of an invalid {part} is not asked for 60 s", "R2", chain.start_behind())
+        scenario = suite.case(f"The sender of an invalid {part} is not asked for 60 s", "R2f", chain.start_behind())
         scenario.receive((1, 2), NO_OFFER)
         scenario.receive(0, offer)
         if part != "manifest":
@@ -253,18 +255,18 @@ def _add_concurrent_events(suite: Suite, chain: _Chain) -> None:
     network = chain.network
 
     name = "Block sync resumes after 2 s unless a weak quorum offers the snapshot"
-    scenario = suite.case(name, "R2", Scenario(network, "sync_request"))
+    scenario = suite.case(name, "R2f", Scenario(network, "sync_request"))
     scenario.receive(0, chain.offers[2])
     scenario.receive((1, 2, 3), NO_OFFER)
     scenario.expect_after(state_sync.BLOCK_SYNC_PAUSE_MS, "sync_request 1 to 0")
 
     name = "Block sync stays paused if a weak quorum offers the snapshot"
-    scenario = suite.case(name, "R2", Scenario(network, "sync_request"))
+    scenario = suite.case(name, "R2f", Scenario(network, "sync_request"))
     scenario.receive((0, 1), chain.offers[2])
     scenario.receive((2, 3), NO_OFFER)
     scenario.expect_after(state_sync.BLOCK_SYNC_PAUSE_MS)  # No message is expected.
 
-    scenario = suite.case("A snapshot that the node has overtaken is not installed", "R2.10", chain.start_behind())
+    scenario = suite.case("A snapshot that the node has overtaken is not installed", "R2g.4", chain.start_behind())
     scenario.receive(PEERS, chain.offers[2])
     scenario.finalize(*network.blocks)
     scenario.receive(0, chain.chunks[2])
@@ -273,7 +275,7 @@ def _add_concurrent_events(suite: Suite, chain: _Chain) -> None:
     scenario.expect_after(FIRST_PAUSE_MS, NEW_ROUND)
 
     name = "What arrives during the installation of a snapshot takes effect after it"
-    scenario = suite.case(name, "R2.9", chain.start_behind())
+    scenario = suite.case(name, "R2g.3", chain.start_behind())
     scenario.reveal_history()
     scenario.receive(PEERS, chain.offers[2])
     scenario.receive(0, chain.chunks[2], merge=True)
@@ -289,7 +291,7 @@ def _add_concurrent_events(suite: Suite, chain: _Chain) -> None:
 def _add_repeated_rounds(suite: Suite, chain: _Chain) -> None:
     """Add cases for the peers that a later round asks."""
     name = "An invalid snapshot of two chunks excludes the only peer for 60 s"
-    scenario = suite.case(name, "R2.7 R2.8", chain.start_with_one_peer())
+    scenario = suite.case(name, "R2g.1 R2g.2", chain.start_with_one_peer())
     scenario.receive(0, chain.make_false_offer(bytes(CHUNK_BYTES), b"x"))
     scenario.receive(0, SnapshotChunk(height=2, index=0, data=bytes(CHUNK_BYTES)))
     scenario.expect("get_snapshot_chunk 2 1 to 0")
@@ -300,7 +302,7 @@ def _add_repeated_rounds(suite: Suite, chain: _Chain) -> None:
     scenario.expect_after(state_sync.PENALTY_MS, "get_snapshot to 0")
 
     name = "A second snapshot keeps the connections that were made after the first"
-    scenario = suite.case(name, "R2", chain.start_behind())
+    scenario = suite.case(name, "R2f", chain.start_behind())
     scenario.hello(1, epoch=1)
     scenario.receive(PEERS, chain.offers[2])
     scenario.receive(0, chain.chunks[2], merge=True)
@@ -313,7 +315,7 @@ def _add_repeated_rounds(suite: Suite, chain: _Chain) -> None:
     scenario.receive((0, 1), NO_OFFER)
     scenario.expect_after(state_sync.OFFER_TIMEOUT_MS + FIRST_PAUSE_MS, NEW_ROUND)
 
-    scenario = suite.case("The exclusion of a peer doubles up to an hour", "R2", chain.start_with_one_peer())
+    scenario = suite.case("The exclusion of a peer doubles up to an hour", "R2f", chain.start_with_one_peer())
     for minutes in (1, 2, 4, 8, 16, 32, 60):
         scenario.receive(0, chain.make_false_offer(b"x", signers=(0, 1)))
         scenario.wait(60_000 * minutes - 100)
@@ -324,7 +326,9 @@ def _add_repeated_rounds(suite: Suite, chain: _Chain) -> None:
 
 def _add_durations(suite: Suite, chain: _Chain) -> None:
     """Add cases for how long a download, the pause of block sync and the penalty of a provider last."""
-    scenario = suite.case("A chunk resets its provider's timeouts and extends the deadline", "R2", chain.start_behind())
+    scenario = suite.case(
+        "A chunk resets its provider's timeouts and extends the deadline", "R2f", chain.start_behind()
+    )
     scenario.receive((1, 2), NO_OFFER)
     scenario.receive(0, chain.make_false_offer(bytes(CHUNK_BYTES), b"x"))
     # Two requests time out before the chunk and two after it. Three in a row would end the download.
@@ -336,7 +340,7 @@ def _add_durations(suite: Suite, chain: _Chain) -> None:
     scenario.expect_after(state_sync.DOWNLOAD_MS + state_sync.MS_PER_CHUNK - 9_000 + FIRST_PAUSE_MS, NEW_ROUND)
 
     name = "Block sync stays paused during a download if the next block is pruned"
-    scenario = suite.case(name, "R2", chain.start_with_one_peer("sync_request"))
+    scenario = suite.case(name, "R2f", chain.start_with_one_peer("sync_request"))
     scenario.receive(0, NO_OFFER)
     scenario.respond(0, oldest=2)
     scenario.wait(FIRST_PAUSE_MS)
@@ -345,7 +349,7 @@ def _add_durations(suite: Suite, chain: _Chain) -> None:
     scenario.expect_silence()
 
     name = "A peer that has offered other bytes for the installed block is left out of the next round"
-    scenario = suite.case(name, "R2", chain.start_behind())
+    scenario = suite.case(name, "R2f", chain.start_behind())
     scenario.receive(2, chain.make_false_offer(b"x"))
     scenario.receive((0, 1), chain.offers[2])
     scenario.receive(0, chain.chunks[2])
@@ -356,7 +360,7 @@ def _add_durations(suite: Suite, chain: _Chain) -> None:
     for elapsed_ms in (state_sync.PENALTY_MS - 1, state_sync.PENALTY_MS):
         count_again = elapsed_ms >= state_sync.PENALTY_MS
         name = f"Providers count {'again' if count_again else 'for nothing'} {elapsed_ms} ms after failing"
-        scenario = suite.case(name, "R2", chain.start_behind())
+        scenario = suite.case(name, "R2f", chain.start_behind())
         chain.offer_two_heights(scenario)
         scenario.receive((0, 1), replace(chain.chunks[2], data=b""))
         for peer in PEERS:
@@ -371,7 +375,7 @@ def _add_parallel_requests(suite: Suite) -> None:
     """Add a case in which nine validators offer a snapshot of nine chunks."""
     network = Network(size=9, retain_heights=2)
     network.grow(2)
-    scenario = suite.case("Only 8 of 9 providers are asked for chunks at a time", "R2", Scenario(network))
+    scenario = suite.case("Only 8 of 9 providers are asked for chunks at a time", "R2f", Scenario(network))
     manifest = network.make_manifest(bytes(9 * CHUNK_BYTES), height=2, signers=range(9))
     manifest = replace(manifest, chunks=tuple(fill(index) for index in range(9)))
     scenario.receive(range(9), SnapshotOffer(oldest=2, newest=2, manifest=manifest), observe=["chunks"])
@@ -385,7 +389,7 @@ def _add_announcement(suite: Suite) -> None:
     for _ in range(2):
         network.extend(b"item")
     offer, chunk = network.take_snapshot()
-    scenario = suite.case(name, "L4.7", start_member(network))
+    scenario = suite.case(name, "L4b.1", start_member(network))
     scenario.reveal_history()
     scenario.hello(PEERS, finalized_height=2)
     scenario.receive(PEERS, offer)

@@ -79,20 +79,20 @@ def _add_closing_commitments(suite: Suite) -> None:
     network = Network(epoch_ms=2_000)
     blocks = network.grow(2)
 
-    scenario = suite.case("Votes on the closing commitment end the epoch", "E5.10", start_member(network))
+    scenario = suite.case("Votes on the closing commitment end the epoch", "E5b.1", start_member(network))
     scenario.finalize(*blocks)
     _receive_votes(scenario, height=2, signers=[0, 1])
     scenario.expect(epoch=1)
 
     name = "An epoch change beside a matching certificate raises the alarm if it has another commitment"
-    scenario = suite.case(name, "E2.4 E5.10", start_member(network, last_epoch=0))
+    scenario = suite.case(name, "E2c.1 E5b.1", start_member(network, last_epoch=0))
     scenario.receive_changes(0, network.end_epoch(0, exec_root=WRONG_DIGEST))
     scenario.receive(0, network.certify_height(2))
     scenario.finalize(*blocks)
     scenario.expect(alarm=True)
 
     name = "A certificate from before a restart raises the alarm if it has another commitment"
-    scenario = suite.case(name, "E2.4 E5.10", start_member(network, last_epoch=0))
+    scenario = suite.case(name, "E2c.1 E5b.1", start_member(network, last_epoch=0))
     scenario.finalize(blocks[0])
     scenario.receive(0, network.certify_height(2, exec_root=WRONG_DIGEST))
     scenario.step(restart=True)
@@ -116,7 +116,7 @@ def _add_closing_commitments(suite: Suite) -> None:
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.expect("commitment_certificate 2 to 0 1 2")
 
-    scenario = suite.case("A node whose alarm is raised enters no epoch", "E2.4", start_member(network))
+    scenario = suite.case("A node whose alarm is raised enters no epoch", "E2c.1", start_member(network))
     scenario.finalize(*blocks)
     scenario.receive(0, network.certify_height(1, exec_root=WRONG_DIGEST))
     scenario.receive_changes(0, network.end_epoch(0))

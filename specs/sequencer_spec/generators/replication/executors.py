@@ -41,7 +41,7 @@ def add_cases(suite: Suite) -> None:
     _add_predicted_writes(suite)
     _add_predicted_aborts(suite)
     _add_conflicting_verdicts(suite)
-    _add_list_parts(suite)
+    _add_verdict_groups(suite)
     _add_revisions(suite)
     _add_missing_inputs(suite)
     _add_assumed_inputs(suite)
@@ -67,14 +67,14 @@ def _read(rollup: int) -> Leg:
 
 def _add_predicted_writes(suite: Suite) -> None:
     """Add cases in which a bundle is affordable by itself, or only if an earlier one is predicted to abort."""
-    scenario = suite.case("A single affordable bundle gets a YES", "A14.1", RollupScenario("verdict"))
+    scenario = suite.case("A single affordable bundle gets a YES", "A14b.1", RollupScenario("verdict"))
     only = scenario.add_bundle(_spend(OWN))
     scenario.deliver_block()
     scenario.expect_verdicts(yes=[only])
 
     for kind, rule, changes in (("an external", "A9", {}), ("a secured", "W3", OPTIMISTIC)):
         name = f"Each verdict on {kind} rollup sees the writes of the predicted commits alone"
-        scenario = suite.case(name, f"A9.3 A9.4 A14.1 A14.4 A14.5 {rule}", RollupScenario("verdict", own=changes))
+        scenario = suite.case(name, f"A9e.1 A9e.2 A14b.1 A14.1 A14e.1 {rule}", RollupScenario("verdict", own=changes))
         first = scenario.add_bundle(_spend(OWN))
         second = scenario.add_bundle(_spend(OWN, 30), _spend(OWN))
         third = scenario.add_bundle(_spend(OWN, 40))
@@ -88,7 +88,7 @@ def _add_predicted_writes(suite: Suite) -> None:
 
     for source in ("votes", "the log"):
         name = f"A NO from {source} changes later verdicts whatever it assumes"
-        scenario = suite.case(name, "A14.1 A14.2 A14.6", RollupScenario("verdict"))
+        scenario = suite.case(name, "A14b.1 A14c.1 A14d.1", RollupScenario("verdict"))
         deliver_verdict = scenario.gossip if source == "votes" else scenario.deliver_block
         scenario.add_bundle(put(OTHER))
         first = scenario.add_bundle(_spend(OWN), put(OTHER), fail(OTHER))
@@ -102,7 +102,7 @@ def _add_predicted_writes(suite: Suite) -> None:
         scenario.expect_published([])
 
     name = "A NO changes no prediction until a threshold has signed it"
-    scenario = suite.case(name, "A14.1", RollupScenario("verdict", key="other-a", executes=OTHER))
+    scenario = suite.case(name, "A14b.1", RollupScenario("verdict", key="other-a", executes=OTHER))
     first = scenario.add_bundle(_spend(OTHER), fail(OWN))
     second = scenario.add_bundle(_spend(OTHER))
     scenario.deliver_block()
@@ -114,7 +114,7 @@ def _add_predicted_writes(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[second])
 
     name = "A predicted NO of an embedded rollup makes a bundle abort"
-    scenario = suite.case(name, "A14.1 A14.6", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1 A14d.1", RollupScenario("verdict"))
     first = scenario.add_bundle(_spend(ALPHA), put(OTHER), fail(OTHER))
     second = scenario.add_bundle(_spend(ALPHA), _spend(OWN))
     third = scenario.add_bundle(_spend(OWN))
@@ -127,7 +127,7 @@ def _add_predicted_writes(suite: Suite) -> None:
 def _add_predicted_aborts(suite: Suite) -> None:
     """Add cases for which ancestors are predicted to abort, given deps, suspensions, escapes and deliveries."""
     name = "A bundle is predicted to abort with its dep"
-    scenario = suite.case(name, "A14.1 A14.6", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1 A14d.1", RollupScenario("verdict"))
     first = scenario.add_bundle(fail(OTHER))
     second = scenario.add_bundle(_spend(OWN), deps=(first,))
     third = scenario.add_bundle(_spend(OWN))
@@ -137,7 +137,7 @@ def _add_predicted_aborts(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[third])
 
     name = "An aborted ancestor gets no verdict, and stays in later assumptions"
-    scenario = suite.case(name, "A9.4 A14.6", RollupScenario("verdict"))
+    scenario = suite.case(name, "A9e.2 A14d.1", RollupScenario("verdict"))
     first = scenario.add_bundle(_spend(OWN, 1))
     second = scenario.add_bundle(_spend(OWN), fail(OTHER))
     third = scenario.add_bundle(_spend(OWN))
@@ -151,7 +151,7 @@ def _add_predicted_aborts(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[third])
 
     name = "A bundle is predicted to abort only while it awaits the verdict of a suspended rollup"
-    scenario = suite.case(name, "A14.1 A14.6", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1 A14d.1", RollupScenario("verdict"))
     scenario.add_bundle(put(OTHER, "kv/b"), within=MIN_DECIDE_WITHIN)  # Its timeout suspends the other rollup.
     scenario.deliver_at_once(4)
     first = scenario.add_bundle(_spend(OWN), put(OTHER))
@@ -163,7 +163,7 @@ def _add_predicted_aborts(suite: Suite) -> None:
     scenario.expect_verdicts(no=[second])
 
     name = "An escape gets no verdict, and is predicted to commit even if it is void"
-    scenario = suite.case(name, "A14.1 W3", RollupScenario("verdict", own=OPTIMISTIC))
+    scenario = suite.case(name, "A14b.1 W3", RollupScenario("verdict", own=OPTIMISTIC))
     first = scenario.add_bundle(_spend(OWN, 1))
     scenario.add_bundle(_spend(OWN, 100), within=0)
     scenario.add_bundle(_spend(OWN), within=0)
@@ -172,7 +172,7 @@ def _add_predicted_aborts(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[first], no=[second])
 
     name = "A verdict sees a delivery that waits before it"
-    scenario = suite.case(name, "A14.1", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1", RollupScenario("verdict"))
     scenario.add_bundle(_spend(OWN), _spend(OTHER))
     scenario.add_bundle(leg(ALPHA, op("send", OWN, "usd", ALICE, 20), op("send", OTHER, "usd", ALICE, 20)), within=0)
     scenario.deliver_block()
@@ -181,7 +181,7 @@ def _add_predicted_aborts(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[second])
 
     name = "One list reveals all failures of another rollup"
-    scenario = suite.case(name, "A14.2 A14.6", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14c.1 A14d.1", RollupScenario("verdict"))
     failing = [scenario.add_bundle(put(OWN), fail(OTHER)) for _ in range(9)]
     last = scenario.add_bundle(put(OWN))
     scenario.deliver_block()
@@ -193,7 +193,7 @@ def _add_predicted_aborts(suite: Suite) -> None:
 def _add_conflicting_verdicts(suite: Suite) -> None:
     """Add cases in which the executor knows different verdicts of another rollup on one bundle."""
     name = "A final verdict overrides the held lists, which override the verdict that was stored last"
-    scenario = suite.case(name, "A14.2", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14c.1", RollupScenario("verdict"))
     parent = scenario.add_bundle(put(OTHER))
     first = scenario.add_bundle(_spend(OWN), put(OTHER))
     second = scenario.add_bundle(_spend(OWN))
@@ -210,7 +210,7 @@ def _add_conflicting_verdicts(suite: Suite) -> None:
     scenario.expect_verdicts(no=[second])
 
     name = "Lists agree on a NO although their assumptions differ"
-    scenario = suite.case(name, "A14.2", RollupScenario("verdict", key="other-a", executes=OTHER))
+    scenario = suite.case(name, "A14c.1", RollupScenario("verdict", key="other-a", executes=OTHER))
     first = scenario.add_bundle(_spend(OTHER), fail(OWN))
     second = scenario.add_bundle(_spend(OTHER))
     scenario.deliver_block()
@@ -220,10 +220,10 @@ def _add_conflicting_verdicts(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[second])
 
 
-def _add_list_parts(suite: Suite) -> None:
-    """Add cases for the division of verdicts into lists, which appear as "list HEIGHT PART REVISION"."""
+def _add_verdict_groups(suite: Suite) -> None:
+    """Add cases for the division of verdicts into lists, which appear as "list HEIGHT GROUP REVISION"."""
     name = "Each run of 128 items in a block has its own list"
-    scenario = suite.case(name, "A14.4", RollupScenario("list"))
+    scenario = suite.case(name, "A14.1", RollupScenario("list"))
     scenario.pad(MAX_LISTED_VERDICTS - 2)
     for _ in range(3):
         scenario.add_bundle(put(OWN))
@@ -234,7 +234,7 @@ def _add_list_parts(suite: Suite) -> None:
     scenario.expect_published(["list 2 0 0"])
 
     name = "A verdict with more than 8 outputs has its own list"
-    scenario = suite.case(name, "A14.4", RollupScenario("list"))
+    scenario = suite.case(name, "A14.1", RollupScenario("list"))
     for output_count in (MAX_SHARED_OUTPUTS, MAX_SHARED_OUTPUTS + 1):
         reads = [_read(OWN)] * output_count
         writes = [op("put", "kv/a", ref(index, "value")) for index in range(output_count)]
@@ -248,7 +248,7 @@ def _add_revisions(suite: Suite) -> None:
     copying_legs = [_read(OTHER), put(OWN, value=ref(0, "value"))]
 
     name = "Revisions go on counting after all bundles that had a verdict are decided"
-    scenario = suite.case(name, "A14.6", RollupScenario("list"))
+    scenario = suite.case(name, "A14d.1", RollupScenario("list"))
     first = scenario.add_bundle(_spend(OWN), fail(OTHER))
     second = scenario.add_bundle(*copying_legs)
     scenario.deliver_block()
@@ -261,7 +261,7 @@ def _add_revisions(suite: Suite) -> None:
     scenario.expect_published(["list 1 0 1"])
 
     name = "Beyond the allowance, only a list with a missing final verdict is signed"
-    scenario = suite.case(name, "A14.6 A14.8", RollupScenario("list"))
+    scenario = suite.case(name, "A14d.1 A14d.3", RollupScenario("list"))
     scenario.network.block_interval_ms = 1
     first = scenario.add_bundle(*copying_legs)
     scenario.deliver_block()
@@ -282,7 +282,7 @@ def _add_revisions(suite: Suite) -> None:
 def _add_missing_inputs(suite: Suite) -> None:
     """Add cases in which a leg needs an output that only another rollup's verdict reveals."""
     name = "A verdict and its descendants wait for inputs that pass through an embedded rollup"
-    scenario = suite.case(name, "A14.1 A14.4", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1 A14.1", RollupScenario("verdict"))
     first = scenario.add_bundle(_read(OTHER), _spend(ALPHA, ref(0, "value")), _spend(OWN, ref(1, "amount")))
     scenario.add_bundle(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
     scenario.deliver_block()
@@ -294,7 +294,7 @@ def _add_missing_inputs(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[first], no=[second])
 
     name = "No verdict follows a delivery whose ancestor lacks its inputs"
-    scenario = suite.case(name, "A14.1", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1", RollupScenario("verdict"))
     first = scenario.add_bundle(_read(OTHER), _spend(OWN, ref(0, "value")))
     scenario.add_bundle(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
     scenario.deliver_block()
@@ -306,7 +306,7 @@ def _add_missing_inputs(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[first, second])
 
     name = "An ancestor that is predicted to abort needs no inputs"
-    scenario = suite.case(name, "A14.1", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1", RollupScenario("verdict"))
     first = scenario.add_bundle(_read(OTHER), fail(OTHER), put(OWN, value=ref(0, "value")))
     second = scenario.add_bundle(put(OWN))
     scenario.deliver_block()
@@ -315,7 +315,7 @@ def _add_missing_inputs(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[second])
 
     name = "A YES that lacks a referenced output gives a NO"
-    scenario = suite.case(name, "A14.4 A14.6", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14.1 A14d.1", RollupScenario("verdict"))
     first = scenario.add_bundle(_read(OTHER), put(OWN, value=ref(0, "missing")))
     scenario.deliver_block()
     scenario.gossip(scenario.predict(first, OTHER), merge=True)
@@ -323,7 +323,7 @@ def _add_missing_inputs(suite: Suite) -> None:
     scenario.expect_verdicts(no=[first])
 
     name = "A NO waits for the inputs that its assumption covers"
-    scenario = suite.case(name, "A9.3 A14.1", RollupScenario("verdict"))
+    scenario = suite.case(name, "A9e.1 A14b.1", RollupScenario("verdict"))
     first = scenario.add_bundle(fail(OWN), _read(OTHER), put(OWN, value=ref(1, "value")))
     second = scenario.add_bundle(put(OWN))
     scenario.deliver_block()
@@ -332,7 +332,7 @@ def _add_missing_inputs(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[second], no=[first])
 
     name = "An embedded rollup's NO does not wait for inputs"
-    scenario = suite.case(name, "A14.1", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1", RollupScenario("verdict"))
     scenario.add_bundle(_spend(ALPHA), put(OTHER))
     first = scenario.add_bundle(_spend(ALPHA), _read(OTHER), put(ALPHA, value=ref(1, "value")), _spend(OWN))
     second = scenario.add_bundle(_spend(OWN))
@@ -343,7 +343,7 @@ def _add_missing_inputs(suite: Suite) -> None:
 def _add_assumed_inputs(suite: Suite) -> None:
     """Add cases in which a verdict assumes an input that is only predicted."""
     name = "A YES has the outputs that another rollup's verdict then assumes"
-    scenario = suite.case(name, "A9.3 A14.1", RollupScenario("verdict"))
+    scenario = suite.case(name, "A9e.1 A14b.1", RollupScenario("verdict"))
     first = scenario.add_bundle(_read(OWN), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER))
     second = scenario.add_bundle(_spend(OWN))
     scenario.deliver_block()
@@ -353,7 +353,7 @@ def _add_assumed_inputs(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[second])
 
     name = "Another input changes the assumptions of a bundle and of its descendants"
-    scenario = suite.case(name, "A14.6", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14d.1", RollupScenario("verdict"))
     first = scenario.add_bundle(put(ALPHA, "kv/n", 200), fail(OTHER))
     second = scenario.add_bundle(_read(ALPHA), put(OWN, value=ref(0, "value")), put(OTHER))
     third = scenario.add_bundle(put(OWN))
@@ -366,7 +366,7 @@ def _add_assumed_inputs(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[second, third])
 
     name = "A verdict does not wait for the inputs of other rollups"
-    scenario = suite.case(name, "A14.1 A14.4", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1 A14.1", RollupScenario("verdict"))
     scenario.add_bundle(_read(OTHER), put(ALPHA, "kv/n", ref(0, "value")))
     first = scenario.add_bundle(_read(ALPHA), put(OTHER, value=ref(0, "value")), put(OWN))
     second = scenario.add_bundle(put(OTHER), put(OWN))
@@ -374,7 +374,7 @@ def _add_assumed_inputs(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[first, second])
 
     name = "A revision of another rollup adds a NO that follows from its first one"
-    scenario = suite.case(name, "A14.1 A14.6", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14b.1 A14d.1", RollupScenario("verdict"))
     first = scenario.add_bundle(put(ALPHA, "kv/n", 200), fail(OTHER))
     second = scenario.add_bundle(_read(ALPHA), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER))
     third = scenario.add_bundle(_spend(OWN))
@@ -390,7 +390,7 @@ def _add_assumed_inputs(suite: Suite) -> None:
 def _add_repetitions(suite: Suite) -> None:
     """Add cases in which a published verdict does not reach the log."""
     name = "A list is signed again every 4 heights while the log lacks one of its verdicts"
-    scenario = suite.case(name, "A14.7", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14d.2", RollupScenario("verdict"))
     first = scenario.add_bundle(put(OWN, "kv/a"))
     second = scenario.add_bundle(put(OWN, "kv/b"), put(OTHER))
     third = scenario.add_bundle(put(OWN, "kv/c"))
@@ -405,7 +405,7 @@ def _add_repetitions(suite: Suite) -> None:
     scenario.expect_published([])
 
     name = "Frequent blocks do not make an executor send a verdict again sooner"
-    scenario = suite.case(name, "A14.7", RollupScenario("verdict"))
+    scenario = suite.case(name, "A14d.2", RollupScenario("verdict"))
     # A list is signed again only after `RESEND_TICKS` times `idle_ms`, which is 8 of these blocks.
     scenario.network.block_interval_ms = scenario.state.parameters.idle_ms // 4
     bundle = scenario.add_bundle(put(OWN))
@@ -427,7 +427,7 @@ def _start_behind(epoch_ms: int = 60_000) -> RollupScenario:
 def _add_lag(suite: Suite) -> None:
     """Add cases for what does and does not prove to an executor that it is too far behind to attest."""
     name = "An executor does not attest while a certificate is more than max_delivery_lag ahead"
-    scenario = suite.case(name, "A13.6 A14.9", RollupScenario("verdict roots", max_delivery_lag=2))
+    scenario = suite.case(name, "A13e.1 A13e.2", RollupScenario("verdict roots", max_delivery_lag=2))
     scenario.add_transfer()
     scenario.add_bundle(put(OWN))
     blocks = scenario.grow(4)
@@ -438,44 +438,44 @@ def _add_lag(suite: Suite) -> None:
 
     for subject, epoch_ms in {"its epoch": 60_000, "the next epoch": 3_000, "a later epoch": 1_000}.items():
         name = f"An executor does not attest while a proven head in {subject} is too far ahead"
-        scenario = suite.case(name, "A13.6 A14.9", _start_behind(epoch_ms))
+        scenario = suite.case(name, "A13e.1 A13e.2", _start_behind(epoch_ms))
         scenario.deliver(scenario.network.blocks[0], head=scenario.prove_head())
         scenario.expect_published([])
         scenario.deliver(scenario.network.blocks[1])
         scenario.expect_published(["verdict"])
 
     name = "An executor does not attest while the end of its epoch is too far ahead"
-    scenario = suite.case(name, "A13.6 A14.9", _start_behind(epoch_ms=4_000))
+    scenario = suite.case(name, "A13e.1 A13e.2", _start_behind(epoch_ms=4_000))
     scenario.receive_changes(0, scenario.network.end_epoch(0))
     scenario.deliver(scenario.network.blocks[0])
     scenario.expect_published([])
 
     name = "A height that a peer only claims does not silence an executor"
-    scenario = suite.case(name, "A14.4", _start_behind())
+    scenario = suite.case(name, "A14.1", _start_behind())
     response = SyncResponse(blocks=(scenario.network.blocks[0],), commitment=None, oldest=1, newest=99)
     scenario.receive(scenario.sync_peer, response, wait=STEP_MS)
     scenario.expect_published(["verdict"])
 
     name = "A head of an unknown epoch does not silence an executor"
-    scenario = suite.case(name, "A14.4", _start_behind(epoch_ms=3_000))
+    scenario = suite.case(name, "A14.1", _start_behind(epoch_ms=3_000))
     scenario.deliver(scenario.network.blocks[0], head=replace(scenario.prove_head(), changes=()))
     scenario.expect_published(["verdict"])
 
     name = "A finalized suffix block does not silence an executor"
-    scenario = suite.case(name, "A14.4", _start_behind())
+    scenario = suite.case(name, "A14.1", _start_behind())
     suffix = replace(scenario.network.blocks[-1].header, flags=FLAG_SUFFIX)
     scenario.deliver(scenario.network.blocks[0], head=HeadProof(suffix, scenario.network.finalize(suffix)))
     scenario.expect_published(["verdict"])
 
     name = "A head proof with invalid signatures bans its sender"
-    scenario = suite.case(name, "R2.5", _start_behind())
+    scenario = suite.case(name, "R2b.5", _start_behind())
     proof = scenario.prove_head()
     forged = replace(proof.finalization, signatures=proof.finalization.signatures[::-1])
     scenario.deliver(scenario.network.blocks[0], head=replace(proof, finalization=forged))
     scenario.expect(banned=[0])
 
     name = "A restarted executor attests only after a peer has answered its request for blocks"
-    scenario = suite.case(name, "A13.6", _start_behind())
+    scenario = suite.case(name, "A13e.1", _start_behind())
     scenario.deliver(scenario.network.blocks[0])
     scenario.step(restart=True, wait=STEP_MS)
     scenario.expect_published([])
@@ -483,7 +483,7 @@ def _add_lag(suite: Suite) -> None:
     scenario.expect_published(["verdict"])
 
     name = "An executor does not attest while more than max_delivery_lag blocks wait"
-    scenario = suite.case(name, "A13.6", RollupScenario("roots", max_delivery_lag=2))
+    scenario = suite.case(name, "A13e.1", RollupScenario("roots", max_delivery_lag=2))
     scenario.add_transfer()
     blocks = [scenario.extend(b"item") for _ in range(4)]
     scenario.deliver(*strip_batches(blocks))
@@ -496,7 +496,7 @@ def _add_lag(suite: Suite) -> None:
 def _add_status_changes(suite: Suite) -> None:
     """Add cases in which a rollup is suspended, freezes or gets a new executor key."""
     name = "A heartbeat is signed at each even height of a suspension"
-    scenario = suite.case(name, "A13.5", RollupScenario("heartbeat"))
+    scenario = suite.case(name, "A13d.1", RollupScenario("heartbeat"))
     scenario.add_bundle(put(OWN), within=MIN_DECIDE_WITHIN)
     scenario.deliver_at_once(5)
     scenario.deliver_blocks(3)
@@ -529,7 +529,7 @@ def _add_status_changes(suite: Suite) -> None:
         scenario.expect_verdicts(yes=[bundle] if key == "new key" else [])
 
     name = "A prediction forgets the votes of a replaced key"
-    scenario = suite.case(name, "A52.3 A14.6", RollupScenario("verdict", epoch_ms=2_000, has_seat_accounts=True))
+    scenario = suite.case(name, "A52.3 A14d.1", RollupScenario("verdict", epoch_ms=2_000, has_seat_accounts=True))
     first = scenario.add_bundle(_spend(OWN), fail(OTHER))
     second = scenario.add_bundle(_spend(OWN))
     scenario.set_key(OTHER, "new key")
@@ -553,7 +553,7 @@ def _start_with_registration() -> RollupScenario:
 def _add_registrations(suite: Suite) -> None:
     """Add cases for the executor of a rollup that the genesis lacks."""
     name = "The executor of a registered rollup votes once that has started"
-    scenario = suite.case(name, "A14.4 A51", _start_with_registration())
+    scenario = suite.case(name, "A14.1 A51", _start_with_registration())
     scenario.deliver_blocks(2)
     scenario.deliver_block(make_root_attestation(scenario.state, NEW))
     bundle = scenario.add_bundle(put(NEW))
@@ -561,7 +561,7 @@ def _add_registrations(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[bundle])
 
     name = "The roots of a registered rollup are signed every second until the first ones are certified"
-    scenario = suite.case(name, "A13.8 A51", _start_with_registration())
+    scenario = suite.case(name, "A13f.1 A51", _start_with_registration())
     scenario.deliver_blocks(2)
     for height in (3, 4):
         scenario.deliver_block(observe=["roots"])
@@ -604,7 +604,7 @@ def _add_roots(suite: Suite) -> None:
 
     for outcome, own_leg in {"commits": put(OWN), "aborts": fail(OWN)}.items():
         name = f"Roots are signed when a bundle on the rollup {outcome}"
-        scenario = suite.case(name, "A13.7 A13.8", _start_with_fast_blocks())
+        scenario = suite.case(name, "A13e.3 A13f.1", _start_with_fast_blocks())
         bundle = scenario.add_bundle(own_leg)
         scenario.deliver_block()
         scenario.expect_published([])
@@ -616,7 +616,7 @@ def _add_roots(suite: Suite) -> None:
         scenario.expect_published([])
 
     name = "Outdated roots are signed at the start of each second, also after a restart"
-    scenario = suite.case(name, "A13.8", _start_with_fast_blocks(snapshot_interval_heights=1))
+    scenario = suite.case(name, "A13f.1", _start_with_fast_blocks(snapshot_interval_heights=1))
     scenario.add_transfer()
     scenario.deliver_block()
     scenario.expect_published(["roots 1"])
@@ -633,14 +633,14 @@ def _add_roots(suite: Suite) -> None:
     scenario.expect_published(["roots 8"])
 
     name = "Certified roots with another state root are outdated"
-    scenario = suite.case(name, "A13.8", _start_with_fast_blocks())
+    scenario = suite.case(name, "A13f.1", _start_with_fast_blocks())
     scenario.deliver_block()
     scenario.deliver_block(replace(make_root_attestation(scenario.state, OWN), state_root=WRONG_DIGEST))
     scenario.deliver_blocks(2)
     scenario.expect_published(["roots 4"])
 
     name = "Certified roots whose resolved height is below the last change are outdated"
-    scenario = suite.case(name, "A13.8", _start_with_fast_blocks())
+    scenario = suite.case(name, "A13f.1", _start_with_fast_blocks())
     scenario.add_bundle(put(OWN))
     scenario.add_transfer()
     scenario.deliver_block()
@@ -649,7 +649,7 @@ def _add_roots(suite: Suite) -> None:
     scenario.expect_published(["roots 4"])
 
     name = "An idle rollup signs its roots every 32 seconds, whatever other rollups do"
-    scenario = suite.case(name, "A13.8", RollupScenario("roots"))
+    scenario = suite.case(name, "A13f.1", RollupScenario("roots"))
     scenario.add_transfer(OTHER)
     scenario.deliver_block()
     scenario.expect_published([])
@@ -670,7 +670,7 @@ def _add_required_states(suite: Suite) -> None:
     """Add cases in which block 2 changes the rollup, and the executor then installs the snapshot of height 3."""
 
     def add_case(outcome: str, *, has_executed_change: bool, is_root_certified: bool) -> None:
-        scenario = suite.case(f"After a snapshot, an executor {outcome}", "A49.2", RollupScenario("verdict"))
+        scenario = suite.case(f"After a snapshot, an executor {outcome}", "A49c.1", RollupScenario("verdict"))
         first = scenario.add_bundle(_spend(OWN))
         scenario.deliver_block()
         change = scenario.extend(scenario.predict(first))
@@ -709,7 +709,7 @@ def _add_required_states(suite: Suite) -> None:
 def _add_state_downloads(suite: Suite) -> None:
     """Add cases in which the download of a rollup's state fails, is interrupted or is unnecessary."""
     name = "An executor that cannot get its rollup's state installs nothing and tries again"
-    scenario = suite.case(name, "A49.2", RollupScenario("get_snapshot"))
+    scenario = suite.case(name, "A49c.1", RollupScenario("get_snapshot"))
     scenario.add_transfer()
     scenario.extend()
     scenario.install_snapshot()
@@ -730,7 +730,7 @@ def _add_state_downloads(suite: Suite) -> None:
     scenario.expect_published(["roots 5", "verdict"])
 
     name = "An alarm during the download of a rollup prevents the installation"
-    scenario = suite.case(name, "E2.4", RollupScenario(observe=""))
+    scenario = suite.case(name, "E2c.1", RollupScenario(observe=""))
     scenario.deliver_block()
     scenario.add_transfer()
     scenario.extend()

@@ -121,7 +121,7 @@ def _add_valid_blocks(suite: Suite) -> None:
     blocks = prove_by_last([network.extend(network.make_item(sequence=sequence)) for sequence in range(3)])
 
     name = "One finalization proves three blocks, which the node executes"
-    scenario = suite.case(name, "R2.2 R2.4 p2p#requesting-blocks.5", start_follower(network))
+    scenario = suite.case(name, "R2b.2 R2b.4 p2p#requesting-blocks.5", start_follower(network))
     scenario.expect("sync_request 1 to 0")
     scenario.respond(0, *blocks, commitment=network.certify_height(3))
     scenario.expect(height=3, alarm=None)
@@ -129,7 +129,7 @@ def _add_valid_blocks(suite: Suite) -> None:
 
     for height in (1, 3):
         name = f"A certificate for another result of block {height} raises the alarm"
-        scenario = suite.case(name, "R2.4 p2p#requesting-blocks.5 p2p#requesting-blocks.6", start_follower(network))
+        scenario = suite.case(name, "R2b.4 p2p#requesting-blocks.5 p2p#requesting-blocks.6", start_follower(network))
         scenario.respond(0, *blocks, commitment=network.certify_height(height, exec_root=WRONG_DIGEST))
         scenario.expect(alarm=True)
 
@@ -141,20 +141,20 @@ def _add_faulty_runs(suite: Suite) -> None:
     def add_fault(fault: str, rule: str, *, positions: Sequence[str] = POSITIONS) -> None:
         for position in positions:
             name = f"A response whose {position} block has {fault} bans its sender"
-            scenario = suite.case(name, f"{rule} R2.5 p2p#requesting-blocks.4", start_follower(network))
+            scenario = suite.case(name, f"{rule} R2b.5 p2p#requesting-blocks.4", start_follower(network))
             scenario.respond(0, *_make_run(network, faults={position: fault}))
             _expect_rejection(scenario)
 
-    add_fault("another parent", "R2.1")
-    add_fault("a skipped height", "R2.1", positions=["middle", "last"])
-    add_fault("a batch with a forged signature", "R2.3")
-    add_fault("a batch with an altered payload", "R2.3")
-    add_fault("a batch that its successor does not name", "R2.3", positions=["middle"])
-    add_fault("a batch that its cut does not name", "R2.3")
-    add_fault("a batch of another position", "R2.3", positions=["middle"])
-    add_fault("a lane too many", "R2.1", positions=["last"])
-    add_fault("a missing batch", "R2.3", positions=["first", "last"])
-    add_fault("a batch too many", "R2.3", positions=["last"])
+    add_fault("another parent", "R2b.1")
+    add_fault("a skipped height", "R2b.1", positions=["middle", "last"])
+    add_fault("a batch with a forged signature", "R2b.3")
+    add_fault("a batch with an altered payload", "R2b.3")
+    add_fault("a batch that its successor does not name", "R2b.3", positions=["middle"])
+    add_fault("a batch that its cut does not name", "R2b.3")
+    add_fault("a batch of another position", "R2b.3", positions=["middle"])
+    add_fault("a lane too many", "R2b.1", positions=["last"])
+    add_fault("a missing batch", "R2b.3", positions=["first", "last"])
+    add_fault("a batch too many", "R2b.3", positions=["last"])
 
 
 def _add_block_proofs(suite: Suite) -> None:
@@ -173,7 +173,7 @@ def _add_block_proofs(suite: Suite) -> None:
     }
     for fault, certificate in certificates_by_fault.items():
         name = f"A response whose last block has {fault} bans its sender"
-        scenario = suite.case(name, "R2.2 R2.5 p2p#requesting-blocks.4", start_follower(network))
+        scenario = suite.case(name, "R2b.2 R2b.5 p2p#requesting-blocks.4", start_follower(network))
         scenario.respond(0, first, second, replace(last, finalization=certificate))
         _expect_rejection(scenario)
 
@@ -187,7 +187,7 @@ def _add_block_proofs(suite: Suite) -> None:
     scenario.expect(height=3)
 
     network = Network(has_l1=True)
-    scenario = suite.case("A block with a deposit is executed without the L1", "B4.11", start_follower(network))
+    scenario = suite.case("A block with a deposit is executed without the L1", "B4.10", start_follower(network))
     item = network.make_inbox_item([deposit(rollup=1, recipient=BOB, gwei=5)])
     scenario.respond(0, network.extend(item))
     scenario.expect(height=1)
@@ -294,7 +294,7 @@ def _add_manifests(suite: Suite) -> None:
     network, snapshot = _make_snapshot()
 
     name = "A snapshot that matches a certified commitment is installed"
-    scenario = suite.case(name, "R2.6 R2.7", Scenario(network, "get_snapshot_chunk"))
+    scenario = suite.case(name, "R2f.1 R2g.1", Scenario(network, "get_snapshot_chunk"))
     _supply(scenario, snapshot)
     scenario.expect(height=2)
 
@@ -311,7 +311,7 @@ def _add_manifests(suite: Suite) -> None:
     }
     for fault, faulty in manifests_by_fault.items():
         name = f"A manifest with {fault} bans its sender before any chunk is requested"
-        scenario = suite.case(name, "R2.6", Scenario(network, "get_snapshot_chunk"))
+        scenario = suite.case(name, "R2f.1", Scenario(network, "get_snapshot_chunk"))
         _offer(scenario, faulty)
         scenario.expect(banned=[1])
 
@@ -347,10 +347,10 @@ def _add_altered_snapshots(suite: Suite) -> None:
     }
     for fault, altered in snapshots_by_fault.items():
         name = f"A snapshot with {fault} bans all of its providers"
-        scenario = suite.case(name, "R2.7 R2.8 messages#snapshotmanifest.1", Scenario(network, "get_snapshot_chunk"))
+        scenario = suite.case(name, "R2g.1 R2g.2 messages#snapshotmanifest.1", Scenario(network, "get_snapshot_chunk"))
         _supply(scenario, altered, providers=[1, 3])
         scenario.expect(banned=[1, 3], height=0)
-        scenario.forbid("R2.8", height=2)
+        scenario.forbid("R2g.2", height=2)
 
     name = "A chunk that differs from the manifest bans its sender"
     scenario = suite.case(name, "R2", Scenario(network, "get_snapshot_chunk"))
@@ -410,26 +410,26 @@ def _add_state_nodes(suite: Suite) -> None:
         return scenario
 
     name = "A snapshot is installed once its large states have arrived"
-    scenario = suite.case(name, "R2.12", start_before_last_response())
+    scenario = suite.case(name, "R2i.2", start_before_last_response())
     scenario.receive(1, last)
     scenario.expect(height=2)
 
     preimages_by_fault = {"an altered": (*last.preimages[:-1], b"node"), "an additional": (*last.preimages, b"node")}
     for fault, preimages in preimages_by_fault.items():
-        scenario = suite.case(f"A response with {fault} node bans its sender", "R2.11", start_before_last_response())
+        scenario = suite.case(f"A response with {fault} node bans its sender", "R2i.1", start_before_last_response())
         scenario.receive(1, replace(last, preimages=preimages))
         scenario.expect(banned=[1], height=0)
 
     name = "A response to an earlier request for nodes is ignored"
-    scenario = suite.case(name, "R2.12", start_before_last_response())
+    scenario = suite.case(name, "R2i.2", start_before_last_response())
     scenario.receive(1, responses[0])
     scenario.expect(height=0)
-    scenario.forbid("R2.12", height=2)
+    scenario.forbid("R2i.2", height=2)
     scenario.receive(1, last)
     scenario.expect(height=2)
 
     name = "Only the provider that was asked counts, and none that has responded without nodes"
-    scenario = suite.case(name, "R2.12", large.start())
+    scenario = suite.case(name, "R2i.2", large.start())
     _supply(scenario, large.with_roots)
     scenario.receive(2, responses[0])
     scenario.receive(1, replace(large.chunk, data=b"x"))
@@ -441,7 +441,7 @@ def _add_state_nodes(suite: Suite) -> None:
 
     for count in (1, len(responses) - 1):
         name = f"A download resumes after a restart that follows response {count}"
-        scenario = suite.case(name, "R2.12", large.start())
+        scenario = suite.case(name, "R2i.2", large.start())
         for part in (responses[:count], responses[count:]):
             scenario.step(restart=True)
             _offer(scenario, large.manifest)
@@ -467,7 +467,7 @@ def _add_state_providers(suite: Suite) -> None:
     _supply(scenario, replace(large.with_entries, namespaces=namespaces))
     scenario.expect(banned=[1])
 
-    scenario = suite.case("An excluded provider that reconnects is not asked for nodes", "R2", large.start())
+    scenario = suite.case("An excluded provider that reconnects is not asked for nodes", "R2i", large.start())
     _offer(scenario, large.manifest, providers=[1, 2])
     scenario.receive(1, replace(large.chunk, data=b"x"))
     scenario.step(connect=1)
@@ -496,7 +496,7 @@ def _add_closing_blocks(suite: Suite) -> None:
     unproven = strip_finalizations([first, closing])
 
     name = "An epoch change replaces the finalization of the closing block"
-    scenario = suite.case(name, "E6.10 R2.2", start_follower(network))
+    scenario = suite.case(name, "E6c.3 R2b.2", start_follower(network))
     scenario.respond(0, *unproven, epoch_change=network.end_epoch(0))
     scenario.expect(height=2, epoch=1)
     scenario.wait(block_sync.REQUEST_INTERVAL_MS)
@@ -509,18 +509,18 @@ def _add_closing_blocks(suite: Suite) -> None:
     }
     for fault, change in changes_by_fault.items():
         name = f"An epoch change {fault} does not replace a finalization"
-        scenario = suite.case(name, "E6.10 R2.2", start_follower(network))
+        scenario = suite.case(name, "E6c.3 R2b.2", start_follower(network))
         scenario.respond(0, *unproven, epoch_change=change)
         scenario.expect(banned=[0], height=0)
 
     for subject, block in {"a suffix block": network.make_block(closing.header), "the next epoch": following}.items():
         name = f"A response that continues with {subject} bans its sender"
-        scenario = suite.case(name, "E6.9", start_follower(network))
+        scenario = suite.case(name, "E6c.2", start_follower(network))
         scenario.respond(0, first, closing, block)
         scenario.expect(banned=[0], height=0)
 
     name = "After the closing block, the node asks for the epoch change until it has it"
-    scenario = suite.case(name, "E6.5 E5.10", start_follower(network, "get_epoch_changes"))
+    scenario = suite.case(name, "E6b.2 E5b.1", start_follower(network, "get_epoch_changes"))
     scenario.respond(0, first, closing)
     scenario.expect("get_epoch_changes 0 to 0", epoch=0)
     scenario.expect_after(epochs.TIMEOUT_MS, "get_epoch_changes 0 to 1")
@@ -530,7 +530,7 @@ def _add_closing_blocks(suite: Suite) -> None:
     scenario.expect_silence()
 
     name = "An epoch change does not end the epoch before the closing block is executed"
-    scenario = suite.case(name, "E5.10", start_follower(network))
+    scenario = suite.case(name, "E5b.1", start_follower(network))
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.expect(changes=1, epoch=0)
     scenario.respond(0, first)
@@ -539,7 +539,7 @@ def _add_closing_blocks(suite: Suite) -> None:
     scenario.respond(0, closing)
     scenario.expect(epoch=1)
 
-    scenario = suite.case("An epoch change with another commitment raises the alarm", "E5.10", start_follower(network))
+    scenario = suite.case("An epoch change with another commitment raises the alarm", "E5b.1", start_follower(network))
     scenario.respond(0, first, closing)
     scenario.receive_changes(0, network.end_epoch(0, exec_root=WRONG_DIGEST))
     scenario.expect(alarm=True, epoch=0)
@@ -559,7 +559,7 @@ def _add_later_offers(suite: Suite) -> None:
         return scenario
 
     name = "An offer of a later epoch waits for its committee, and the changes outlast the blocks"
-    scenario = suite.case(name, "E6.4 E6.7 E6.11", start_with_offer(providers=[1, 3]))
+    scenario = suite.case(name, "E6b.1 D1b.3 E6c.4", start_with_offer(providers=[1, 3]))
     scenario.expect_after(epochs.TIMEOUT_MS, "get_epoch_changes 0 to 3")
     scenario.receive_changes(3, changes[0])
     scenario.expect("get_epoch_changes 1 to 1")
@@ -571,19 +571,19 @@ def _add_later_offers(suite: Suite) -> None:
     scenario.expect("epoch_changes 0 1 to 0")
 
     name = "An offer whose signers are no quorum of their later epoch bans its sender"
-    scenario = suite.case(name, "E6.11", start_with_offer(providers=[1], signers=(0, 1)))
+    scenario = suite.case(name, "E6c.4", start_with_offer(providers=[1], signers=(0, 1)))
     scenario.receive_changes(1, *changes)
     scenario.expect(banned=[1], changes=2)
 
     for epoch in (0, 1):
         name = f"An invalid end of epoch {epoch} bans its sender after the earlier ones are stored"
-        scenario = suite.case(name, "E6.6", start_with_offer(providers=[1, 3]))
+        scenario = suite.case(name, "E6b.3", start_with_offer(providers=[1, 3]))
         forged = changes.copy()
         forged[epoch] = network.end_epoch(epoch, signers=(0, 1))
         scenario.receive_changes(1, *forged)
         scenario.expect(f"get_epoch_changes {epoch} to 3", banned=[1], changes=epoch)
 
-    scenario = suite.case("An epoch change that skips an epoch is not stored", "E6.6", start_with_offer(providers=[1]))
+    scenario = suite.case("An epoch change that skips an epoch is not stored", "E6b.3", start_with_offer(providers=[1]))
     scenario.receive_changes(1, changes[1])
     scenario.expect(changes=0)
 
@@ -599,7 +599,7 @@ def _add_offer_after_election(suite: Suite) -> None:
     data = encode(network.ledger.take_snapshot())
 
     name = "An offer whose signers were a quorum only in earlier epochs bans its sender"
-    scenario = suite.case(name, "E6.11", Scenario(network, "get_epoch_changes get_snapshot_chunk epoch_changes"))
+    scenario = suite.case(name, "E6c.4", Scenario(network, "get_epoch_changes get_snapshot_chunk epoch_changes"))
     _offer(scenario, network.make_manifest(data, height=5, signers=(0, 1, 2)), [1])
     scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1))
     scenario.expect(banned=[1], changes=2)
@@ -657,7 +657,7 @@ def _add_trusting_periods(suite: Suite) -> None:
     def add_snapshot(subject: str, *, start_ms: int, trust: Json = None, height: int, is_installed: bool) -> None:
         name = f"A snapshot {subject} is {'installed' if is_installed else 'ignored'}"
         scenario = suite.case(
-            name, "E13.3", Scenario(network, start_ms=start_ms, trust=trust), is_negative=not is_installed
+            name, "E13b.1", Scenario(network, start_ms=start_ms, trust=trust), is_negative=not is_installed
         )
         scenario.receive_changes(0, network.end_epoch(0))
         _offer(scenario, network.make_manifest(snapshots[height], height))
@@ -679,21 +679,21 @@ def _add_trusting_periods(suite: Suite) -> None:
     )
 
     name = "No block is requested after the trusting period of the genesis committee"
-    scenario = suite.case(name, "E13.4", Scenario(network, "sync_request", start_ms=4_000))
+    scenario = suite.case(name, "E13b.2", Scenario(network, "sync_request", start_ms=4_000))
     scenario.expect_silence()
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.wait(1_100)
     scenario.expect_silence()
-    scenario.forbid("E13.4", sent={"sync_request *": "*"})
+    scenario.forbid("E13b.2", sent={"sync_request *": "*"})
 
     name = "Old blocks are requested once a recent epoch is trusted"
-    scenario = suite.case(name, "E13.4", Scenario(network, "sync_request", start_ms=4_000, trust=trust))
+    scenario = suite.case(name, "E13b.2", Scenario(network, "sync_request", start_ms=4_000, trust=trust))
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.receive(ALL, NO_OFFER)
     scenario.expect("sync_request 1 to 0")
 
     name = "An offer is ignored if the trusting period has ended since its request"
-    scenario = suite.case(name, "E13.3", Scenario(network, "get_snapshot_chunk", start_ms=3_999))
+    scenario = suite.case(name, "E13b.1", Scenario(network, "get_snapshot_chunk", start_ms=3_999))
     scenario.wait(1)
     _offer(scenario, network.make_manifest(snapshots[1], height=1), providers=[3])
     scenario.expect_silence()
@@ -706,7 +706,7 @@ def _add_trusting_periods(suite: Suite) -> None:
     name = "A node with blocks resumes after the trusting period, unless as many epochs have passed"
     network = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
     blocks = network.grow(4)
-    scenario = suite.case(name, "E13.4", start_follower(network))
+    scenario = suite.case(name, "E13b.2", start_follower(network))
     scenario.respond(0, blocks[0])
     scenario.receive_changes(0, network.end_epoch(0))
     for peer in ALL:

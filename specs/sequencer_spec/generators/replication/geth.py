@@ -64,7 +64,7 @@ class GethScenario(RollupScenario):
 def _add_simulations(suite: Suite) -> None:
     """Add cases for the transactions that precede a bundle when the client simulates it."""
     name = "A simulation has the plain transactions and the bundles that get a YES"
-    scenario = suite.case(name, "A38.7 A14.1", GethScenario("verdict"))
+    scenario = suite.case(name, "A38.7 A14b.1", GethScenario("verdict"))
     scenario.add_plain(nonce=0, data=b"a")
     reverted = scenario.add_bound(nonce=1, data=b"a")
     refused = scenario.add_bound(nonce=2)
@@ -80,7 +80,7 @@ def _add_simulations(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[first, second], no=[refused, third])
 
     name = "A bundle that is predicted to abort gets a verdict, but later ones do not see it"
-    scenario = suite.case(name, "A38 A14.6", GethScenario("verdict"))
+    scenario = suite.case(name, "A38 A14d.1", GethScenario("verdict"))
     dep = scenario.add_bundle(fail(OTHER))
     first = scenario.add_bound(nonce=0)
     second = scenario.add_bound(nonce=1, data=b"a", deps=(dep,))
@@ -117,7 +117,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[third])
 
     name = "The bundles that were pending at a suspension get their verdicts"
-    scenario = suite.case(name, "A38.2 A14.1", GethScenario("verdict"))
+    scenario = suite.case(name, "A38.2 A14b.1", GethScenario("verdict"))
     scenario.add_bundle(put(OTHER), within=MIN_DECIDE_WITHIN)
     scenario.add_bound(nonce=0, within=MIN_DECIDE_WITHIN)
     scenario.deliver_block()
@@ -141,7 +141,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
     scenario.expect_published(["roots 3", "verdict"])
 
     name = "A plain wrapper on a suspended rollup is still predicted to commit"
-    scenario = suite.case(name, "A14.1 A36", GethScenario("verdict", key="other-a", executes=OTHER))
+    scenario = suite.case(name, "A14b.1 A36", GethScenario("verdict", key="other-a", executes=OTHER))
     scenario.add_bound(nonce=0, within=MIN_DECIDE_WITHIN)
     scenario.deliver_at_once(4)
     scenario.add_bound(nonce=1)
@@ -155,7 +155,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
 def _add_roots(suite: Suite) -> None:
     """Add cases in which roots wait until a block is sealed and built."""
     name = "Roots carry the hash of the last sealed block, and wait until the client has built it"
-    scenario = suite.case(name, "A38.3 A13.8", GethScenario("roots"))
+    scenario = suite.case(name, "A38.3 A13f.1", GethScenario("roots"))
     scenario.add_plain(nonce=0, data=b"a")
     scenario.add_plain(nonce=1, data=b"a")
     first = scenario.add_bound(nonce=2, data=b"a")
@@ -181,7 +181,7 @@ def _add_roots(suite: Suite) -> None:
     scenario.expect_published(["roots 8"])
 
     name = "A decision makes no roots due until its block is sealed"
-    scenario = suite.case(name, "A13.8 A38", GethScenario("roots"))
+    scenario = suite.case(name, "A13f.1 A38", GethScenario("roots"))
     scenario.network.block_interval_ms = 250
     bundle = scenario.add_bound(nonce=0)
     scenario.deliver_block()
@@ -191,7 +191,7 @@ def _add_roots(suite: Suite) -> None:
     scenario.expect_published(["roots 4"])
 
     name = "Sealing a block makes roots due in the middle of a second"
-    scenario = suite.case(name, "A13.8 A38", GethScenario("roots"))
+    scenario = suite.case(name, "A13f.1 A38", GethScenario("roots"))
     scenario.network.block_interval_ms = 250
     bundle = scenario.add_bound(nonce=0)
     scenario.deliver_at_once(8)
@@ -279,7 +279,7 @@ def _add_recoveries(suite: Suite) -> None:
 
     for cause, executed_height in {"a missed item": 0, "an uncertified block": 1}.items():
         name = f"After {cause}, an executor needs the state of the snapshot's height"
-        scenario = suite.case(name, "A49.2", GethScenario(observe=""))
+        scenario = suite.case(name, "A49c.1", GethScenario(observe=""))
         scenario.add_plain(nonce=0)
         scenario.deliver_blocks(executed_height)
         scenario.grow(3 - executed_height)

@@ -46,10 +46,10 @@ def _add_admitted_items(suite: Suite) -> None:
     network = Network()
 
     name = "A bundle is batched although its condition is false"
-    scenario = suite.case(name, "A3.5", start_member(network, "batched"))
+    scenario = suite.case(name, "A3d.1", start_member(network, "batched"))
     item = network.make_item(leg(network.genesis.rollups[0].id, Equals("kv/absent", 1)))
     scenario.step(submit=[to_hex(item)], wait=GRACE_MS)
-    scenario.require("A3.5", batched=1)
+    scenario.require("A3d.1", batched=1)
 
     name = "Every bundle of a repeated request is batched"
     scenario = suite.case(name, "I13.2", start_member(network, "batched"))
@@ -71,7 +71,7 @@ def _add_kept_items(suite: Suite) -> None:
     for subject, events in histories.items():
         name = f"An accepted item that nobody resends outlives {subject}"
         network = Network(epoch_ms=1_000)
-        scenario = suite.case(name, "E5.15", start_member(network, "lane"))
+        scenario = suite.case(name, "E5d.2", start_member(network, "lane"))
         item = network.make_item()
         scenario.step(submit=[to_hex(item)], wait=GRACE_MS)
         scenario.require("I13.2", lane=containing(describe_item(item)))
@@ -79,10 +79,10 @@ def _add_kept_items(suite: Suite) -> None:
             event(scenario)
         scenario.begin_period()
         scenario.step(wait=GRACE_MS, observe=["batched"])
-        scenario.forbid("D3.3", batched=1)
+        scenario.forbid("D3b.1", batched=1)
         scenario.greet(*PEERS)
         scenario.step(wait=GRACE_MS, observe=["batched"])
-        scenario.require("E5.15 I22.1", batched=1, epoch=events.count(_end_epoch))
+        scenario.require("E5d.2 I22.1", batched=1, epoch=events.count(_end_epoch))
 
 
 def _add_missed_epochs(suite: Suite) -> None:
@@ -94,25 +94,25 @@ def _add_missed_epochs(suite: Suite) -> None:
     scenario = suite.case(name, "E6", start_member(network, "commitment_vote"))
     scenario.hello(1, epoch=2, newest_epoch=2)
     scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1))
-    scenario.require("E6.4", changes=2)
+    scenario.require("E6b.1", changes=2)
     scenario.finalize(blocks[0])
     scenario.finalize(blocks[1])
     scenario.wait(GRACE_MS)
     scenario.require("I23.1", epoch=2)
-    scenario.forbid("E6.8 I21.1", sent={"commitment_vote 2 *": "*"})
+    scenario.forbid("E6c.1 I21.1", sent={"commitment_vote 2 *": "*"})
 
     name = "A validator refuses an epoch change without a quorum that follows a valid one"
     scenario = suite.case(name, "E6", start_member(network))
     scenario.hello(1, epoch=2, newest_epoch=2)
     scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1, signers=(0, 1)))
-    scenario.require("E6.6", banned=[1])
-    scenario.forbid("E6.6", changes=2)
+    scenario.require("E6b.3", banned=[1])
+    scenario.forbid("E6b.3", changes=2)
 
     name = "A validator that gets no commitment votes fetches the end of its epoch"
     scenario = suite.case(name, "E6", start_member(network))
     scenario.finalize(blocks[0])
     scenario.receive_changes(0, network.end_epoch(0))
-    scenario.require("E6.5", epoch=1)
+    scenario.require("E6b.2", epoch=1)
 
 
 def _add_missing_data(suite: Suite) -> None:
@@ -122,7 +122,7 @@ def _add_missing_data(suite: Suite) -> None:
     scenario.finalize(scenario.network.extend_encrypted())
     scenario.wait(len(PEERS) * GRACE_MS)
     for peer in PEERS:
-        scenario.require("H10.2", sent={"sync_request 1": containing(peer)})
+        scenario.require("H10.1", sent={"sync_request 1": containing(peer)})
 
     name = "A full node asks every silent validator, and catches up once one responds"
     scenario = suite.case(name, "R2", start_follower(Network()))
@@ -138,10 +138,10 @@ def _add_missing_data(suite: Suite) -> None:
     scenario.require("p2p#requesting-blocks.1", sent={"get_snapshot": "*"})
 
     name = "A node asks for a snapshot if it lacks shares that a weak quorum has pruned"
-    scenario = suite.case(name, "H10.6", start_member(Network(has_encryption=True), "get_snapshot"))
+    scenario = suite.case(name, "H10.5", start_member(Network(has_encryption=True), "get_snapshot"))
     scenario.finalize(scenario.network.extend_encrypted())
     _report_pruning(scenario)
-    scenario.require("H10.6", sent={"get_snapshot": "*"})
+    scenario.require("H10.5", sent={"get_snapshot": "*"})
 
 
 def _report_pruning(scenario: Scenario) -> None:

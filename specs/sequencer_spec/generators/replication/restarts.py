@@ -69,7 +69,7 @@ def _add_restart_sources(suite: Suite) -> None:
         blocks = [network.extend(network.make_item(sequence=sequence)) for sequence in range(4)]
 
         name = f"A validator restarts from {source} before and after an epoch change"
-        scenario = suite.case(name, "R1 E5.11", start_member(network, "commitment_vote"))
+        scenario = suite.case(name, "R1 E5b.2", start_member(network, "commitment_vote"))
         _finalize_and_certify(scenario, blocks[0])
         scenario.finalize(blocks[1])
         scenario.step(restart=True)
@@ -86,7 +86,7 @@ def _add_restart_sources(suite: Suite) -> None:
         scenario.expect("commitment_vote 4 *")
 
         name = f"A result that comes from {source} is compared with a later certificate"
-        scenario = suite.case(name, "E2.4", start_member(network))
+        scenario = suite.case(name, "E2c.1", start_member(network))
         scenario.finalize(blocks[0])
         scenario.step(restart=True)
         scenario.receive(0, network.certify_height(1, exec_root=WRONG_DIGEST))
@@ -121,7 +121,7 @@ def _add_executed_items(suite: Suite) -> None:
 
     name = "Forged items stay inadmissible in a replay, also beside inbox entries and plaintexts"
     network = Network(has_l1=True, has_encryption=True)
-    scenario = suite.case(name, "R1 B4.11", start_member(network))
+    scenario = suite.case(name, "R1 B4.10", start_member(network))
     forged = network.make_item()[:-1] + b"\0"
     inbox_item = network.make_inbox_item([deposit(rollup=1, recipient=BOB, gwei=5), force(forged)])
     network.extend(forged)
@@ -153,7 +153,7 @@ def _add_confirmations(suite: Suite) -> None:
     blocks = network.grow(3)
 
     name = "No batch is created until a quorum has reported no unknown one"
-    scenario = suite.case(name, "D3.3", start_member(network, "lane"))
+    scenario = suite.case(name, "D3b.1", start_member(network, "lane"))
     scenario.step(restart=True)
     _submit(scenario, item)
     scenario.hello(0)
@@ -165,7 +165,7 @@ def _add_confirmations(suite: Suite) -> None:
 
     for events, restarts in {"an epoch change": False, "an epoch change and a restart": True}.items():
         name = f"An unordered item enters the new lane after {events}"
-        scenario = suite.case(name, "E5.15 D3.3", start_member(network, "lane"))
+        scenario = suite.case(name, "E5d.2 D3b.1", start_member(network, "lane"))
         _submit(scenario, item)
         scenario.expect_lane([item])
         scenario.receive(1, network.make_batch(network.genesis.header, [network.make_item(nonce_key=1)], lane=1))
@@ -182,7 +182,7 @@ def _add_confirmations(suite: Suite) -> None:
 
     for when, age_ms in {"at once": MAX_RESUME_AGE_MS, "after a quorum of HELLOs": MAX_RESUME_AGE_MS + 1}.items():
         name = f"With a block that is {age_ms} ms old, a validator votes {when}"
-        scenario = suite.case(name, "D3.4", start_member(network, start_ms=age_ms, offline=[1, 2]))
+        scenario = suite.case(name, "D3b.2", start_member(network, start_ms=age_ms, offline=[1, 2]))
         scenario.expect_voting(when == "at once")
         _finalize_and_certify(scenario, *blocks[:2])
         scenario.greet(0)
@@ -201,7 +201,7 @@ def _add_confirmations(suite: Suite) -> None:
     scenario.expect_voting(False)
 
     name = "A validator signs nothing in an epoch below that of its vote log"
-    scenario = suite.case(name, "E6.8", start_member(network, "commitment_vote"))
+    scenario = suite.case(name, "E6c.1", start_member(network, "commitment_vote"))
     _finalize_and_certify(scenario, *blocks[:2])
     scenario.wait(3_000)
     scenario.step(restart="without_blocks")
@@ -234,7 +234,7 @@ def _add_continued_lanes(suite: Suite) -> None:
     network = Network(epoch_ms=2_000)
     first = network.make_item()
     second = network.make_item(sequence=1)
-    scenario = suite.case(name, "E5.15 R1", start_member(network))
+    scenario = suite.case(name, "E5d.2 R1", start_member(network))
     _submit(scenario, first)
     scenario.finalize(network.extend(first, lane=ME))
     _submit(scenario, second)
@@ -273,7 +273,7 @@ def _add_signing_stops(suite: Suite) -> None:
         name = f"A validator signs nothing{' for the L1' if has_l1 else ''} {cause}"
         network = Network(has_l1=has_l1, epoch_ms=3_000)
         observe = "commitment_vote l1_vote range_vote lane" if has_l1 else "commitment_vote lane"
-        scenario = suite.case(name, "D1 D3.1 E2.4", start_member(network, observe, observer=is_observer))
+        scenario = suite.case(name, "D1 D3.1 E2c.1", start_member(network, observe, observer=is_observer))
         scenario.finalize(network.extend())
         if has_alarm:
             scenario.receive(0, network.certify_height(1, exec_root=WRONG_DIGEST))
@@ -327,7 +327,7 @@ def _add_skipped_batches(suite: Suite) -> None:
             network.grow(3)
             network.extend(b"item", lane=lane)
             offer, chunk = network.take_snapshot()
-            scenario = suite.case(name, "D3.1 R2.10", start_member(network, "commitment_vote"))
+            scenario = suite.case(name, "D3.1 R2g.4", start_member(network, "commitment_vote"))
             scenario.reveal_history()
             if subject == "a later epoch":
                 scenario.receive_changes(0, network.end_epoch(0))
@@ -376,14 +376,14 @@ def _add_late_keys(suite: Suite) -> None:
     scenario.expect("commitment_vote 3 *")
 
     name = "A late key waits for a quorum of HELLOs if the newest block is old"
-    scenario = suite.case(name, "D3.4", _start_without_keys(network, start_ms=MAX_RESUME_AGE_MS))
+    scenario = suite.case(name, "D3b.2", _start_without_keys(network, start_ms=MAX_RESUME_AGE_MS))
     scenario.step(add_keys=True)
     scenario.expect_voting(False)
     scenario.greet(0, 1)
     scenario.expect_voting(True)
 
     name = "A key that arrives in an ended epoch signs from the next one on"
-    scenario = suite.case(name, "E6.8", _start_without_keys(network))
+    scenario = suite.case(name, "E6c.1", _start_without_keys(network))
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.step(add_keys=True)
     scenario.respond(0, *blocks[:2])
@@ -391,7 +391,7 @@ def _add_late_keys(suite: Suite) -> None:
     scenario.finalize(blocks[2])
     scenario.expect("commitment_vote 3 *")
 
-    scenario = suite.case("A new key does not clear the alarm", "E2.4", _start_without_keys(network))
+    scenario = suite.case("A new key does not clear the alarm", "E2c.1", _start_without_keys(network))
     scenario.respond(0, blocks[0])
     scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.respond(0, commitment=network.certify_height(1, exec_root=WRONG_DIGEST))
@@ -536,7 +536,7 @@ def _add_stopped_nodes(suite: Suite) -> None:
         name = f"A result that comes from {source} is compared with a stored certificate"
         network = Network(snapshot_interval_heights=interval)
         block = network.extend()
-        scenario = suite.case(name, "E2.4", start_member(network))
+        scenario = suite.case(name, "E2c.1", start_member(network))
         scenario.receive(0, network.certify_height(1, exec_root=WRONG_DIGEST))
         scenario.finalize(block)
         scenario.step(restart="without_alarm")
@@ -596,7 +596,7 @@ def _add_old_epochs(suite: Suite) -> None:
     changes = [network.end_epoch(0), network.end_epoch(1)]
     for _ in range(512):
         changes.append(_make_next_change(network, changes[-1]))
-    scenario = suite.case(name, "E6.5 I12.2", Scenario(network))
+    scenario = suite.case(name, "E6b.2 I12.2", Scenario(network))
     scenario.receive(0, NO_OFFER)
     scenario.receive_changes(0, changes[0])
     scenario.receive(0, EvidenceMessage(network.equivocate(signer=0, epoch=1)))

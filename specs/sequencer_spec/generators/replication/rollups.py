@@ -260,7 +260,7 @@ class RollupScenario(Scenario):
         return next(verdict for verdict in verdicts if verdict.bundle_id == bundle)
 
     def make_list(self, *verdicts: BundleVerdict) -> VerdictList:
-        """Return the list of some verdicts. It has the next revision of their part, unless it was made before."""
+        """Return the list of some verdicts. It has the next revision of their group, unless it was made before."""
         list_id = self._list_ids[verdicts[0].rollup, verdicts[0].bundle_id]
         revisions = self._revisions.setdefault(list_id, {})
         return VerdictList(*list_id, revisions.setdefault(verdicts, len(revisions)), verdicts)

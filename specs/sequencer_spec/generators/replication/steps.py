@@ -61,14 +61,14 @@ DESCRIPTION = """
     - {finalize}: consensus finalizes these encoded FinalizedBlocks. Their owners push the batches, and a peer sends the
     last block's finalization and then the headers.
     - {lead}: a peer sends these encoded nullifications, which take the node to the next view that it leads. The step
-    waits for `idle_ms`, so the node proposes. In no other step does it lead while it holds an item to relay (A14).
+    waits for `idle_ms`, so the node proposes. In no other step does it lead while it holds an item to relay (A14h).
     - {l1}: [bridge] the node reads these finalized L1 blocks, each {first_index, previous_hash, entries} (B4).
     - {l1_changed}: [bridge] the node sees a finalized L1 block change (B7).
     - {submit}: a client submits these items, in each of `repeat` requests if the step has that field. They can
     contain <N> too.
     - {gossip}: one gossip message brings these items.
     - {votes}: one gossip message brings these encoded ExecutorVotes.
-    - {flood}: {rollup, seat, secret_key, height, part, bundle, count, outputs}. For each i below `count`, a gossip
+    - {flood}: {rollup, seat, secret_key, height, group, bundle, count, outputs}. For each i below `count`, a gossip
     message brings the seat's list of revision i. Its only verdict is a YES on the bundle whose assumption is i as 32
     big-endian bytes. That has `outputs` outputs, of leg 0 and with the amount 0, named o0000, o0001 and so on.
     - {add_keys}: the operator provides the keys of a node with `late_keys`.
@@ -93,13 +93,15 @@ DESCRIPTION = """
     get_snapshot_chunk HEIGHT INDEX; get_epoch_changes FIRST; epoch_changes EPOCH...; commitment_vote HEIGHT SIGNATURE;
     commitment_certificate HEIGHT; get_state_nodes NAMESPACE COUNT; batches POSITION...; evidence ID;
     signed_digest SIGNER NUMBER. On a core network, no height follows the word shares.
+    The field is present even if it is empty.
     [bridge] Further keys are l1_vote EPOCH SIGNATURE, and range_vote EPOCH END_INDEX SIGNATURE.
     [encryption] Further keys are decryption_shares HEIGHT BYTES, which is their length, and block_shares HEIGHT.
     If `observe` has `details`, hello continues with FINALIZED_HEIGHT FINALIZED_VIEW and
     the number of its finalizations, and sync_response with the numbers of its batches and of its epoch changes,
     and the height of its head proof if it has one.
-    The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
-    - `lane`: "KIND HASH" for each item in the node's batches that it has sent for the first time, sorted. A certificate
+    The following fields appear only if `observe` names them. HASH is 0x and the first 8 bytes of SHA-256 in hex.
+    - `lane`: "KIND HASH", with a decimal kind, for each item in the node's batches that it has sent for the first time,
+    sorted. A certificate
     of verdicts has the lowest seats that have listed them, and any other has the first votes that reached its
     threshold. [staking] An accusation has the first evidence. A node that batches
     less often than every `batch_interval_ms` reports an item as soon as it is queued for the next batch.
@@ -131,13 +133,13 @@ SUBMISSION_DESCRIPTION = """
 
 FLOOD_DESCRIPTION = """
     I11 requires only that a table stays within its bound. These cases assume that a node fills each table exactly to
-    the bound in ordering.md, and then drops or evicts what that document states. A node that holds less can fail them
+    the bound in bounds.md, and then drops or evicts what that document states. A node that holds less can fail them
     and still conform, provided that `exceeded` is empty.
     """
 
 EXECUTOR_DESCRIPTION = """
     The input `executor` is {rollup, seat, secret_key}, and makes the full node an executor. There are further steps:
-    - {rollup_state}: the download of A49 gives these encoded [[key, value]], or fails if the value is null.
+    - {rollup_state}: the download of A49c gives these encoded [[key, value]], or fails if the value is null.
     - {client}: [execution-clients] this step controls a scripted client.
     From now on the execution client is `ready`, is `slow` and holds its response back, or has `failed` with
     an error and then responds to nothing. It starts ready, and keeps its blocks when the node restarts.
@@ -147,14 +149,14 @@ EXECUTOR_DESCRIPTION = """
     the SHA-256 of no bytes.
     Results have further fields, which are omitted if they are empty:
     - `published`: the distinct gossiped entries whose first word is in `observe`, sorted. A list gives "list HEIGHT
-    PART REVISION HASH" with the hash of its signature, and for each of its verdicts "verdict BUNDLE YES HASH" or the
-    same with NO, where BUNDLE is the first 4 bytes of the id. The others are "roots HEIGHT HASH" and "heartbeat
-    HEIGHT HASH". HASH covers the encoded verdict or vote.
+    GROUP REVISION HASH" with the hash of its signature, and for each of its verdicts "verdict BUNDLE YES HASH" or the
+    same with NO, where BUNDLE is 0x and the first 4 bytes of the id. The others are "roots HEIGHT HASH" and
+    "heartbeat HEIGHT HASH". HASH covers the encoded verdict or vote.
     [secured-rollups] There are also "assertion HEIGHT HASH" and "upload SEQUENCE MAX_PRICE CONTENT".
     CONTENT is "announcement", "assertion HASH" or "challenge INDEX HASH", with the hash of the encoded assertion. An
     upload has one part, on nonce key 0.
     - `needs_state`: while the node waits for a download, [the lowest height of an offer that counts, the certified root
-    that it requires or null] (A49).
+    that it requires or null] (A49c).
     """
 
 
@@ -281,7 +283,7 @@ class Run:
                 outputs=outputs,
                 assumption=revision.to_bytes(32),
             )
-            verdict_list = VerdictList(seat.rollup, flood["height"], flood["part"], revision, (yes,))
+            verdict_list = VerdictList(seat.rollup, flood["height"], flood["group"], revision, (yes,))
             self.node.pool.add_votes(self.node.ledger.state, [seat.sign(self.node.genesis.hash, verdict_list)])
 
     def _restart(self, kind: bool | str) -> None:
@@ -378,7 +380,7 @@ def _describe_entry(entry: ExecutorVote | Bundle) -> list[str]:
             text += f" {_hash(encode(content.assertion))}"
         return [f"upload {entry.sequence} {entry.max_price} {text}"]
     if isinstance(signed := entry.attestation, VerdictList):
-        header = f"list {signed.height} {signed.part} {signed.revision} {_hash(entry.signature)}"
+        header = f"list {signed.height} {signed.group} {signed.revision} {_hash(entry.signature)}"
         return [header, *map(describe_verdict, signed.verdicts)]
     name = {RootAttestation: "roots", HeartbeatAttestation: "heartbeat", Assertion: "assertion"}[type(signed)]
     return [f"{name} {signed.height} {_hash(encode(entry))}"]

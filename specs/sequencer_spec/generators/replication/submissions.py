@@ -227,7 +227,7 @@ def _add_resent_bundles(suite: Suite) -> None:
 
     name = "A bundle that is resent in the next epoch enters the new lane"
     network = Network(epoch_ms=1_000, lane_window=1)
-    scenario = suite.case(name, "I13.2 E5.15", start_member(network))
+    scenario = suite.case(name, "I13.2 E5d.2", start_member(network))
     first = network.make_item(nonce_key=1)
     second = network.make_item()
     _submit(scenario, first)
@@ -312,7 +312,7 @@ def _add_large_bundles(suite: Suite) -> None:
     name = "Bundles behind gaps stay within their bound and leave room for others"
     network = Network(rollups=[DATA])
     scenario = suite.case(name, "I13.2 I11.1", _start(network))
-    scenario.step(restart=True)  # Nothing enters the lane until the HELLOs (D3).
+    scenario.step(restart=True)  # Nothing enters the lane until the HELLOs (D3b).
     expiring = _make_expiring_item(network, lifetime_s=0, nonce_key=3)
     _submit(scenario, expiring, *_make_data_items(network, ALICE, nonce_key=3, sequences=[1, 2]))
     _fill_with_gaps(scenario, count=15, wait=1_000)
@@ -327,19 +327,19 @@ def _add_received_gossip(suite: Suite) -> None:
     hex_items = [to_hex(item) for item in items]
 
     name = "A full node does not publish gossiped bundles again"
-    scenario = suite.case(name, "p2p#items.7", start_follower(Network(), "gossiped exceeded"), is_negative=True)
+    scenario = suite.case(name, "p2p#items.3", start_follower(Network(), "gossiped exceeded"), is_negative=True)
     scenario.step(gossip=[hex_items[1]], wait=100)
     scenario.step(gossip=hex_items, wait=4_000)
     scenario.respond(scenario.sync_peer, scenario.network.extend(*items))
     scenario.expect(height=1)
 
     name = "A gossiped bundle is batched once a client submits it"
-    scenario = suite.case(name, "I13.2 p2p#items.7", start_member(Network(), "gossiped exceeded"))
+    scenario = suite.case(name, "I13.2 p2p#items.3", start_member(Network(), "gossiped exceeded"))
     scenario.step(gossip=[*hex_items, *hex_items, to_hex(b"item")])
     _resend(scenario, items, is_owed=False)
 
     name = "Neither gossip nor a restart makes a resent bundle enter the lane twice"
-    scenario = suite.case(name, "O5.2", start_member(Network(), "lane"), is_negative=True)
+    scenario = suite.case(name, "O5b.1", start_member(Network(), "lane"), is_negative=True)
     scenario.step(gossip=[hex_items[0]], wait=5_000, observe=[])
     _submit(scenario, items[0], observe=[])
     scenario.step(gossip=[hex_items[0]], wait=5_000)
@@ -396,7 +396,7 @@ def _add_batched_bundles(suite: Suite) -> None:
 
     name = "A bundle that has moved to the next epoch's lane is ordered once"
     network = Network(epoch_ms=2_000)
-    scenario = suite.case(name, "O5.2 E5.15", _start(network))
+    scenario = suite.case(name, "O5b.1 E5d.2", _start(network))
     first, second = _make_items(network, 2)
     _submit(scenario, first)
     _order_empty_blocks(scenario, 2)
@@ -408,7 +408,7 @@ def _add_batched_bundles(suite: Suite) -> None:
 
     name = "A batched bundle gets no second copy after its expired predecessors are replaced"
     network = Network()
-    scenario = suite.case(name, "O5.2", _start(network), is_negative=True)
+    scenario = suite.case(name, "O5b.1", _start(network), is_negative=True)
     first, second, third = _make_items(network, 3)
     _submit(scenario, _make_expiring_item(network), _make_expiring_item(network, sequence=1), third)
     _order_empty_blocks(scenario, 2)

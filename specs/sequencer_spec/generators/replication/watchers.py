@@ -248,7 +248,7 @@ def _add_costs(suite: Suite) -> None:
 def _add_skipped_steps(suite: Suite) -> None:
     """Add a case in which the executor never runs a step of its rollup."""
     name = "An executor votes after a snapshot that skips unasserted steps"
-    scenario = suite.case(name, "A49.2", RollupScenario("verdict", own=OPTIMISTIC))
+    scenario = suite.case(name, "A49c.1", RollupScenario("verdict", own=OPTIMISTIC))
     scenario.add_bundle(put(OWN), within=0)
     scenario.grow(3)
     scenario.install_snapshot()

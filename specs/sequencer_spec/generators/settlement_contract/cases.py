@@ -215,7 +215,7 @@ def _list_fee_cases() -> Iterator[Case]:
     scenario.force(size=32)
     yield scenario.to_case()
 
-    scenario = Scenario("The price doubles with every 256 units of backlog", rules=rule)
+    scenario = Scenario("The price doubles with every 256 units of excess", rules=rule)
     scenario.force(count=15)
     scenario.deposit(gwei=1, count=16)
     scenario.deposit(gwei=1, refused="too little value")
@@ -226,8 +226,8 @@ def _list_fee_cases() -> Iterator[Case]:
     scenario.deposit(gwei=1, wei=ether)
     yield scenario.to_case()
 
-    scenario = Scenario("The backlog shrinks by one unit per second, down to zero", rules=rule)
-    # These items add 17 * 16 = 272 units, so the backlog falls below 256 after 17 seconds.
+    scenario = Scenario("The excess shrinks by one unit per second, down to zero", rules=rule)
+    # These items add 17 * 16 = 272 units, so the excess falls below 256 after 17 seconds.
     scenario.force(count=17)
     scenario.wait(seconds=16)
     scenario.deposit(gwei=1, refused="too little value")

@@ -104,7 +104,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(with_missing_output)
 
 
-@LEGS.case("an operation with a reference implies its keys", "A7", has_executors=True)
+@LEGS.case("an operation with a reference implies its keys", "A7c", has_executors=True)
 def _(scenario: Scenario) -> None:
     holder = scenario.hold("kv/a")
     scenario.bundle(leg(BETA, op("read", "kv/n")), leg(ALPHA, op("add", "kv/a", ref(0, "value"))), at=2)
@@ -118,7 +118,7 @@ def _(scenario: Scenario) -> None:
     scenario.no(bundle, reason="NO_BRIDGE@legs[0].operations[0]")
 
 
-@LEGS.case("a withdrawal implies its keys even without an L1", "A7", has_executors=True)
+@LEGS.case("a withdrawal implies its keys even without an L1", "A7c", has_executors=True)
 def _(scenario: Scenario) -> None:
     holder = scenario.bundle(leg(ALPHA, op("read_balance", "eth", BOB)), put(DELTA))
     scenario.bundle(leg(ALPHA, _WITHDRAW, signer=BOB), expect="NO:alpha:NO_BRIDGE*", at=2)
@@ -133,7 +133,7 @@ def _(scenario: Scenario) -> None:
 
 
 @LEGS.case(
-    "a plug-in cannot output a non-u64, store a text or invent a withdrawal", "A40.3 A40.5", make=make_plugin_genesis
+    "a plug-in cannot output a non-u64, store a text or invent a withdrawal", "A40.1 A40.2", make=make_plugin_genesis
 )
 def _(scenario: Scenario) -> None:
     withdrawal_key = f"withdrawn/{'11' * 20}"
@@ -170,7 +170,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@LEGS.case("a plug-in implies at most 256 keys, and only valid ones", "A7 A40.6", make=make_plugin_genesis)
+@LEGS.case("a plug-in implies at most 256 keys, and only valid ones", "A7c A40.3", make=make_plugin_genesis)
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("scan", "no key", 1)), expect="NO:alpha:ACCESS*")
     holder = scenario.hold("kv/a")

@@ -1,4 +1,4 @@
-"""Vectors for the state that an executor accepts from the others after state sync (A49)."""
+"""Vectors for the state that an executor accepts from the others after state sync (A49c)."""
 
 from collections.abc import Iterator
 
@@ -58,13 +58,13 @@ def _make_case(name: str, offer: Json, *, accepted: list[str], certified_root: s
     offers = [_offer("gamma-a", height=5), offer, _offer("gamma-c", height=7, root=_OTHER_ROOT)]
     given = _make_input(offers, certified_root)
     assert _select(given)["roots"] == accepted, name
-    return Case(name, "A49.2", given, is_negative=not accepted)
+    return Case(name, "A49c.1", given, is_negative=not accepted)
 
 
 def _list_cases() -> Iterator[Case]:
     valid = _offer("gamma-b", height=9)
-    yield Case("Without offers, no root is accepted", "A49.2", _make_input([]), is_negative=True)
-    yield Case("A single offer of the certified root suffices", "A49.2", _make_input([valid], certified_root=_ROOT))
+    yield Case("Without offers, no root is accepted", "A49c.1", _make_input([]), is_negative=True)
+    yield Case("A single offer of the certified root suffices", "A49c.1", _make_input([valid], certified_root=_ROOT))
     yield _make_case("Two executors suffice, at the last change and at the snapshot", valid, accepted=[_ROOT])
     yield _make_case(
         "A certified root overrules a threshold", valid, certified_root=_OTHER_ROOT, accepted=[_OTHER_ROOT]
@@ -79,7 +79,7 @@ def _list_cases() -> Iterator[Case]:
 HANDLERS = [
     Handler(
         "state_offers",
-        """Choose among offers of a rollup's state (A49). Input: {genesis (encoded), rollup (its id), last_change,
+        """Choose among offers of a rollup's state (A49c). Input: {genesis (encoded), rollup (its id), last_change,
         height (of the snapshot), certified_root (null unless it is recent enough),
         offers: [[height, root, public key, signature]]}. Output: {roots (the acceptable ones, sorted)}.""",
         _select,

@@ -45,7 +45,7 @@ def restore(chain: ExternalHarness, elements: list[Any]) -> ExecutionEngine:
     return ExecutionEngine.restore(chain.genesis, encode(tuple(elements)), chain.engine.header, chain.runs)
 
 
-def test_R2_pending_bundles_are_restored() -> None:
+def test_R2g_pending_bundles_are_restored() -> None:
     chain = make_chain()
     restored = restore(chain, decode_fields(chain.engine))
     assert restored.pending == chain.engine.pending
@@ -55,7 +55,7 @@ def test_R2_pending_bundles_are_restored() -> None:
 @pytest.mark.parametrize(
     "field", ["height", "index", "time_ms", "deadline", "status", "fee", "deposit", "participants"]
 )
-def test_R2_pending_bundle_with_a_forged_field_is_rejected(field: str) -> None:
+def test_R2g_pending_bundle_with_a_forged_field_is_rejected(field: str) -> None:
     chain = make_chain()
     elements = decode_fields(chain.engine)
     index = PendingRecord.__struct_fields__.index(field)
@@ -70,7 +70,7 @@ def test_R2_pending_bundle_with_a_forged_field_is_rejected(field: str) -> None:
         restore(chain, elements)
 
 
-def test_R2_snapshot_that_omits_a_pending_bundle_is_rejected() -> None:
+def test_R2g_snapshot_that_omits_a_pending_bundle_is_rejected() -> None:
     chain = make_chain()
     elements = decode_fields(chain.engine)
     elements[PENDING] = (elements[PENDING][0][1:],)
@@ -78,7 +78,7 @@ def test_R2_snapshot_that_omits_a_pending_bundle_is_rejected() -> None:
         restore(chain, elements)
 
 
-def test_R2_forged_root_of_an_external_rollup_is_rejected() -> None:
+def test_R2g_forged_root_of_an_external_rollup_is_rejected() -> None:
     chain = make_chain()
     elements = decode_fields(chain.engine)
     entries = list(elements[NAMESPACES])
@@ -109,7 +109,7 @@ def test_R1_corrupt_external_state_is_rejected() -> None:
         restore(chain, elements)
 
 
-def test_R2_pending_items_out_of_log_order_are_rejected() -> None:
+def test_R2g_pending_items_out_of_log_order_are_rejected() -> None:
     """`pending_root` sorts by id, so it does not fix the order."""
     chain = ExternalHarness()
     chain.run(
@@ -124,7 +124,7 @@ def test_R2_pending_items_out_of_log_order_are_rejected() -> None:
 
 
 @pytest.mark.parametrize("namespace", [0, ALPHA])
-def test_R2_embedded_rollup_with_a_root_but_no_state_is_rejected(namespace: int) -> None:
+def test_R2g_embedded_rollup_with_a_root_but_no_state_is_rejected(namespace: int) -> None:
     chain = ExternalHarness()
     chain.run()
     elements = decode_fields(chain.engine)
@@ -136,7 +136,7 @@ def test_R2_embedded_rollup_with_a_root_but_no_state_is_rejected(namespace: int)
         restore(chain, elements)
 
 
-def test_R2_repeated_key_is_rejected_before_a_tree_is_built() -> None:
+def test_R2g_repeated_key_is_rejected_before_a_tree_is_built() -> None:
     """Nine copies of a key create 64 levels of branches, which could stall a syncing node for hours."""
     engine = ExternalHarness().engine
     elements = decode_fields(engine)
@@ -147,7 +147,7 @@ def test_R2_repeated_key_is_rejected_before_a_tree_is_built() -> None:
         verify_snapshot(encode(tuple(elements)), engine.commitment)
 
 
-def test_R2_pending_delivery_with_a_forged_amount_is_rejected() -> None:
+def test_R2g_pending_delivery_with_a_forged_amount_is_rejected() -> None:
     pair = NodePair()
     bundle = pair.bundle(DELTA, ALPHA)
     blocker = make_blocker(pair)
@@ -162,7 +162,7 @@ def test_R2_pending_delivery_with_a_forged_amount_is_rejected() -> None:
         restore(pair.validator, elements)
 
 
-def test_R2_snapshot_with_a_pending_delivery_verifies() -> None:
+def test_R2g_snapshot_with_a_pending_delivery_verifies() -> None:
     pair = NodePair()
     bundle = pair.bundle(DELTA, ALPHA)
     blocker = make_blocker(pair)

@@ -11,7 +11,7 @@ import pytest
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.security import segments
 from sequencer.execution.staking.ledger import read_stake
-from sequencer.node.prover.folding import SavedFold, fold_backlog, make_ledger
+from sequencer.node.prover.folding import SavedFold, fold_unproven_steps, make_ledger
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
@@ -85,7 +85,7 @@ def test_Z6_recorded_proofs_release_the_honest_transfer_and_slash_for_the_forged
     height = log.validator.engine.height
     log.escape()
     restart()
-    assert log.get_backlog().payments == FIRST_STEPS
+    assert log.get_unproven_steps().payments == FIRST_STEPS
     assert (log.deliver(), list_slashed(log)) == ([], [])
 
     state = make_recorded_ledger(DELTA, FIRST_STEPS).state
@@ -113,7 +113,7 @@ def test_Z6_recorded_proofs_release_the_honest_transfer_and_slash_for_the_forged
         pay("transfer", "USD", BOB, 30, signer=UNFUNDED_ACCOUNT, rollup=EPSILON),
     )
     restart()
-    assert (log.get_backlog().payments, log.get_backlog(EPSILON).payments) == (LATER_STEPS, EPSILON_STEPS)
+    assert (log.get_unproven_steps().payments, log.get_unproven_steps(EPSILON).payments) == (LATER_STEPS, EPSILON_STEPS)
     delta = make_recorded_ledger(DELTA, FIRST_STEPS + LATER_STEPS).state
     epsilon = make_recorded_ledger(EPSILON, EPSILON_STEPS).state
     both = (
@@ -206,10 +206,10 @@ def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: Simulat
             log.run(yes_verdict(bundle, inputs=[(0, "balance", balance)] * bundle.has_references))
     log.escape()
     ledger = log.make_ledger()
-    backlog = log.get_backlog()
+    unproven = log.get_unproven_steps()
     logged = [each for steps in log.executor.engine.get_step_log(DELTA).segments.values() for each in steps]
     assert len(logged) == 40
-    for payment, step in zip(backlog.payments, logged, strict=True):
+    for payment, step in zip(unproven.payments, logged, strict=True):
         ledger.run(payment)
         is_void = payment.number in ledger.void_steps
         assert is_void == isinstance(step.result, Void)
@@ -266,7 +266,7 @@ def test_Z9_new_prover_gets_the_order_of_emptied_and_refilled_leaves(circuits: S
     later = log.fold(circuits)
     assert (later.segments.first_segment, log.upload(later)) == (1, "accepted")
     with raises(VerificationError, "prover.balances"):
-        make_ledger(log.genesis.get_rollup(DELTA), log.get_backlog(), ())
+        make_ledger(log.genesis.get_rollup(DELTA), log.get_unproven_steps(), ())
 
 
 def test_Z9_executor_that_lacks_unproven_steps_serves_no_balances() -> None:
@@ -282,7 +282,7 @@ def test_Z9_prover_continues_after_its_last_saved_batch(circuits: SimulatedCircu
     log.escape(pay("transfer", "USD", BOB, BALANCE + 1), *[TRANSFER] * 39)
     log.escape(*[TRANSFER] * 40)
     rollup = log.genesis.get_rollup(DELTA)
-    whole = fold_backlog(circuits, rollup, log.get_backlog(), log.make_ledger(), None, saved.append)
+    whole = fold_unproven_steps(circuits, rollup, log.get_unproven_steps(), log.make_ledger(), None, saved.append)
     assert ([each.end_step for each in saved], circuits.batches) == ([64, 80], 2)
     assert (log.fold(circuits, previous=saved[0]), circuits.batches) == (whole, 3)
     assert (log.fold(circuits, previous=saved[1]), circuits.batches) == (whole, 3)
@@ -408,7 +408,7 @@ def test_Z6_mutated_uploads_change_nothing_but_the_senders_deposit_and_fee(
         harness.run(harness.bundle(part, payer=sender))
         assert {key for key, _ in read_other_keys().items() ^ before.items()} == set(), offset
     harness.run(*log.make_upload(proof))
-    assert log.get_backlog().record.proven_steps == 2
+    assert log.get_unproven_steps().record.proven_steps == 2
 
 
 def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes(

@@ -120,7 +120,7 @@ def test_queries_return_stored_values_and_none_for_missing_ones(tmp_path: Path) 
     assert reader.get_transaction(make_digest(1)) is None
 
 
-def test_R2_block_range_exceeds_the_size_limit_to_reach_a_finalization(tmp_path: Path) -> None:
+def test_R2d_block_range_exceeds_the_size_limit_to_reach_a_finalization(tmp_path: Path) -> None:
     store = open_store(make_home(tmp_path))
     chain = ChainBuilder()
     chain.grow(3, is_finalized=False)
@@ -129,7 +129,7 @@ def test_R2_block_range_exceeds_the_size_limit_to_reach_a_finalization(tmp_path:
     assert [block.header.height for block in store.reader.get_blocks(1, 32, 1)] == [1, 2, 3, 4]
 
 
-def test_R2_long_run_without_finalization_is_served_as_headers_up_to_the_next_one(tmp_path: Path) -> None:
+def test_R2d_long_run_without_finalization_is_served_as_headers_up_to_the_next_one(tmp_path: Path) -> None:
     store = open_store(make_home(tmp_path))
     chain = ChainBuilder()
     chain.grow(3 * MAX_SYNC_BLOCKS, is_finalized=False)

@@ -83,7 +83,7 @@ def test_E5_unordered_batch_outlives_its_epoch_until_retention_prunes_it(tmp_pat
         assert store.load().batches == ()
 
 
-def test_E5_unordered_batch_survives_a_snapshot_from_a_later_epoch(tmp_path: Path) -> None:
+def test_E5d_unordered_batch_survives_a_snapshot_from_a_later_epoch(tmp_path: Path) -> None:
     batch = make_batch(0, 1)
     block = make_chain()[-1]
     with closing(open_store(make_home(tmp_path))) as store:
@@ -93,7 +93,9 @@ def test_E5_unordered_batch_survives_a_snapshot_from_a_later_epoch(tmp_path: Pat
 
 
 @pytest.mark.parametrize(("count", "full_blocks"), [(32, 5), (2, 2)])
-def test_E6_loaded_blocks_end_at_the_closing_block_with_its_proof(tmp_path: Path, count: int, full_blocks: int) -> None:
+def test_E6c_loaded_blocks_end_at_the_closing_block_with_its_proof(
+    tmp_path: Path, count: int, full_blocks: int
+) -> None:
     blocks = make_chain(is_finalized=False)
     change = make_epoch_change(blocks[4])
     with closing(open_store(make_home(tmp_path))) as store:

@@ -498,7 +498,7 @@ def test_torn_evidence_log_is_truncated_and_accepts_new_evidence(tmp_path: Path,
 
 
 @pytest.mark.parametrize("texts", [(b"a", b"b"), (b"b", b"a")])
-def test_L4_conflicting_batches_are_recovered_in_write_order(tmp_path: Path, texts: tuple[bytes, ...]) -> None:
+def test_L4d_conflicting_batches_are_recovered_in_write_order(tmp_path: Path, texts: tuple[bytes, ...]) -> None:
     home = make_home(tmp_path)
     batches = tuple(make_batch(1, 1, text=text) for text in texts)
     store = open_store(home)

@@ -54,7 +54,7 @@ class DiskModel:
             path.write_bytes(self._durable[path.stat().st_ino])
 
 
-def test_R2_certificate_of_an_installed_snapshot_survives_power_loss(
+def test_R2g_certificate_of_an_installed_snapshot_survives_power_loss(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     model = DiskModel(monkeypatch)

@@ -81,7 +81,7 @@ def make_served_store(tmp_path: Path) -> tuple[NodeStore, ChainBuilder]:
 # Serving
 
 
-def test_R2_manifest_links_the_snapshot_to_the_next_certificate(tmp_path: Path) -> None:
+def test_R2h_manifest_links_the_snapshot_to_the_next_certificate(tmp_path: Path) -> None:
     store, chain = make_served_store(tmp_path)
     manifest = load_manifest(store)
     assert manifest is not None
@@ -97,12 +97,12 @@ def test_R2_manifest_links_the_snapshot_to_the_next_certificate(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("above", [4, 5, 100])
-def test_R2_snapshot_at_or_below_the_requested_height_is_not_offered(tmp_path: Path, above: int) -> None:
+def test_R2h_snapshot_at_or_below_the_requested_height_is_not_offered(tmp_path: Path, above: int) -> None:
     store, _ = make_served_store(tmp_path)
     assert load_manifest(store, above) is None
 
 
-def test_R2_newest_certified_snapshot_is_offered(tmp_path: Path) -> None:
+def test_R2h_newest_certified_snapshot_is_offered(tmp_path: Path) -> None:
     store, chain = make_served_store(tmp_path)
     add_blocks(store, chain, 3)
     store.save_snapshot(make_snapshot(chain.blocks[8], STATE[:100]))
@@ -114,7 +114,7 @@ def test_R2_newest_certified_snapshot_is_offered(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("size", [100, *range(SNAPSHOT_CHUNK_BYTES - 8, SNAPSHOT_CHUNK_BYTES - 4)])
-def test_R2_executor_serves_its_snapshot_without_the_state_of_its_rollup(tmp_path: Path, size: int) -> None:
+def test_R2h_executor_serves_its_snapshot_without_the_state_of_its_rollup(tmp_path: Path, size: int) -> None:
     store, chain = make_served_store(tmp_path)
     store.save_snapshot(make_snapshot(chain.blocks[4], encode((bytes(size), (STATE,)))))
     canonical = encode((bytes(size), ()))
@@ -124,7 +124,7 @@ def test_R2_executor_serves_its_snapshot_without_the_state_of_its_rollup(tmp_pat
     assert b"".join(load_chunk(store, 5, index) for index in range(4)) == canonical
 
 
-def test_R2_snapshot_is_served_after_a_restart(tmp_path: Path) -> None:
+def test_R2h_snapshot_is_served_after_a_restart(tmp_path: Path) -> None:
     store, _ = make_served_store(tmp_path)
     before = load_manifest(store)
     store.close()
@@ -205,7 +205,7 @@ VOTES = [(RecordKind.NULLIFY, 58), (RecordKind.NULLIFY, 62), (RecordKind.OWN_BAT
 
 
 @pytest.mark.parametrize("is_restarted", [False, True], ids=["running", "restarted"])
-def test_R2_recovery_starts_from_an_installed_snapshot_and_retains_later_votes(
+def test_R2g_recovery_starts_from_an_installed_snapshot_and_retains_later_votes(
     tmp_path: Path, is_restarted: bool
 ) -> None:
     store, chain = make_synced_store(tmp_path)
@@ -224,7 +224,7 @@ def test_R2_recovery_starts_from_an_installed_snapshot_and_retains_later_votes(
     assert recovery.observer_reason is None
 
 
-def test_R2_blocks_above_an_installed_snapshot_are_recovered(tmp_path: Path) -> None:
+def test_R2g_blocks_above_an_installed_snapshot_are_recovered(tmp_path: Path) -> None:
     store, chain = make_synced_store(tmp_path)
     store.load()
     add_blocks(store, chain, 2)
@@ -319,7 +319,7 @@ def test_L7_certified_snapshot_is_retained_while_newer_ones_are_uncertified(tmp_
     assert load_chunk(store, 4, 0) == STATE[:SNAPSHOT_CHUNK_BYTES]
 
 
-def test_R2_snapshot_is_retained_while_a_peer_downloads_it(tmp_path: Path) -> None:
+def test_R2h_snapshot_is_retained_while_a_peer_downloads_it(tmp_path: Path) -> None:
     store, chain = make_served_store(tmp_path)
 
     def grow() -> None:

@@ -135,7 +135,7 @@ def test_crash_at_any_write_of_saving_or_pruning_loses_and_leaks_nothing(kept: i
     assert is_finished
 
 
-def test_R2_download_resumes_after_a_crash_and_fetches_only_changed_or_damaged_nodes() -> None:
+def test_R2i_download_resumes_after_a_crash_and_fetches_only_changed_or_damaged_nodes() -> None:
     save(source := StateStore(SimulatedDatabase()), TREE)
     download(StateStore(database := SimulatedDatabase()), source, TREE.root, 8)
     database.crash(6)
@@ -148,7 +148,7 @@ def test_R2_download_resumes_after_a_crash_and_fetches_only_changed_or_damaged_n
     assert len(database.records) - 1 == count_nodes(newer)
 
 
-def test_R2_download_stores_no_wrong_node_and_is_pruned_only_once_abandoned() -> None:
+def test_R2i_download_stores_no_wrong_node_and_is_pruned_only_once_abandoned() -> None:
     save(source := StateStore(SimulatedDatabase()), TREE)
     missing = MissingNodes(target := StateStore(database := SimulatedDatabase()), (1, TREE.root))
     missing.search()
@@ -164,7 +164,7 @@ def test_R2_download_stores_no_wrong_node_and_is_pruned_only_once_abandoned() ->
     assert len(database.records) == 1
 
 
-def test_R2_download_is_complete_only_once_its_nodes_are_stored() -> None:
+def test_R2i_download_is_complete_only_once_its_nodes_are_stored() -> None:
     tree = save(source := StateStore(SimulatedDatabase()), build_tree([("k", 1)]))
     manifest = make_peer_manifest(ChainBuilder().grow()[0].header, make_commitment_certificate(2))
     running = TreeDownload(manifest, [0], 0, 1, MissingNodes(StateStore(SimulatedDatabase()), (1, tree.root)))

@@ -196,7 +196,7 @@ def test_C4_rotation_retains_votes_from_the_mark_onwards_and_own_batches_and_com
     assert caught.value.check == "vote_log.finalized_view"
 
 
-def test_L4_rotation_retains_only_haves_above_the_finalized_cut() -> None:
+def test_L4d_rotation_retains_only_haves_above_the_finalized_cut() -> None:
     header = replace(GENESIS, view=8, cut=(Tip(3, make_digest(3)), Tip(0, bytes(32))))
     mark = FinalizedMark(0, 8, 4, header.digest, None, header)
     numbers = [compute_have_number(*slot) for slot in ((0, 3), (0, 4), (1, 1))]

@@ -69,7 +69,7 @@ def test_C1_vote_flood_does_not_evict_other_signers_votes() -> None:
 
 
 @pytest.mark.parametrize("view", [MAX_FUTURE_VIEWS + 2, 2**40, 2**64 - 1])
-def test_C1_votes_beyond_the_view_window_are_not_stored(view: int) -> None:
+def test_C1b_votes_beyond_the_view_window_are_not_stored(view: int) -> None:
     node = make_non_leader()
     for peer in node.others:
         node.core.on_vote(peer, sign_vote(peer, NULLIFY, view), at(1))
@@ -78,14 +78,14 @@ def test_C1_votes_beyond_the_view_window_are_not_stored(view: int) -> None:
     assert node.core.get_bounds()["view_records"][0] <= 1
 
 
-def test_C1_votes_at_the_edge_of_the_view_window_are_counted() -> None:
+def test_C1b_votes_at_the_edge_of_the_view_window_are_counted() -> None:
     node = make_non_leader()
     for peer in node.others:
         node.core.on_vote(peer, sign_vote(peer, NULLIFY, 1 + MAX_FUTURE_VIEWS), at(1))
     assert node.core.view == 2 + MAX_FUTURE_VIEWS
 
 
-def test_C1_C2_proposal_beyond_the_view_window_only_triggers_a_certificate_request() -> None:
+def test_C1b_C2_proposal_beyond_the_view_window_only_triggers_a_certificate_request() -> None:
     node = make_non_leader(1, MAX_FUTURE_VIEWS + 2)
     far = make_header(MAX_FUTURE_VIEWS + 2)
     node.core.on_proposal(leader_of(far.view), propose(far), at(1))
@@ -284,7 +284,7 @@ def test_I11_F5_R1_event_cost_does_not_grow_with_the_number_of_unfinalized_views
     assert costs[0] == costs[1]
 
 
-def test_R2_request_for_headers_is_not_repeated_while_bytes_arrive_up_to_a_limit() -> None:
+def test_R2c_request_for_headers_is_not_repeated_while_bytes_arrive_up_to_a_limit() -> None:
     fetcher = HeaderFetcher(retry_ms=500)
     fetcher.request(bytes(32), sources=range(30), now_ms=0)
     attempts_ms = []

@@ -76,7 +76,7 @@ def test_C2_C4_missing_certified_header_is_fetched_from_the_signers() -> None:
         pytest.param(certify(FINALIZE, 1, FIRST.digest), certify(NULLIFY, 1), id="final, then nullified"),
     ],
 )
-def test_C2_conflicting_certificates_raise_the_alarm_and_stop_signing(first: Certificate, second: Certificate) -> None:
+def test_C2b_conflicting_certificates_raise_the_alarm_and_stop_signing(first: Certificate, second: Certificate) -> None:
     node = make_non_leader()
     node.core.on_proposal(leader_of(1), propose(FIRST), at(1))
     node.drain()
@@ -87,7 +87,7 @@ def test_C2_conflicting_certificates_raise_the_alarm_and_stop_signing(first: Cer
     assert (len(alarms), find_broadcast(node.drain(), Vote), node.core.get_hello_votes()) == (1, [], ())
 
 
-def test_C2_view_that_is_notarized_and_nullified_raises_no_alarm() -> None:
+def test_C2b_view_that_is_notarized_and_nullified_raises_no_alarm() -> None:
     node = make_non_leader()
     node.core.on_certificate(certify(NOTARIZE, 1, FIRST.digest), at(1))
     node.core.on_certificate(certify(NULLIFY, 1), at(2))

@@ -192,7 +192,7 @@ def test_I11_pending_finalizations_are_bounded_and_the_newest_is_retained() -> N
     assert [entry.finalization is not None for entry in finality.output.drain()] == [False] * 4 + [True]
 
 
-def test_E4_headers_below_the_closing_block_stay_available_after_a_restart_and_a_new_finalization() -> None:
+def test_E4b_headers_below_the_closing_block_stay_available_after_a_restart_and_a_new_finalization() -> None:
     """Neither block has a stored proof, so a lagging validator whose commitment vote is needed can only fetch them."""
     closing = replace(HEAD, flags=FLAG_CLOSING)
     finalization = SIGNERS.certify(VoteKind.FINALIZE, KNOWN.view, KNOWN.digest)
@@ -203,7 +203,7 @@ def test_E4_headers_below_the_closing_block_stay_available_after_a_restart_and_a
 
 
 @pytest.mark.parametrize("suffix_length", [10, MAX_UNFINALIZED_HEADERS + 100])
-def test_E4_lagging_validator_fetches_a_suffix_that_is_longer_than_the_retention(suffix_length: int) -> None:
+def test_E4b_lagging_validator_fetches_a_suffix_that_is_longer_than_the_retention(suffix_length: int) -> None:
     closing = replace(CHILD, flags=FLAG_CLOSING)
     chain = [closing]
     for _ in range(suffix_length):

@@ -70,13 +70,13 @@ def test_V8_leader_may_omit_a_lane_that_is_no_longer_supported() -> None:
     assert propose_tips(node) == [(NOTARIZE, VIEW)]
 
 
-def test_V8_O1_E2_voter_with_a_frozen_cut_does_not_apply_the_rule() -> None:
+def test_V8_O1b_E2d_voter_with_a_frozen_cut_does_not_apply_the_rule() -> None:
     node = make_voter()
     node.core.freeze_cut(is_halted=False, is_lagging=True)
     assert propose_tips(node) == [(NOTARIZE, VIEW)]
 
 
-def test_V8_rule_is_suspended_even_if_peers_nullify_the_view_first() -> None:
+def test_V8b_rule_is_suspended_even_if_peers_nullify_the_view_first() -> None:
     """A Byzantine peer can make this validator enter every view last, so that it never times out itself."""
     node = make_voter()
     assert propose_tips(node) == []
@@ -86,7 +86,7 @@ def test_V8_rule_is_suspended_even_if_peers_nullify_the_view_first() -> None:
 
 
 @pytest.mark.parametrize(("rounds", "omitted"), [(SUSPENSION_ROUNDS - 1, None), (SUSPENSION_ROUNDS, 0)])
-def test_V8_rule_applies_again_when_the_suspension_ends(rounds: int, omitted: int | None) -> None:
+def test_V8b_rule_applies_again_when_the_suspension_ends(rounds: int, omitted: int | None) -> None:
     rule = InclusionRule(4, COMMITTEE.size)
     supported = {0: SupportedPosition(3, ALL_VALIDATORS)}
     rule.on_view_entered(1, supported)

@@ -52,7 +52,7 @@ def test_P5_proposal_is_logged_before_it_is_sent() -> None:
     assert find_broadcast(effects[:2], Proposal) != []
 
 
-def test_O1_E2_leader_with_a_frozen_cut_proposes_an_empty_block() -> None:
+def test_O1b_E2d_leader_with_a_frozen_cut_proposes_an_empty_block() -> None:
     node = ConsensusHarness(leader_of(1))
     node.core.freeze_cut(is_halted=True, is_lagging=False)
     node.lanes.proposable_cut = (TIP, *ROOT.cut[1:])
@@ -61,7 +61,7 @@ def test_O1_E2_leader_with_a_frozen_cut_proposes_an_empty_block() -> None:
     assert proposal.header.cut == ROOT.cut
 
 
-def test_E2_freeze_cut_reports_whether_the_setting_changed() -> None:
+def test_E2d_freeze_cut_reports_whether_the_setting_changed() -> None:
     node = ConsensusHarness(leader_of(1))
     steps = ((False, False), (True, False), (True, False), (True, True), (False, True), (False, False))
     changes = [node.core.freeze_cut(*reasons) for reasons in steps]
@@ -92,7 +92,7 @@ def test_P2_optimistic_tips_are_allowed_up_to_three_views_above_finality(view: i
     assert node.lanes.cut_requests[-1][1] is is_stable
 
 
-def test_L9_leader_advances_lanes_by_one_batch_while_views_fail() -> None:
+def test_L9b_leader_advances_lanes_by_one_batch_while_views_fail() -> None:
     node = ConsensusHarness(leader_of(5))
     for failed in range(1, 5):
         node.core.on_certificate(certify(NULLIFY, failed), at(1))
@@ -100,7 +100,7 @@ def test_L9_leader_advances_lanes_by_one_batch_while_views_fail() -> None:
     assert node.lanes.cut_requests[-1] == ((1, 1, 1, 1), False)
 
 
-def test_P4_leader_with_slow_execution_waits_longer_than_the_pace() -> None:
+def test_P4b_leader_with_slow_execution_waits_longer_than_the_pace() -> None:
     node = ConsensusHarness(leader_of(1))
     slow_ms = PARAMETERS.pace_ms + 20
     node.core.set_pace_range(slow_ms, PARAMETERS.pace_ms)

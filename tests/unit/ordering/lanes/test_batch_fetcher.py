@@ -119,20 +119,20 @@ def test_L6_long_chain_is_requested_in_parts() -> None:
     assert (request.low, request.high) == (40 - MAX_BATCHES_PER_RESPONSE + 1, 40)
 
 
-def test_L6_peers_rotate_on_each_retry() -> None:
+def test_L6b_peers_rotate_on_each_retry() -> None:
     node = LanesHarness().fetch(tip(FIVE[4]), sources=(1, 2, 3))
     requested = [[peer for peer, _ in node.advance_to(HAVE_MS + FETCH_MS * n).requested] for n in (1, 2, 3)]
     assert requested == [[1, 3], [2, 3], [1, 2]]
 
 
-def test_L6_fetch_without_responses_ends_at_the_attempt_limit() -> None:
+def test_L6b_fetch_without_responses_ends_at_the_attempt_limit() -> None:
     node = LanesHarness().fetch(tip(FIVE[4]))
     for attempt in range(1, MAX_DELIVERY_ATTEMPTS + 2):
         node.advance_to(HAVE_MS + FETCH_MS * attempt)
     assert (node.requested, node.lanes.get_timer()) == ([], None)
 
 
-def test_L6_delivery_prefers_the_peers_that_responded_last() -> None:
+def test_L6b_delivery_prefers_the_peers_that_responded_last() -> None:
     fetcher = BatchFetcher(FETCH_MS)
     fetcher.request(1, tip(FIVE[0]), 0, (2, 3, 4, 5), 0, is_delivery=True)
     first = [[send.peer for send in fetcher.poll(lambda lane, missing, floor: missing, n * FETCH_MS)] for n in (0, 1)]
@@ -144,7 +144,7 @@ def test_L6_delivery_prefers_the_peers_that_responded_last() -> None:
 
 
 @pytest.mark.parametrize(("sender", "expected_ms"), [(2, MAX_ATTEMPT_FACTOR * FETCH_MS), (4, FETCH_MS)])
-def test_L6_only_bytes_of_an_asked_peer_postpone_the_next_attempt(sender: int, expected_ms: int) -> None:
+def test_L6b_only_bytes_of_an_asked_peer_postpone_the_next_attempt(sender: int, expected_ms: int) -> None:
     fetcher = BatchFetcher(FETCH_MS)
     fetcher.request(1, tip(FIVE[0]), 0, (2, 3, 4, 5), 0)
     requested_at = []
@@ -156,7 +156,7 @@ def test_L6_only_bytes_of_an_asked_peer_postpone_the_next_attempt(sender: int, e
 
 
 @pytest.mark.parametrize(("rate", "second_ms"), [(0, 500), (64_000, 700), (300_000, 4_000)])
-def test_L6_staggered_fetch_asks_a_second_peer_once_the_first_is_too_slow(rate: int, second_ms: int) -> None:
+def test_L6b_staggered_fetch_asks_a_second_peer_once_the_first_is_too_slow(rate: int, second_ms: int) -> None:
     fetcher = BatchFetcher(500)
     fetcher.request(1, tip(FIVE[0]), 0, (2, 3, 4, 5), 0, is_delivery=True, is_staggered=True)
     requests: list[tuple[int, int]] = []
@@ -166,7 +166,7 @@ def test_L6_staggered_fetch_asks_a_second_peer_once_the_first_is_too_slow(rate: 
     assert requests == [(0, 2), (second_ms, 3)]
 
 
-def test_L6_staggered_fetch_is_not_repeated_because_its_response_waited_behind_another() -> None:
+def test_L6b_staggered_fetch_is_not_repeated_because_its_response_waited_behind_another() -> None:
     fetcher = BatchFetcher(500)
     for floor in (0, 1):
         fetcher.request(1, tip(FIVE[floor]), floor, (2, 3), 0, is_delivery=True, is_staggered=True)
@@ -226,11 +226,11 @@ def test_L4_fetched_batches_are_persisted_before_the_have() -> None:
     assert [type(effect).__name__ for effect in node.effects] == ["PersistBatch", "PersistBatch", "Broadcast"]
 
 
-def test_L6_unrequested_batches_are_ignored() -> None:
+def test_L6c_unrequested_batches_are_ignored() -> None:
     assert LanesHarness().respond(1, *reversed(FIVE)).effects == []
 
 
-def test_L6_response_that_starts_below_the_requested_tip_is_ignored() -> None:
+def test_L6c_response_that_starts_below_the_requested_tip_is_ignored() -> None:
     assert LanesHarness().fetch(tip(FIVE[4])).respond(1, FIVE[3], FIVE[2]).persisted == []
 
 
@@ -252,7 +252,7 @@ def sign_for_epoch(batch: Batch, epoch: int) -> Batch:
         (sign_for_epoch(FIVE[0], 1), "batch.epoch"),
     ],
 )
-def test_L6_invalid_fetched_batch_raises_peer_error_and_is_not_stored(batch: Batch, check: str) -> None:
+def test_L6c_invalid_fetched_batch_raises_peer_error_and_is_not_stored(batch: Batch, check: str) -> None:
     node = LanesHarness().fetch(tip(batch))
     with pytest.raises(PeerError) as caught:
         node.respond(1, batch)
@@ -260,19 +260,19 @@ def test_L6_invalid_fetched_batch_raises_peer_error_and_is_not_stored(batch: Bat
     assert (node.step().effects, node.announced()) == ([], None)
 
 
-def test_L6_response_that_is_not_a_chain_raises_peer_error() -> None:
+def test_L6c_response_that_is_not_a_chain_raises_peer_error() -> None:
     with pytest.raises(PeerError) as caught:
         LanesHarness().fetch(tip(FIVE[4])).respond(1, FIVE[4], FIVE[2])
     assert caught.value.check == "batches.chain"
 
 
-def test_L6_batch_signed_for_an_unrequested_position_is_not_stored() -> None:
+def test_L6c_batch_signed_for_an_unrequested_position_is_not_stored() -> None:
     """A batch at a far higher position would never be pruned from disk."""
     far = SIGNERS.batch(1, 2**40)
     assert LanesHarness().fetch(Tip(5, far.digest)).respond(1, far).persisted == []
 
 
-def test_L6_batches_below_the_requested_range_are_not_stored() -> None:
+def test_L6c_batches_below_the_requested_range_are_not_stored() -> None:
     node = LanesHarness().fetch(tip(FIVE[4]), floor=tip(FIVE[2])).respond(1, *reversed(FIVE))
     assert node.persisted == [FIVE[4].digest, FIVE[3].digest]
 
@@ -291,7 +291,7 @@ def test_L6_forked_lane_is_fetched_for_delivery_but_not_for_a_vote() -> None:
     assert node.step().requested == [(2, FIVE[4].digest), (3, FIVE[4].digest)]
 
 
-def test_L6_response_for_another_lane_is_ignored() -> None:
+def test_L6c_response_for_another_lane_is_ignored() -> None:
     assert LanesHarness().fetch(tip(FIVE[4])).respond(2, FIVE[4]).effects == []
 
 
@@ -378,7 +378,7 @@ def test_R2_batches_of_a_full_sync_response_are_not_evicted() -> None:
     assert node.lanes.get_chain(1, tip(chain[-1]), 0) == chain
 
 
-def test_L6_fetch_for_delivery_tries_every_peer_of_the_largest_committee() -> None:
+def test_L6b_fetch_for_delivery_tries_every_peer_of_the_largest_committee() -> None:
     fetcher = BatchFetcher(250)
     requested = set[int]()
     fetcher.request(1, tip(FIVE[4]), 0, range(1, MAX_COMMITTEE_SIZE), 0, is_delivery=True, is_staggered=True)

@@ -1,4 +1,4 @@
-"""A validator with spare CPU time builds no more batches than distant leaders can order (L1)."""
+"""A validator with spare CPU time builds no more batches than distant leaders can order (L1d)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PARAMETERS = Parameters()
 
 
 @pytest.mark.parametrize("block_ms", [100, 400, 600, 2_000, 6_000])
-def test_L1_batches_do_not_queue_for_blocks_at_any_distance(block_ms: int) -> None:
+def test_L1d_batches_do_not_queue_for_blocks_at_any_distance(block_ms: int) -> None:
     lane = OwnLane(bytes(32), 0, 0, TOKEN_SCHEME.make_signer("owner"), PARAMETERS, Tip(0, bytes(32)))
     lane.interval_ms = PARAMETERS.batch_interval_ms // 6
     cuts = [0, 0, 0]

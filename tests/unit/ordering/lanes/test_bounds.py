@@ -38,7 +38,7 @@ def make_low_memory_node(monkeypatch: pytest.MonkeyPatch, batches: int) -> Lanes
     return LanesHarness()
 
 
-def test_L3_buffered_batches_leave_capacity_for_their_missing_parent(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_L3b_buffered_batches_leave_capacity_for_their_missing_parent(monkeypatch: pytest.MonkeyPatch) -> None:
     node = make_low_memory_node(monkeypatch, 2)
     for batch in CHAIN[1:5]:
         node.push(batch)
@@ -59,7 +59,7 @@ def test_L3_batch_over_the_memory_budget_is_accepted_after_a_delivery(monkeypatc
     assert node.push(CHAIN[3]).announced_position() == 4
 
 
-def test_L6_requests_beyond_the_per_peer_limit_are_postponed() -> None:
+def test_L6b_requests_beyond_the_per_peer_limit_are_postponed() -> None:
     fetcher = BatchFetcher(250)
     for number in range(MAX_BATCH_FETCHES + 5):
         fetcher.request(1, Tip(1, name_digest(str(number))), 0, (2,), 0)

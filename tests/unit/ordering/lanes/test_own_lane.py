@@ -53,7 +53,7 @@ def test_L1_batch_holds_items_in_arrival_order() -> None:
     assert decode_payload(batch.payload) == (b"a", b"b", b"c")
 
 
-def test_L1_first_batch_has_position_1_and_the_owners_signature() -> None:
+def test_L1b_first_batch_has_position_1_and_the_owners_signature() -> None:
     batch = get_batches(LanesHarness().build())[0]
     header = batch.header
     signature = batch.signature
@@ -74,7 +74,7 @@ def test_L1_batches_stay_within_the_size_limit() -> None:
     assert sizes == [(True, 4), (True, 4)]
 
 
-def test_A14_relayed_items_bypass_a_full_queue_as_far_as_they_fit_into_one_batch() -> None:
+def test_A14h_relayed_items_bypass_a_full_queue_as_far_as_they_fit_into_one_batch() -> None:
     node = LanesHarness()
     number = 0
     while node.lanes.add_item(number.to_bytes(32, "big"), bytes(60_000), at(0)):
@@ -88,7 +88,7 @@ def test_A14_relayed_items_bypass_a_full_queue_as_far_as_they_fit_into_one_batch
     assert sum(map(len, batches)) == number + 5
 
 
-def test_A14_latest_relayed_items_take_the_next_free_position_of_a_full_window() -> None:
+def test_A14h_latest_relayed_items_take_the_next_free_position_of_a_full_window() -> None:
     node = LanesHarness()
     while node.lanes.can_close_batch:
         node.lanes.add_relayed([b"early"], at(0))
@@ -109,29 +109,29 @@ def test_L1_items_beyond_the_count_limit_go_into_the_next_batch() -> None:
     assert [batch.header.item_count for batch in batches] == [MAX_BATCH_ITEMS, 5]
 
 
-def test_L1_batch_and_log_record_are_persisted_before_the_push() -> None:
+def test_L1b_batch_and_log_record_are_persisted_before_the_push() -> None:
     node = LanesHarness().hello(1).build()
     assert [type(effect) for effect in node.effects][:3] == [PersistBatch, PersistVote, Send]
 
 
-def test_L1_log_record_holds_the_position_and_digest() -> None:
+def test_L1b_log_record_holds_the_position_and_digest() -> None:
     node = LanesHarness().build()
     records = [e.record for e in node.effects if isinstance(e, PersistVote)]
     assert [(r.kind, r.number, r.digest) for r in records] == [(RecordKind.OWN_BATCH, 1, get_batches(node)[0].digest)]
 
 
-def test_L1_batch_links_to_its_predecessor() -> None:
+def test_L1b_batch_links_to_its_predecessor() -> None:
     node = LanesHarness().build(2)
     assert get_own_batch(node, 2).header.parent == get_own_batch(node, 1).digest
 
 
-def test_L1_full_window_stops_batching_and_sets_no_timer() -> None:
+def test_L1c_full_window_stops_batching_and_sets_no_timer() -> None:
     node = LanesHarness().build(WINDOW).add(b"late")
     node.advance_to(2 * node.now_ms)
     assert (node.announced_position(0), node.lanes.get_timer()) == (WINDOW, None)
 
 
-def test_L1_finalization_reopens_the_window() -> None:
+def test_L1c_finalization_reopens_the_window() -> None:
     node = LanesHarness().build(WINDOW).add(b"late")
     node.advance_to(2 * node.now_ms)
     node.finalize(0, Tip(1, get_own_digest(node, 1)))
@@ -139,14 +139,14 @@ def test_L1_finalization_reopens_the_window() -> None:
 
 
 @pytest.mark.parametrize(("count", "blocks"), [(1, 1), (ADVANCE, 1), (ADVANCE + 1, 2), (3 * ADVANCE, 3)])
-def test_L1_backlog_delays_small_batches_but_not_full_ones(count: int, blocks: int) -> None:
+def test_L1d_backlog_delays_small_batches_but_not_full_ones(count: int, blocks: int) -> None:
     node = LanesHarness().build(count).add()
     assert (node.lanes.get_timer() or 0) - node.now_ms == blocks * BATCH_MS
     node.add(bytes(PARAMETERS.batch_target_bytes)).advance_to(node.now_ms)
     assert node.announced_position(0) == count + 1
 
 
-def test_L1_L9_throttled_lane_waits_one_delay_per_unfinalized_batch() -> None:
+def test_L1d_L9_throttled_lane_waits_one_delay_per_unfinalized_batch() -> None:
     node = LanesHarness()
     for block in range(PARAMETERS.max_delivery_lag + 1):
         node.lanes.on_executed([] if block else [(0, ItemClass.REJECTED)])
@@ -154,7 +154,7 @@ def test_L1_L9_throttled_lane_waits_one_delay_per_unfinalized_batch() -> None:
     assert (node.lanes.get_timer() or 0) - node.now_ms == 3 * BATCH_MS
 
 
-def test_L1_lane_slows_down_while_blocks_order_only_one_of_several_batches() -> None:
+def test_L1d_lane_slows_down_while_blocks_order_only_one_of_several_batches() -> None:
     node = LanesHarness().build(5).add()
     own = node.lanes.own
     assert own is not None
@@ -164,7 +164,7 @@ def test_L1_lane_slows_down_while_blocks_order_only_one_of_several_batches() -> 
     assert own.get_flush_time(3) == node.now_ms + BATCH_MS
 
 
-def test_L1_restart_continues_after_the_newest_signed_batch() -> None:
+def test_L1b_restart_continues_after_the_newest_signed_batch() -> None:
     before = get_batches(LanesHarness().build())[0]
     node = LanesHarness(own_top=tip(before))
     node.lanes.restore([before])
@@ -172,7 +172,7 @@ def test_L1_restart_continues_after_the_newest_signed_batch() -> None:
     assert (batch.header.position, batch.header.parent) == (2, before.digest)
 
 
-def test_L1_restored_batch_is_logged_before_it_is_pushed() -> None:
+def test_L1b_restored_batch_is_logged_before_it_is_pushed() -> None:
     """A crash between the block store's sync and the vote log's leaves a batch without its record."""
     before = get_batches(LanesHarness().build())[0]
     node = LanesHarness(own_top=tip(before))
@@ -182,7 +182,7 @@ def test_L1_restored_batch_is_logged_before_it_is_pushed() -> None:
     assert (node.logged, node.pushed(1)) == ([1], [1])
 
 
-def test_L1_restored_batch_of_another_lane_is_not_logged() -> None:
+def test_L1b_restored_batch_of_another_lane_is_not_logged() -> None:
     before = get_batches(LanesHarness().build())[0]
     node = LanesHarness(index=1)
     node.lanes.restore([before])
@@ -285,7 +285,7 @@ def test_no_timer_stays_due_after_it_has_fired(act: Callable[[LanesHarness], Lan
         assert after is None or after > node.now_ms
 
 
-def test_L1_lengthened_interval_postpones_the_next_batch() -> None:
+def test_L1d_lengthened_interval_postpones_the_next_batch() -> None:
     node = LanesHarness().add(b"a")
     assert node.lanes.own is not None
     node.lanes.own.interval_ms = 3 * BATCH_MS

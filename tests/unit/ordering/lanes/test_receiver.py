@@ -77,30 +77,30 @@ def test_L4_batch_above_a_gap_is_neither_persisted_nor_announced() -> None:
     assert (node.persisted, node.announced()) == ([], have_entry(CHAIN[0]))
 
 
-def test_L3_full_reorder_buffer_rejects_batches() -> None:
+def test_L3b_full_reorder_buffer_rejects_batches() -> None:
     node = LanesHarness()
     for batch in CHAIN[1 : MAX_REORDER_BATCHES + 3]:
         node.push(batch)
     assert node.lanes.counters.batches_rejected == 2
 
 
-def test_L3_buffered_batch_is_announced_when_its_parent_is_fetched() -> None:
+def test_L3b_buffered_batch_is_announced_when_its_parent_is_fetched() -> None:
     node = LanesHarness().push(CHAIN[0]).push(CHAIN[2])
     node.fetch(tip(CHAIN[1]), floor=tip(CHAIN[0])).respond(1, CHAIN[1])
     assert node.announced() == have_entry(CHAIN[2])
 
 
-def test_L3_buffered_batch_is_announced_when_its_parent_is_finalized() -> None:
+def test_L3b_buffered_batch_is_announced_when_its_parent_is_finalized() -> None:
     node = LanesHarness().push(CHAIN[2]).finalize(1, tip(CHAIN[1]))
     assert node.announced() == have_entry(CHAIN[2])
 
 
-def test_L4_second_have_waits_for_the_have_interval() -> None:
+def test_L4b_second_have_waits_for_the_have_interval() -> None:
     node = LanesHarness().push(CHAIN[0]).push(CHAIN[1])
     assert (node.haves, node.lanes.get_timer()) == ([], HAVE_MS)
 
 
-def test_L4_delayed_have_names_only_the_newest_tip() -> None:
+def test_L4b_delayed_have_names_only_the_newest_tip() -> None:
     node = LanesHarness().push(CHAIN[0]).push(CHAIN[1]).push(CHAIN[2]).advance_to(HAVE_MS)
     assert [have.entries for have in node.haves] == [(have_entry(CHAIN[2]),)]
 

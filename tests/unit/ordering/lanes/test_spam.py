@@ -58,11 +58,11 @@ def test_L9_window_ends_a_fixed_number_of_blocks_below_the_parent() -> None:
     assert window.get_limits(WINDOW_BLOCKS + LAG + 1) == LaneLimits(FAST, FAST)
 
 
-def test_L9_node_behind_the_window_delays_votes_and_throttles_its_proposals() -> None:
+def test_L9b_node_behind_the_window_delays_votes_and_throttles_its_proposals() -> None:
     assert make_window([[]] * 3).get_limits(4 + LAG) == LaneLimits(SLOW, None)
 
 
-def test_L9_node_started_from_a_snapshot_throttles_only_its_proposals_until_the_window_fills() -> None:
+def test_L9b_node_started_from_a_snapshot_throttles_only_its_proposals_until_the_window_fills() -> None:
     window = make_window([make_block((0, 1))] * (WINDOW_BLOCKS + LAG - 1), base=1_000)
     assert window.get_limits(1_000 + WINDOW_BLOCKS + LAG - 1) == LaneLimits(SLOW, FAST)
     window.on_executed([])

@@ -131,7 +131,7 @@ def test_L8_penalty_halves_for_each_period_without_an_offence() -> None:
     assert (again, pass_blocks(reputation, 1_000)) == (128, 64)
 
 
-def test_X5_L8_forked_lane_is_not_proposed_even_if_supported() -> None:
+def test_X5_L8b_forked_lane_is_not_proposed_even_if_supported() -> None:
     node = node_with_batches(1).push(SIGNERS.chain(1, 1, "fork")[0])
     node.have(1, have_entry(CHAIN[0])).have(2, have_entry(CHAIN[0]))
     assert propose(finalize_empty_blocks(node, 100)) == ROOT_CUT[1]

@@ -55,7 +55,7 @@ def test_request_with_several_items_gets_one_response_in_item_order() -> None:
     assert [s.status for s in response.submissions] == [ACCEPTED, REJECTED, ACCEPTED, ACCEPTED]
 
 
-def test_O5_transaction_resubmitted_after_batching_is_accepted_without_a_second_copy() -> None:
+def test_O5b_transaction_resubmitted_after_batching_is_accepted_without_a_second_copy() -> None:
     pool = MempoolHarness()
     bundle = make_bundle()
     pool.submit(bundle)
@@ -123,7 +123,7 @@ def test_A6_gap_in_one_nonce_key_does_not_block_another() -> None:
         ({"sequence": 5}, None),
     ],
 )
-def test_A3_bundle_inadmissible_in_the_next_block_is_rejected_with_its_reason(
+def test_A3d_bundle_inadmissible_in_the_next_block_is_rejected_with_its_reason(
     fields: dict[str, int], reason: Reason | None
 ) -> None:
     pool = MempoolHarness()

@@ -113,7 +113,7 @@ def test_O11_plain_transactions_do_not_hold_up_encrypted_ones() -> None:
 
 
 def test_O11_block_does_not_revisit_every_waiting_nonce_key(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Bundles that wait for both gas and a place in the backlog must not change lists after every block."""
+    """Bundles that wait for both gas and decryption capacity must not change lists after every block."""
     node = Node()
     visits = []
     unpark = TransactionQueues.unpark

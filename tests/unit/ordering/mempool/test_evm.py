@@ -135,7 +135,7 @@ def test_O10_bundle_is_dropped_when_another_lane_uses_the_nonce_of_a_later_leg()
     node.submit(encode_plain(node.make()))
     node.order(encode_plain(node.make(CHAIN_B, BOB, nonce=0)))
     assert (node.get_drop_reason(bundle), node.lane, node.mempool.size) == (DropReason.REPLACED, [], 1)
-    assert node.mempool.client_window.backlog == 0
+    assert node.mempool.client_window.active == 0
 
 
 @pytest.mark.parametrize("nonce", [0, 1])
@@ -150,7 +150,7 @@ def test_O10_overload_is_paced_without_waste_and_senders_take_turns() -> None:
     node = Node(evm_gas_burst=200_000, evm_gas_per_second=100_000)
     for sender, count in ((ALICE, 100), (BOB, 3)):
         assert {node.submit(encode_plain(node.make(sender=sender, gas=21_000))) for _ in range(count)} == {None}
-    assert node.mempool.client_window.backlog <= 3
+    assert node.mempool.client_window.active <= 3
     while node.get_account(CHAIN_A, BOB).nonce < 3:
         node.order()
     assert node.get_account(CHAIN_A, ALICE).nonce < 15
@@ -216,7 +216,7 @@ def test_O10_random_conflicts_gaps_and_foreign_blocks_leave_nothing_behind(seed:
             node.order(*(make_item() for _ in range(rng.randrange(3))), step_ms=10)
     for _ in range(20):
         node.order(step_ms=1_000)
-    assert (node.lane, node.mempool.client_window.backlog) == ([], 0)
+    assert (node.lane, node.mempool.client_window.active) == ([], 0)
     runner = node.engine.make_evm_runner()
     assert all(isinstance(left, EvmBundle) and runner.check(left) for left in node.mempool.by_bytes.values())
     node.order(step_ms=MAX_AGE_MS)

@@ -17,7 +17,7 @@ from tests.support.core.mempool import ALICE, BOB, MempoolHarness, make_bundle
 from tests.unit.ordering.mempool.test_evm import Node
 
 SEEDS = [*range(8), 23, 251]
-"""The last two once let a gapped transaction into the lane, and left a parked one in the backlog."""
+"""The last two once let a gapped transaction into the lane, and left a parked one active."""
 
 
 @pytest.mark.parametrize("seed", SEEDS)

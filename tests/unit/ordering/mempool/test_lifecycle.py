@@ -57,7 +57,7 @@ def test_A6_requeued_transaction_waits_for_its_predecessor() -> None:
     second = make_bundle(1)
     pool.submit(first, second)
     pool.execute(own=(first, second), rejected=(first,))
-    assert (pool.in_lane, pool.mempool.client_window.backlog) == ([first.id, second.id], 0)
+    assert (pool.in_lane, pool.mempool.client_window.active) == ([first.id, second.id], 0)
     pool.execute(first)
     assert pool.in_lane == [first.id, second.id, second.id]
 
@@ -71,7 +71,7 @@ def test_A17_ordered_but_unfunded_transaction_is_not_requeued() -> None:
     assert (pool.in_lane, pool.mempool.size) == ([bundle.id], 0)
 
 
-def test_A3_transaction_rejected_by_a_pending_limit_is_not_requeued() -> None:
+def test_A3c_transaction_rejected_by_a_pending_limit_is_not_requeued() -> None:
     pool = MempoolHarness()
     bundle = make_bundle()
     pool.submit(bundle)
@@ -381,7 +381,7 @@ def count_references(pool: MempoolHarness) -> int:
     return total
 
 
-def test_E5_accepted_bundle_that_waits_for_a_new_lane_is_replaced_by_its_client_but_not_by_gossip() -> None:
+def test_E5d_accepted_bundle_that_waits_for_a_new_lane_is_replaced_by_its_client_but_not_by_gossip() -> None:
     pool = MempoolHarness()
     accepted = make_bundle(0)
     rival = make_bundle(0, label=2)
@@ -396,7 +396,7 @@ def test_E5_accepted_bundle_that_waits_for_a_new_lane_is_replaced_by_its_client_
     assert pool.mempool.list_waiting() == [rival.item_bytes]
 
 
-def test_E5_validator_that_leaves_while_cut_off_keeps_an_accepted_transaction() -> None:
+def test_E5d_validator_that_leaves_while_cut_off_keeps_an_accepted_transaction() -> None:
     pool = MempoolHarness()
     accepted = make_bundle(0)
     held = make_bundle(1)

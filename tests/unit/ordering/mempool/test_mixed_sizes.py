@@ -14,7 +14,7 @@ def fill(window: AdmissionWindow, item: bytes) -> int:
     for number in range(4 * INITIAL_LIMIT):
         payer = number.to_bytes(32, "big")
         if window.admits(payer, item):
-            window.add_backlog(payer, compute_weight(item))
+            window.add_active(payer, compute_weight(item))
             admitted += 1
     return admitted
 

@@ -158,7 +158,7 @@ def test_O12_bundle_on_other_keys_passes_only_those_that_wait_for_another_rollup
     assert node.in_lane == ([uncontended.id] if is_admitted else [])
 
 
-def test_O12_backlog_of_one_set_of_rollups_leaves_another_its_part_of_the_minimum() -> None:
+def test_O12_load_of_one_set_of_rollups_leaves_another_its_fraction_of_the_minimum() -> None:
     node = Validator((EXTERNAL,))
     earlier = len(node.in_lane)
     node.submit(*make_bundles(MIXED, range(1_000, 1_020)))

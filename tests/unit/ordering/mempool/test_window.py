@@ -1,4 +1,4 @@
-"""The admission window's control loop, and the backlog that the mempool reports to it (O6)."""
+"""The admission window's control loop, and the active transactions that the mempool reports to it (O6)."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ BLOCK_MS = 100
 
 
 def fill(window: AdmissionWindow, payer: bytes, offered: int) -> int:
-    """Add as many small transactions as fit to the backlog, and return their number."""
+    """Add as many small transactions as fit to the active transactions, and return their number."""
     count = next((count for count in range(offered) if not window.try_reserve(payer, 1)), offered)
     window.release([(payer, count)])
-    window.add_backlog(payer, count)
+    window.add_active(payer, count)
     return count
 
 
@@ -47,7 +47,7 @@ class OverloadModel:
                 if self._queue and self._queue[0] + delay_ms <= self._now_ms
             ]
             if block:
-                self._window.add_backlog(ALICE, -len(block))
+                self._window.add_active(ALICE, -len(block))
                 self._window.on_executed(BlockShare(1, [(ALICE, len(block))], block, self._now_ms))
                 self._window.on_certified(1, self._now_ms)
             if self._now_ms > end_ms - 10_000:
@@ -78,7 +78,7 @@ def test_O6_window_recovers_when_the_network_delay_rises() -> None:
 def test_O6_unused_window_does_not_grow() -> None:
     window = AdmissionWindow()
     for now_ms in range(0, 10_000, 100):
-        window.add_backlog(ALICE, -fill(window, ALICE, 1))
+        window.add_active(ALICE, -fill(window, ALICE, 1))
         window.on_executed(BlockShare(1, [(ALICE, 1)], [now_ms], now_ms + 10))
         window.on_certified(1, now_ms + 10)
     assert window.limit == INITIAL_LIMIT
@@ -104,15 +104,15 @@ def test_O6_transactions_count_only_while_no_gap_precedes_them() -> None:
     pool.has_capacity = False
     window = pool.mempool.client_window
     pool.submit(make_bundle(1), make_bundle(2))
-    assert window.backlog == 0
+    assert window.active == 0
     pool.submit(make_bundle(0, valid_until=1))
-    assert window.backlog == 3
+    assert window.active == 3
     pool.execute()
-    assert window.backlog == 0
+    assert window.active == 0
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_O6_backlog_drains_after_random_gaps_replacements_and_expiries(seed: int) -> None:
+def test_O6_window_drains_after_random_gaps_replacements_and_expiries(seed: int) -> None:
     rng = random.Random(seed)
     pool = MempoolHarness()
     bundles = {}
@@ -134,7 +134,7 @@ def test_O6_backlog_drains_after_random_gaps_replacements_and_expiries(seed: int
                 expected[signed.bundle.payer] += 1
                 consumed.append(signed)
         pool.execute(*consumed, own=own)
-    assert (pool.mempool.client_window.backlog, pool.mempool.gossip_window.backlog) == (0, 0)
+    assert (pool.mempool.client_window.active, pool.mempool.gossip_window.active) == (0, 0)
     assert all(number > expected[key[0]] for signed in pool.mempool.by_bytes.values() for key, number in signed.nonces)
 
 
@@ -155,9 +155,9 @@ def test_O6_slow_checks_or_late_certificates_shrink_the_window(check_ms: int, ce
     assert (window.used, window.limit < INITIAL_LIMIT) == (0, check_ms + certificate_ms > 0)
 
 
-@pytest.mark.parametrize(("is_chain_advancing", "backlog"), [(True, 0), (False, 1)])
-def test_O6_transaction_that_validators_ignore_leaves_a_full_nodes_backlog(
-    is_chain_advancing: bool, backlog: int
+@pytest.mark.parametrize(("is_chain_advancing", "active"), [(True, 0), (False, 1)])
+def test_O6_transaction_that_validators_ignore_leaves_a_full_nodes_window(
+    is_chain_advancing: bool, active: int
 ) -> None:
     harness = MempoolHarness(index=None, has_lane=False)
     bundle = make_bundle()
@@ -166,9 +166,9 @@ def test_O6_transaction_that_validators_ignore_leaves_a_full_nodes_backlog(
         harness.advance_to(step * PARAMETERS.gossip_delay_ms)
         if is_chain_advancing:
             harness.execute()
-    assert (harness.mempool.client_window.backlog, harness.mempool.size) == (backlog, 1)
+    assert (harness.mempool.client_window.active, harness.mempool.size) == (active, 1)
     harness.execute(bundle)
-    assert (harness.mempool.client_window.backlog, harness.mempool.size) == (0, 0)
+    assert (harness.mempool.client_window.active, harness.mempool.size) == (0, 0)
 
 
 @pytest.mark.parametrize("cause", ["expired", "unfunded"])
@@ -182,7 +182,7 @@ def test_O6_dropping_a_predecessor_parks_a_limited_number_of_successors(cause: s
         harness.accounts.unfunded.add(first.id)
         harness.advance_to(0)
         harness.advance_to(PARAMETERS.gossip_delay_ms)
-    assert (harness.mempool.client_window.backlog, harness.mempool.size) == (0, MAX_SUCCESSORS)
+    assert (harness.mempool.client_window.active, harness.mempool.size) == (0, MAX_SUCCESSORS)
 
 
 def test_O5_accepted_successors_are_requeued_if_the_same_block_fills_their_gap() -> None:
@@ -199,7 +199,7 @@ def test_O5_accepted_successors_are_requeued_if_the_same_block_fills_their_gap()
 def test_O6_one_payer_gets_a_whole_idle_window_but_cannot_shut_out_another() -> None:
     window = AdmissionWindow(100)
     assert (fill(window, ALICE, 999), fill(window, BOB, 999)) == (100, 50)
-    window.add_backlog(ALICE, -50)
+    window.add_active(ALICE, -50)
     assert fill(window, ALICE, 999) == 0
 
 

@@ -73,7 +73,7 @@ def get_failed_check(proof: DataProof) -> str | None:
     return caught.value.check
 
 
-def test_A23_honest_proof_yields_only_the_committed_legs_of_the_rollup() -> None:
+def test_A23b_honest_proof_yields_only_the_committed_legs_of_the_rollup() -> None:
     assert PROOF.bundles == with_entries(b"a", b"b")
     assert CHAIN.verify(PROOF) == (
         Publication(BUNDLES[0].id, 0, ALICE, (b"a", b"b")),
@@ -83,14 +83,14 @@ def test_A23_honest_proof_yields_only_the_committed_legs_of_the_rollup() -> None
 
 
 @pytest.mark.parametrize("forgery", FORGERIES)
-def test_A23_forged_list_is_detected(forgery: str) -> None:
+def test_A23b_forged_list_is_detected(forgery: str) -> None:
     assert get_failed_check(replace(PROOF, bundles=FORGERIES[forgery])) == "data.bundles"
 
 
-def test_A23_absence_with_a_forged_receipt_root_is_detected() -> None:
+def test_A23b_absence_with_a_forged_receipt_root_is_detected() -> None:
     roots = PROOF.roots._replace(receipt_root=compute_root(()))
     assert get_failed_check(DataProof(roots, PROOF.path, ())) == "data.roots"
 
 
-def test_A23_proof_of_another_height_or_rollup_is_detected() -> None:
+def test_A23b_proof_of_another_height_or_rollup_is_detected() -> None:
     assert [get_failed_check(EARLIER_PROOF), get_failed_check(CHAIN.prove(NEWS))] == ["data.roots", "data.rollup"]

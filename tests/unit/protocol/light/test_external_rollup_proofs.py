@@ -76,7 +76,7 @@ def make_chain(runs: frozenset[int] = frozenset({DELTA})) -> ExternalHarness:
     return chain
 
 
-def test_A11_state_proof_shows_the_last_certified_value() -> None:
+def test_A11b_state_proof_shows_the_last_certified_value() -> None:
     chain = make_chain()
     assert chain.get(DELTA, "kv/a") == 2
     verified = prove(chain, 4, "kv/a")
@@ -84,7 +84,7 @@ def test_A11_state_proof_shows_the_last_certified_value() -> None:
     assert prove(chain, 3, "kv/a").value is None
 
 
-def test_A11_absent_key_of_an_external_rollup_is_provable() -> None:
+def test_A11b_absent_key_of_an_external_rollup_is_provable() -> None:
     verified = prove(make_chain(), 4, "kv/b")
     assert (verified.value, verified.resolved_height) == (None, 2)
 

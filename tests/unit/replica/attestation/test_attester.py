@@ -93,7 +93,7 @@ def get_verdicts(votes: Sequence[ExecutorVote]) -> list[tuple[Digest, Verdict]]:
 
 
 @pytest.mark.parametrize(("max_visits", "expected"), [(attester.MAX_VISITS_PER_BLOCK, 32), (6, 3)])
-def test_A14_speculation_triggered_by_other_rollups_is_limited_per_block(
+def test_A14m_speculation_triggered_by_other_rollups_is_limited_per_block(
     gamma: AttesterHarness, monkeypatch: pytest.MonkeyPatch, max_visits: int, expected: int
 ) -> None:
     monkeypatch.setattr(attester, "MAX_VISITS_PER_BLOCK", max_visits)
@@ -113,7 +113,7 @@ def test_A14_speculation_triggered_by_other_rollups_is_limited_per_block(
     assert len(passes) == expected + 1
 
 
-def test_A14_executor_that_is_behind_predicts_after_the_blocks_that_it_had_and_signs_roots_at_once(
+def test_A14j_executor_that_is_behind_predicts_after_the_blocks_that_it_had_and_signs_roots_at_once(
     gamma: AttesterHarness,
 ) -> None:
     (decided,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
@@ -141,7 +141,7 @@ def test_A14_executor_signs_one_list_for_the_bundles_of_a_block_on_its_rollup(ga
     assert gamma.poll() == []
 
 
-def test_A14_vote_is_republished_until_it_reaches_the_log(gamma: AttesterHarness) -> None:
+def test_A14d_vote_is_republished_until_it_reaches_the_log(gamma: AttesterHarness) -> None:
     (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "x"))))
     assert gamma.run_empty(20) == [[]] * 20  # Frequent blocks do not shorten the wait.
     first, second = gamma.run_empty(2, step_ms=GENESIS.parameters.idle_ms)
@@ -152,7 +152,7 @@ def test_A14_vote_is_republished_until_it_reaches_the_log(gamma: AttesterHarness
     assert gamma.run_empty(2) == [[], []]
 
 
-def test_A14_blocks_that_were_made_while_the_executor_was_busy_cause_no_republication(gamma: AttesterHarness) -> None:
+def test_A14d_blocks_that_were_made_while_the_executor_was_busy_cause_no_republication(gamma: AttesterHarness) -> None:
     (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "x"))))
     idle_ms = GENESIS.parameters.idle_ms
     for queued_blocks in reversed(range(4)):
@@ -172,7 +172,9 @@ def test_A14_new_connection_republishes_outstanding_votes(gamma: AttesterHarness
     assert get_verdicts(votes) == get_verdicts([vote])
 
 
-def test_A14_revisions_go_on_counting_while_a_bundle_of_the_list_still_lacks_its_inputs(gamma: AttesterHarness) -> None:
+def test_A14d_revisions_go_on_counting_while_a_bundle_of_the_list_still_lacks_its_inputs(
+    gamma: AttesterHarness,
+) -> None:
     source = make_leg(DELTA, Operation("add", ("kv/n", 7)))
     target = make_leg(GAMMA, Operation("set", ("kv/y", OutputReference(0, "value"))))
     first = gamma.chain.sign(put(GAMMA, "x"))
@@ -201,7 +203,7 @@ def hear_from_delta(gamma: AttesterHarness, bundle_id: Digest, revision: int) ->
     return gamma.poll()
 
 
-def test_A14_every_change_of_mind_on_another_rollup_causes_a_revision(gamma: AttesterHarness) -> None:
+def test_A14d_every_change_of_mind_on_another_rollup_causes_a_revision(gamma: AttesterHarness) -> None:
     first, second = order_dependent_pair(gamma)
     assert get_verdicts(hear_from_delta(gamma, first, 0)) == [(first, Verdict.YES), (second, Verdict.NO)]
     (vote,) = hear_from_delta(gamma, first, 1)
@@ -219,7 +221,7 @@ def get_bundle_ids(votes: Sequence[ExecutorVote]) -> list[Digest]:
     return [bundle_id for bundle_id, _ in get_verdicts(votes)]
 
 
-def test_A14_long_queue_is_signed_in_slices_from_the_oldest_bundle_and_visited_once(gamma: AttesterHarness) -> None:
+def test_A14m_long_queue_is_signed_in_slices_from_the_oldest_bundle_and_visited_once(gamma: AttesterHarness) -> None:
     with patch.object(Speculation, "_visit", autospec=True, side_effect=Speculation._visit) as visit:
         queue, votes = order_queue(gamma, 2 * RUNS_PER_SLICE + 1)
         assert get_bundle_ids(votes) == queue[:RUNS_PER_SLICE]
@@ -230,7 +232,7 @@ def test_A14_long_queue_is_signed_in_slices_from_the_oldest_bundle_and_visited_o
     assert visit.call_count == len(queue)
 
 
-def test_A14_block_between_two_slices_repeats_no_run(gamma: AttesterHarness) -> None:
+def test_A14m_block_between_two_slices_repeats_no_run(gamma: AttesterHarness) -> None:
     queue, _ = order_queue(gamma, 3 * RUNS_PER_SLICE)
     assert get_bundle_ids(gamma.run_empty(2)[-1]) == queue
 
@@ -274,7 +276,7 @@ def test_A14_failure_elsewhere_revises_the_oldest_verdicts_first_and_withdraws_n
     assert revised == queue[1 : RUNS_PER_SLICE + 1]
 
 
-def test_A14_rollup_that_changes_its_verdict_after_each_slice_cannot_starve_newer_bundles(
+def test_A14m_rollup_that_changes_its_verdict_after_each_slice_cannot_starve_newer_bundles(
     gamma: AttesterHarness,
 ) -> None:
     queue, votes = order_queue(gamma, 3 * RUNS_PER_SLICE)
@@ -283,7 +285,7 @@ def test_A14_rollup_that_changes_its_verdict_after_each_slice_cannot_starve_newe
     assert get_bundle_ids(votes) == queue
 
 
-def test_A14_bundles_that_lack_their_inputs_do_not_fill_a_slice(gamma: AttesterHarness) -> None:
+def test_A14m_bundles_that_lack_their_inputs_do_not_fill_a_slice(gamma: AttesterHarness) -> None:
     source = make_leg(DELTA, Operation("add", ("kv/n", 7)))
     copies = [Operation("set", (f"kv/{number}", OutputReference(0, "value"))) for number in range(RUNS_PER_SLICE)]
     waiting = [gamma.chain.sign(source, make_leg(GAMMA, copy)) for copy in copies]
@@ -291,7 +293,7 @@ def test_A14_bundles_that_lack_their_inputs_do_not_fill_a_slice(gamma: AttesterH
     assert get_bundle_ids(gamma.on_block(gamma.chain.order(*waiting, last))) == [last.id]
 
 
-def test_A14_executors_that_pause_at_different_bundles_certify_what_both_have_run(
+def test_A14j_executors_that_pause_at_different_bundles_certify_what_both_have_run(
     gamma: AttesterHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     queue, votes = order_queue(gamma, 2 * RUNS_PER_SLICE)
@@ -304,7 +306,7 @@ def test_A14_executors_that_pause_at_different_bundles_certify_what_both_have_ru
 
 
 @pytest.mark.parametrize("becomes_final", [False, True])
-def test_A14_revision_beyond_the_allowance_waits_for_a_tick_or_a_final_verdict(
+def test_A14d_revision_beyond_the_allowance_waits_for_a_tick_or_a_final_verdict(
     gamma: AttesterHarness, becomes_final: bool
 ) -> None:
     first, second = order_dependent_pair(gamma)
@@ -322,18 +324,18 @@ def test_A14_revision_beyond_the_allowance_waits_for_a_tick_or_a_final_verdict(
 
 
 @pytest.mark.parametrize("conditions", [(), (NEVER,)], ids=["commit", "abort"])
-def test_A13_roots_are_signed_once_after_a_decision(gamma: AttesterHarness, conditions: tuple[AtLeast, ...]) -> None:
+def test_A13f_roots_are_signed_once_after_a_decision(gamma: AttesterHarness, conditions: tuple[AtLeast, ...]) -> None:
     (roots,) = get_roots(decide_bundle(gamma, *conditions))
     assert (roots.height, roots.state_root) == (2, gamma.engine.get_state(GAMMA).root)
     assert not any(gamma.run_empty(20))
 
 
-def test_A13_activity_of_another_rollup_makes_no_roots_due(gamma: AttesterHarness) -> None:
+def test_A13f_activity_of_another_rollup_makes_no_roots_due(gamma: AttesterHarness) -> None:
     for _ in range(100):
         assert gamma.on_block(gamma.chain.add(gamma.chain.sign(put(ALPHA, "x")).item_bytes, step_ms=25)) == []
 
 
-def test_A13_lost_roots_are_signed_every_second_until_they_are_certified(gamma: AttesterHarness) -> None:
+def test_A13f_lost_roots_are_signed_every_second_until_they_are_certified(gamma: AttesterHarness) -> None:
     decide_bundle(gamma)
     retries = [roots for votes in gamma.run_empty(8, step_ms=250) for roots in get_roots(votes)]
     assert len(retries) == 2
@@ -341,7 +343,7 @@ def test_A13_lost_roots_are_signed_every_second_until_they_are_certified(gamma: 
     assert not any(gamma.run_empty(8, step_ms=250))
 
 
-def test_A13_executor_that_restarts_from_a_snapshot_signs_the_same_heights(gamma: AttesterHarness) -> None:
+def test_A13f_executor_that_restarts_from_a_snapshot_signs_the_same_heights(gamma: AttesterHarness) -> None:
     decide_bundle(gamma)
     engine = gamma.engine.copy()
     restarted = Attester(RollupNodeIdentity.from_executor_key(GAMMA, make_executor_signer(GAMMA, 0)), GENESIS, engine)
@@ -356,7 +358,7 @@ def test_A13_executor_that_restarts_from_a_snapshot_signs_the_same_heights(gamma
     assert signed
 
 
-def test_A13_idle_rollup_refreshes_its_roots_once_per_period(gamma: AttesterHarness) -> None:
+def test_A13f_idle_rollup_refreshes_its_roots_once_per_period(gamma: AttesterHarness) -> None:
     published = gamma.run_empty(2 * REFRESH_SECONDS, step_ms=1_000)
     first, second = (roots for votes in published for roots in get_roots(votes))
     assert second.resolved_height == first.resolved_height + REFRESH_SECONDS
@@ -377,7 +379,7 @@ def suspend(harness: AttesterHarness, rollup: RollupId) -> None:
     assert harness.engine.is_suspended(rollup)
 
 
-def test_A13_heartbeats_are_signed_until_one_lifts_the_suspension(gamma: AttesterHarness) -> None:
+def test_A13d_heartbeats_are_signed_until_one_lifts_the_suspension(gamma: AttesterHarness) -> None:
     suspend(gamma, GAMMA)
     published = gamma.run_empty(HEARTBEAT_HEIGHTS)
     (heartbeat,) = [

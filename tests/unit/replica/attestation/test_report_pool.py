@@ -29,7 +29,7 @@ def make_roots(height: int, state: str = "a") -> RootAttestation:
     return RootAttestation(GAMMA, height, 0, name_digest(state), bytes(32))
 
 
-def test_A14_one_height_allows_one_check_of_roots(validator: VoteReceiver) -> None:
+def test_A14k_one_height_allows_one_check_of_roots(validator: VoteReceiver) -> None:
     validator.receive(*(sign_vote(make_roots(height, state), 0) for height in (8, 9, 74) for state in "ab"))
     assert validator.verified == 2
 
@@ -47,7 +47,7 @@ def test_A11_only_the_latest_certified_roots_are_a_candidate(validator: VoteRece
     assert certificate.attestation == make_roots(9)
 
 
-def test_A14_roots_are_left_out_if_the_chain_carries_them_or_a_signer_has_lost_its_bond(
+def test_A14h_roots_are_left_out_if_the_chain_carries_them_or_a_signer_has_lost_its_bond(
     chain: LogHarness, validator: VoteReceiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (certificate,) = validator.receive(*sign_votes(make_roots(9), (0, 1)))

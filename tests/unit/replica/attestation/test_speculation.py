@@ -63,7 +63,7 @@ def harness() -> SpeculationHarness:
     return SpeculationHarness()
 
 
-def test_A14_dependent_bundles_are_predicted_together_and_commit_in_one_block(harness: SpeculationHarness) -> None:
+def test_A14b_dependent_bundles_are_predicted_together_and_commit_in_one_block(harness: SpeculationHarness) -> None:
     first = harness.chain.sign(put(GAMMA, "x"))
     second = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
     harness.chain.order(first, second)
@@ -73,7 +73,7 @@ def test_A14_dependent_bundles_are_predicted_together_and_commit_in_one_block(ha
     assert [(d.item_id, d.status) for d in decided] == [(first.id, Status.COMMIT), (second.id, Status.COMMIT)]
 
 
-def test_A14_writes_of_a_locally_failing_bundle_are_hidden_from_dependents(harness: SpeculationHarness) -> None:
+def test_A14b_writes_of_a_locally_failing_bundle_are_hidden_from_dependents(harness: SpeculationHarness) -> None:
     first = harness.chain.sign(put(GAMMA, "x", NEVER))
     second = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
     harness.chain.order(first, second)
@@ -83,7 +83,7 @@ def test_A14_writes_of_a_locally_failing_bundle_are_hidden_from_dependents(harne
     assert [d.reason for d in decided] == ["NO:gamma:TOO_LOW@legs[0].conditions[0]"] * 2
 
 
-def test_A14_no_verdict_from_another_rollup_revises_dependent_verdicts(harness: SpeculationHarness) -> None:
+def test_A14c_no_verdict_from_another_rollup_revises_dependent_verdicts(harness: SpeculationHarness) -> None:
     first = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z", NEVER))
     second = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
     harness.chain.order(first, second)
@@ -98,7 +98,7 @@ def test_A14_no_verdict_from_another_rollup_revises_dependent_verdicts(harness: 
     assert decided[1].reason.startswith("NO:gamma:TOO_LOW")
 
 
-def test_A14_latest_verdict_is_believed_whatever_it_assumes_until_one_counts(harness: SpeculationHarness) -> None:
+def test_A14c_latest_verdict_is_believed_whatever_it_assumes_until_one_counts(harness: SpeculationHarness) -> None:
     first = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z"))
     second = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
     harness.chain.order(first, second)
@@ -156,7 +156,7 @@ def test_A16_bundle_with_a_failing_dependency_is_predicted_to_abort(harness: Spe
     assert [predicted[b.id].verdict for b in (second, third)] == [Verdict.YES, Verdict.NO]
 
 
-def test_A13_bundle_waiting_for_a_suspended_rollup_is_predicted_to_abort(harness: SpeculationHarness) -> None:
+def test_A13b_bundle_waiting_for_a_suspended_rollup_is_predicted_to_abort(harness: SpeculationHarness) -> None:
     stalled = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z1"), decide_within=6)
     harness.chain.order(stalled)
     for _ in range(3):

@@ -91,26 +91,26 @@ def test_A9_opposite_verdicts_form_no_certificate(queue: Queue) -> None:
     assert queue.receive(*sign([0], queue.first), *sign([1], invert(queue.first))) == []
 
 
-def test_A14_executors_that_were_each_told_something_else_certify_their_final_verdict(queue: Queue) -> None:
+def test_A14g_executors_that_were_each_told_something_else_certify_their_final_verdict(queue: Queue) -> None:
     votes = [vote for seat in range(3) for vote in sign([seat], queue.first, queue.guess(seat), revision=seat)]
     (certificate,) = queue.receive(*votes)
     assert certificate.verdicts == (queue.first,)
 
 
-def test_A14_verdicts_on_which_different_seats_agree_are_certified_one_after_the_other(queue: Queue) -> None:
+def test_A14g_verdicts_on_which_different_seats_agree_are_certified_one_after_the_other(queue: Queue) -> None:
     votes = sign([0], queue.second) + sign([1], queue.first, queue.second) + sign([2], queue.first)
     (first,) = queue.receive(*votes)
     (second,) = queue.execute(first)
     assert (first.verdicts, second.verdicts) == ((queue.first,), (queue.second,))
 
 
-def test_A14_replayed_list_is_not_verified_and_replaces_nothing(queue: Queue) -> None:
+def test_A14f_replayed_list_is_not_verified_and_replaces_nothing(queue: Queue) -> None:
     queue.receive(*sign([0], queue.first, queue.second, revision=1), *sign([0], queue.first, queue.guess(0)))
     (certificate,) = queue.receive(*sign([1], queue.first, queue.second))
     assert (certificate.verdicts, queue.verified) == ((queue.first, queue.second), 2)
 
 
-def test_A14_allowance_bounds_the_checks_of_one_seat_and_grows_with_each_tick(queue: Queue) -> None:
+def test_A14f_allowance_bounds_the_checks_of_one_seat_and_grows_with_each_tick(queue: Queue) -> None:
     flood = [vote for number in range(100) for vote in sign([0], queue.guess(number), revision=number)]
     queue.receive(*flood)
     assert queue.verified == INITIAL_ALLOWANCE
@@ -119,7 +119,7 @@ def test_A14_allowance_bounds_the_checks_of_one_seat_and_grows_with_each_tick(qu
     assert queue.verified == INITIAL_ALLOWANCE + 1
 
 
-def test_A14_final_verdict_is_taken_once_beyond_the_allowance_and_after_a_restart(queue: Queue) -> None:
+def test_A14f_final_verdict_is_taken_once_beyond_the_allowance_and_after_a_restart(queue: Queue) -> None:
     for number in range(100):
         queue.receive(*sign([0], queue.guess(number), revision=number))
     for number in range(10):
@@ -129,7 +129,7 @@ def test_A14_final_verdict_is_taken_once_beyond_the_allowance_and_after_a_restar
     assert certificate.verdicts == (queue.first,)
 
 
-def test_A9_verdict_that_replayed_certificates_evict_is_included_again(queue: Queue) -> None:
+def test_A9d_verdict_that_replayed_certificates_evict_is_included_again(queue: Queue) -> None:
     (certificate,) = queue.receive(*sign([0, 1], queue.second, revision=9))
     guesses = map(queue.guess, range(MAX_CERTIFICATES_PER_PARTICIPANT))
     replayed = [make_executor_certificate(sign([0, 1], guess)) for guess in guesses]
@@ -139,7 +139,7 @@ def test_A9_verdict_that_replayed_certificates_evict_is_included_again(queue: Qu
     assert not queue.engine.pending
 
 
-def test_A14_resent_list_does_not_repeat_a_certificate_that_is_under_way(queue: Queue) -> None:
+def test_A14h_resent_list_does_not_repeat_a_certificate_that_is_under_way(queue: Queue) -> None:
     (carried,) = queue.receive(*sign([0, 1], queue.first))
     queue.receive(*sign([1, 2], queue.first, revision=1))
     assert queue.list_missing(carried) == []
@@ -148,7 +148,7 @@ def test_A14_resent_list_does_not_repeat_a_certificate_that_is_under_way(queue: 
     assert certificate.verdicts == (queue.second,)
 
 
-def test_A14_carried_certificate_that_lacks_a_bond_does_not_suppress_a_valid_one(
+def test_A14h_carried_certificate_that_lacks_a_bond_does_not_suppress_a_valid_one(
     queue: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queue.engine, "lacks_bond", lambda rollup, seat: seat == 0)
@@ -156,7 +156,7 @@ def test_A14_carried_certificate_that_lacks_a_bond_does_not_suppress_a_valid_one
     assert queue.list_missing(make_executor_certificate(sign([0, 1], queue.first))) == [valid]
 
 
-def test_A14_rollup_with_many_certificates_does_not_crowd_out_a_later_one_of_another_rollup(queue: Queue) -> None:
+def test_A14h_rollup_with_many_certificates_does_not_crowd_out_a_later_one_of_another_rollup(queue: Queue) -> None:
     for number, rollup in enumerate((GAMMA, GAMMA, GAMMA, DELTA)):
         bundle = queue.chain.sign(put(rollup, f"k{number}"))
         queue.on_block(queue.chain.order(bundle))
@@ -169,11 +169,11 @@ def test_A14_rollup_with_many_certificates_does_not_crowd_out_a_later_one_of_ano
     assert DELTA in rollups[:2]
 
 
-def test_A14_list_with_a_foreign_bundle_or_an_unreferenced_output_is_not_verified(queue: Queue) -> None:
+def test_A14k_list_with_a_foreign_bundle_or_an_unreferenced_output_is_not_verified(queue: Queue) -> None:
     queue.receive(*sign([0], queue.first, replace(queue.second, bundle_id=bytes(32))))
     queue.receive(*sign([0], replace(queue.first, outputs=((0, "value", 1),))))
     queue.receive(*sign([0], replace(queue.first, rollup=DELTA)))
-    queue.receive(sign_vote(replace(make_list(queue.first), part=2), 0))
+    queue.receive(sign_vote(replace(make_list(queue.first), group=2), 0))
     assert queue.verified == 0
 
 
@@ -191,7 +191,7 @@ def test_A9_forged_vote_discards_the_rest_of_its_message_and_uses_no_allowance(q
     assert queue.receive(*sign([0, 1], queue.second))
 
 
-def test_A14_early_lists_survive_a_flood_and_are_verified_only_after_their_block(
+def test_A14k_early_lists_survive_a_flood_and_are_verified_only_after_their_block(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(early_votes, "MAX_EARLY_WEIGHT", 16)

@@ -107,7 +107,7 @@ class CertifierHarness:
         return [e.certificate.height for e in self.effects if isinstance(e, out.StoreCommitmentCertificate)]
 
 
-def test_E2_signed_height_vote_is_persisted_before_it_is_broadcast() -> None:
+def test_E2b_signed_height_vote_is_persisted_before_it_is_broadcast() -> None:
     effects = CertifierHarness().execute(1).effects
     assert [type(effect) for effect in effects] == [out.PersistVote, out.Broadcast]
     assert isinstance(effects[0], out.PersistVote)
@@ -156,20 +156,20 @@ def test_E2_invalid_certificate_is_rejected(certificate: CommitmentCertificate) 
     assert (harness.core.certificate, harness.drain().effects) == (None, [])
 
 
-def test_E2_certificate_for_a_different_result_raises_the_alarm_and_stops_signing() -> None:
+def test_E2c_certificate_for_a_different_result_raises_the_alarm_and_stops_signing() -> None:
     harness = CertifierHarness().execute(1).certificate(GROUP.commitment_certificate(1, get_digest(1, "x"), (1, 2, 3)))
     alarms = [e for e in harness.effects if isinstance(e, out.RaiseAlarm)]
     assert (len(alarms), harness.core.certificate, harness.execute(2).effects) == (1, None, [])
 
 
-def test_E2_only_the_first_divergent_height_raises_the_alarm() -> None:
+def test_E2c_only_the_first_divergent_height_raises_the_alarm() -> None:
     first, second = (GROUP.commitment_certificate(height, get_digest(height, "x"), (1, 2, 3)) for height in (1, 2))
     harness = CertifierHarness().execute(1, 2).certificate(first)
     alarm = harness.core.alarm
     assert (harness.certificate(second).effects, harness.core.alarm) == ([], alarm)
 
 
-def test_E2_early_certificate_is_compared_when_its_height_is_executed() -> None:
+def test_E2c_early_certificate_is_compared_when_its_height_is_executed() -> None:
     harness = CertifierHarness().certificate(GROUP.commitment_certificate(2, get_digest(2, "x"), (1, 2, 3)))
     harness.execute(1)
     assert harness.core.alarm is None
@@ -177,7 +177,7 @@ def test_E2_early_certificate_is_compared_when_its_height_is_executed() -> None:
     assert harness.core.alarm is not None
 
 
-def test_E2_stored_certificate_is_compared_with_the_replayed_block() -> None:
+def test_E2c_stored_certificate_is_compared_with_the_replayed_block() -> None:
     harness = CertifierHarness(certificate=GROUP.commitment_certificate(1, get_digest(1, "x")))
     harness.core.on_replayed(make_executed(1))
     harness.core.start()
@@ -202,7 +202,7 @@ def test_E2_signed_height_far_below_the_certified_height_is_not_signed() -> None
     assert harness.execute(*range(1, 102)).voted == list(range(101 - PARAMETERS.max_delivery_lag, 102))
 
 
-def test_E2_halt_starts_after_32_uncertified_signed_heights_and_ends_with_a_certificate() -> None:
+def test_E2d_halt_starts_after_32_uncertified_signed_heights_and_ends_with_a_certificate() -> None:
     harness = CertifierHarness().execute(*range(1, 32))
     before = harness.core.is_halted
     during = harness.execute(32).core.is_halted
@@ -308,7 +308,7 @@ def test_E2_stored_votes_are_limited_per_signer() -> None:
     assert [len(votes) for votes in harness.core._votes] == [1, 0, 0, MAX_OPEN_HEIGHTS]
 
 
-def test_I11_E2_uncertified_heights_stay_bounded_during_a_halt() -> None:
+def test_I11_E2d_uncertified_heights_stay_bounded_during_a_halt() -> None:
     harness = CertifierHarness().execute(*range(1, 3 * PARAMETERS.max_uncertified_commitments))
     assert harness.core.is_halted
     assert len(harness.core._uncertified) == PARAMETERS.max_uncertified_commitments

@@ -45,14 +45,14 @@ def make_l1_cluster(size: int) -> ReplicaCluster:
     return cluster
 
 
-def test_E5_validator_that_missed_the_commitment_votes_gets_the_certificate_and_signs_for_the_l1() -> None:
+def test_E5e_validator_that_missed_the_commitment_votes_gets_the_certificate_and_signs_for_the_l1() -> None:
     """A validator drops the votes for heights far above its own, and here the others need its L1 signature."""
     cluster = make_l1_cluster(3)
     cluster.is_dropped = lambda _, target, message: target == 2 and isinstance(message, CommitmentVote)
     run_to_epoch(cluster, 1)
 
 
-def test_E5_no_l1_vote_is_sent_without_a_certificate_for_the_closing_commitment() -> None:
+def test_E5e_no_l1_vote_is_sent_without_a_certificate_for_the_closing_commitment() -> None:
     cluster = make_l1_cluster(4)
     cluster.is_dropped = lambda _source, _target, message: isinstance(message, CommitmentVote)
     cluster.run(2 * EPOCH_MS)
@@ -60,7 +60,7 @@ def test_E5_no_l1_vote_is_sent_without_a_certificate_for_the_closing_commitment(
     assert not any(isinstance(message, L1Vote) for message in list_sent(cluster, 0))
 
 
-def test_E5_block_and_proof_are_persisted_before_the_new_log_and_its_first_record() -> None:
+def test_E5b_block_and_proof_are_persisted_before_the_new_log_and_its_first_record() -> None:
     cluster = ReplicaCluster(GENESIS)
     run_to_epoch(cluster, 2)
     order: list[type] = []
@@ -75,7 +75,7 @@ def test_E5_block_and_proof_are_persisted_before_the_new_log_and_its_first_recor
     assert order[:4] == [out.PersistBlock, out.PersistEpochChange, out.PersistEpoch, out.PersistVote]
 
 
-def test_E5_certified_result_that_differs_from_the_own_raises_the_alarm_instead_of_ending_the_epoch() -> None:
+def test_E5b_certified_result_that_differs_from_the_own_raises_the_alarm_instead_of_ending_the_epoch() -> None:
     cluster = ReplicaCluster(GENESIS)
     cluster.is_dropped = lambda _, target, message: target == 3 and isinstance(message, CommitmentVote | EpochChanges)
     cluster.run(2 * EPOCH_MS, lambda: cluster.replicas[3].engine.header.is_closing and bool(cluster.disks[0].epoch))
@@ -88,7 +88,7 @@ def test_E5_certified_result_that_differs_from_the_own_raises_the_alarm_instead_
     assert cluster.replicas[3].committee.epoch == 0
 
 
-def test_E6_invalid_epoch_change_bans_its_sender_after_the_valid_ones_are_stored() -> None:
+def test_E6b_invalid_epoch_change_bans_its_sender_after_the_valid_ones_are_stored() -> None:
     ahead = ReplicaCluster(GENESIS)
     late = ReplicaCluster(GENESIS, (3,))
     run_to_epoch(ahead, 2)
@@ -99,7 +99,7 @@ def test_E6_invalid_epoch_change_bans_its_sender_after_the_valid_ones_are_stored
     assert (late.disks[3].epoch_changes, late.replicas[3].committee.epoch) == ([first], 0)
 
 
-def test_E6_change_that_has_left_the_memory_is_verified_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_E6b_change_that_has_left_the_memory_is_verified_again(monkeypatch: pytest.MonkeyPatch) -> None:
     ahead = ReplicaCluster(GENESIS)
     late = ReplicaCluster(GENESIS, (3,))
     run_to_epoch(ahead, 2)
@@ -131,7 +131,7 @@ def test_E6_peer_is_greeted_on_entering_an_epoch_and_once_more_when_it_arrives()
     assert count_greetings() == 2
 
 
-def test_R2_validator_does_not_start_state_sync_because_its_epoch_ends() -> None:
+def test_R2e_validator_does_not_start_state_sync_because_its_epoch_ends() -> None:
     cluster = ReplicaCluster(GENESIS)
     run_to_epoch(cluster, 1)
     assert not any(isinstance(message, GetSnapshot) for message in list_sent(cluster, 0))

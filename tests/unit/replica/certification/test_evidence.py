@@ -367,7 +367,7 @@ def test_signed_proposal_digest_verifies_and_equivocation_evidence_is_small() ->
     assert len(encode_evidence(make_equivocation(5))) < 300
 
 
-def test_L8_lane_with_a_proven_fork_stays_excluded_after_a_restart() -> None:
+def test_L8b_lane_with_a_proven_fork_stays_excluded_after_a_restart() -> None:
     cluster = ByzantineCluster()
     cluster.inject(EvidenceMessage(make_equivocation(1, SignatureKind.BATCH_HEADER)), 0)
     cluster.run(100)
@@ -379,7 +379,7 @@ def test_L8_lane_with_a_proven_fork_stays_excluded_after_a_restart() -> None:
     assert [cluster.get_lane(index) for index in HONEST] == [[]] * 3
 
 
-def test_L8_lane_without_a_proven_fork_is_included() -> None:
+def test_L8b_lane_without_a_proven_fork_is_included() -> None:
     cluster = ByzantineCluster()
     for batch in GROUP.chain(BYZANTINE, 2):
         cluster.inject(batch)

@@ -1,4 +1,4 @@
-"""The L1 certifier counts one valid signature per validator until their power is a quorum (E5)."""
+"""The L1 certifier counts one valid signature per validator until their power is a quorum (E5e)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def make_certifier(powers: tuple[int, ...] = (1, 1, 1, 1)) -> L1Certifier:
     return L1Certifier(replace(committee, validators=tuple(members)), 0)
 
 
-def test_E5_early_votes_count_but_nothing_is_signed_before_the_start() -> None:
+def test_E5e_early_votes_count_but_nothing_is_signed_before_the_start() -> None:
     certifier = make_certifier()
     certifier.on_vote(3, VOTES[3])
     certifier.on_vote(1, VOTES[1])
@@ -39,14 +39,14 @@ def test_E5_early_votes_count_but_nothing_is_signed_before_the_start() -> None:
     assert certifier.assemble() == L1Certificate(BRIDGE, encode_signers((0, 1, 3)), signatures)
 
 
-def test_E5_own_vote_is_broadcast_and_resent_to_a_peer_that_connects() -> None:
+def test_E5e_own_vote_is_broadcast_and_resent_to_a_peer_that_connects() -> None:
     certifier = make_certifier()
     certifier.start(DIGEST, BRIDGE, KEYS[0])
     certifier.send_recent(2)
     assert certifier.effects.drain() == [Broadcast(VOTES[0]), Send(2, VOTES[0])]
 
 
-def test_E5_quorum_is_measured_in_power_and_a_repeated_vote_counts_once() -> None:
+def test_E5e_quorum_is_measured_in_power_and_a_repeated_vote_counts_once() -> None:
     certifier = make_certifier((1, 1, 1, 3))
     certifier.start(DIGEST, BRIDGE, KEYS[0])
     for peer in (1, 2, 2, 1):
@@ -61,7 +61,7 @@ def test_E5_quorum_is_measured_in_power_and_a_repeated_vote_counts_once() -> Non
     [VOTES[3].signature, sign_digest(KEYS[2], name_digest("other")), bytes(65)],
     ids=["another signer", "another checkpoint", "malformed"],
 )
-def test_E5_invalid_l1_vote_bans_its_sender_and_does_not_count(signature: bytes) -> None:
+def test_E5e_invalid_l1_vote_bans_its_sender_and_does_not_count(signature: bytes) -> None:
     certifier = make_certifier()
     certifier.start(DIGEST, BRIDGE, KEYS[0])
     certifier.on_vote(1, VOTES[1])
@@ -71,7 +71,7 @@ def test_E5_invalid_l1_vote_bans_its_sender_and_does_not_count(signature: bytes)
 
 
 @pytest.mark.parametrize("key", [None, KEYS[3]], ids=["no key", "wrong key"])
-def test_E5_validator_without_its_registered_key_collects_only_the_votes_of_others(key: bytes | None) -> None:
+def test_E5e_validator_without_its_registered_key_collects_only_the_votes_of_others(key: bytes | None) -> None:
     """A signature with the wrong key would get the validator banned and invalidate its own certificate."""
     certifier = make_certifier()
     certifier.start(DIGEST, BRIDGE, key)

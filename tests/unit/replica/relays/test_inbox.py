@@ -264,14 +264,14 @@ class SlowEvmCluster(BridgeCluster):
 
 def test_B4_inbox_keeps_up_with_l1_blocks_that_come_faster_than_slow_transactions_run() -> None:
     cluster = SlowEvmCluster()
-    backlogs = []
+    lags = []
     for count in range(100):
         if count % 10 == 0:
             last = cluster.submit_loop(1_000_000)
         cluster.add_deposits(1)
         cluster.run(cluster.now_ms + SLICE_MS // 10)  # Each transaction takes as long as ten L1 blocks.
-        backlogs.append(cluster.block.end_index - cluster.replicas[0].inbox.executed_count)
-    assert max(backlogs) < 50
+        lags.append(cluster.block.end_index - cluster.replicas[0].inbox.executed_count)
+    assert max(lags) < 50
     cluster.run(cluster.now_ms + 60_000, lambda: is_executed(cluster, last))
     assert is_executed(cluster, last)
 

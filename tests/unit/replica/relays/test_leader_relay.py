@@ -76,7 +76,7 @@ def test_P4_lone_yes_goes_with_the_next_block_and_still_counts_after_a_restart()
     assert cluster.gossip(DELTA)
 
 
-def test_A14_certificates_of_an_abandoned_block_are_ordered_without_a_copy() -> None:
+def test_A14h_certificates_of_an_abandoned_block_are_ordered_without_a_copy() -> None:
     cluster = PendingBundle()
     cluster.gossip(GAMMA)
     cluster.is_dropped = lambda _source, _target, message: isinstance(message, Proposal)
@@ -88,7 +88,7 @@ def test_A14_certificates_of_an_abandoned_block_are_ordered_without_a_copy() -> 
     assert cluster.count_certificates() == 2
 
 
-def test_A14_leaders_do_not_repeat_the_certificates_of_unexecuted_blocks() -> None:
+def test_A14h_leaders_do_not_repeat_the_certificates_of_unexecuted_blocks() -> None:
     cluster = ExecutorCluster(replace(GENESIS, parameters=replace(GENESIS.parameters, pace_ms=0)))
     for index in range(3):
         cluster.start_executor(index)

@@ -73,17 +73,17 @@ def make_sync(is_continuous: bool = False) -> BlockSync:
 
 
 @pytest.mark.parametrize("is_continuous", [False, True])
-def test_R2_long_range_is_synced_in_about_two_requests_per_range(is_continuous: bool) -> None:
+def test_R2d_long_range_is_synced_in_about_two_requests_per_range(is_continuous: bool) -> None:
     assert run_sync(make_sync(is_continuous), 2 * RUN_BLOCKS // MAX_SYNC_BLOCKS + 3) == RUN
 
 
-def test_A13_end_of_a_long_range_is_known_before_its_first_block() -> None:
+def test_A13e_end_of_a_long_range_is_known_before_its_first_block() -> None:
     sync = make_sync()
     assert run_sync(sync, 1) == []
     assert sync.proven_height == RUN_BLOCKS
 
 
-def test_R2_forged_finalization_on_an_already_proven_block_is_rejected() -> None:
+def test_R2d_forged_finalization_on_an_already_proven_block_is_rejected() -> None:
     """The node would otherwise store the certificate, serve it and be banned for it."""
     sync = make_sync()
     run_sync(sync, 1)
@@ -99,7 +99,7 @@ def test_R2_forged_finalization_on_an_already_proven_block_is_rejected() -> None
     assert raised.value.check == "certificate.signature"
 
 
-def test_R2_response_with_its_own_finalization_is_accepted_beyond_the_proven_digest() -> None:
+def test_R2d_response_with_its_own_finalization_is_accepted_beyond_the_proven_digest() -> None:
     """Otherwise a faulty peer could plant a digest just above the head and limit each response to one block."""
     sync = make_sync()
     run_sync(sync, 1)
@@ -113,7 +113,7 @@ def replace_last(response: SyncResponse, **changes: object) -> SyncResponse:
     return replace(response, blocks=(*response.blocks[:-1], last))
 
 
-def test_R2_distant_block_without_a_finalization_is_rejected() -> None:
+def test_R2d_distant_block_without_a_finalization_is_rejected() -> None:
     with pytest.raises(PeerError) as raised:
         run_sync(make_sync(), 1, lambda response: replace_last(response, finalization=None))
     assert raised.value.check == "sync.no_finalization"
@@ -128,13 +128,13 @@ def forge_run(response: SyncResponse) -> SyncResponse:
     return replace(response, blocks=(*blocks, response.blocks[-1]))
 
 
-def test_R2_range_that_conflicts_with_a_proven_digest_is_rejected() -> None:
+def test_R2d_range_that_conflicts_with_a_proven_digest_is_rejected() -> None:
     with pytest.raises(PeerError) as raised:
         run_sync(make_sync(), 2, forge_run)
     assert raised.value.check == "sync.proven_digest"
 
 
-def test_R2_full_node_switches_peers_when_a_response_makes_no_progress() -> None:
+def test_R2d_full_node_switches_peers_when_a_response_makes_no_progress() -> None:
     first = serve(SyncRequest(1, MAX_SYNC_BLOCKS))
     peers = []
     for rounds in (1, 2):
@@ -144,7 +144,7 @@ def test_R2_full_node_switches_peers_when_a_response_makes_no_progress() -> None
     assert peers == [1, None]
 
 
-def test_R2_snapshot_installation_discards_the_proven_digests() -> None:
+def test_R2d_snapshot_installation_discards_the_proven_digests() -> None:
     sync = make_sync()
     run_sync(sync, 2)
     sync.rebind(GROUP.committee)

@@ -61,7 +61,7 @@ def respond(blocks: list[FinalizedBlock], peer: int = 1) -> tuple[FinalizedBlock
 # Response verification
 
 
-def test_R2_valid_response_is_accepted() -> None:
+def test_R2b_valid_response_is_accepted() -> None:
     assert respond(BLOCKS) == tuple(BLOCKS)
 
 
@@ -82,7 +82,7 @@ def test_I14_headers_whose_batches_are_being_fetched_are_not_requested_again_at_
     assert poll(sync, now_ms=MIN_BLOCKED_MS, blocked=0) == 1
 
 
-def test_R2_response_with_a_gap_switches_peers_without_a_ban() -> None:
+def test_R2b_response_with_a_gap_switches_peers_without_a_ban() -> None:
     """A correct peer may be responding to a request made before a restart that lost blocks."""
     sync = make_sync(100, 100)
     assert poll(sync) == 1
@@ -91,7 +91,7 @@ def test_R2_response_with_a_gap_switches_peers_without_a_ban() -> None:
     assert sync.verify_response(1, SyncResponse(tuple(BLOCKS), None), GROUP.root) == tuple(BLOCKS)
 
 
-def test_R2_only_the_last_block_needs_a_finalization() -> None:
+def test_R2b_only_the_last_block_needs_a_finalization() -> None:
     blocks = [replace(block, finalization=None) for block in BLOCKS[:2]] + [BLOCKS[2]]
     assert respond(blocks) == tuple(blocks)
 
@@ -151,14 +151,14 @@ LAST = BLOCKS[2].header
         pytest.param(change_batch(signature=INVALID_SIGNATURE), "sync.batch_signature", id="batch signature"),
     ],
 )
-def test_R2_invalid_response_is_rejected(blocks: list[FinalizedBlock], check: str) -> None:
+def test_R2b_invalid_response_is_rejected(blocks: list[FinalizedBlock], check: str) -> None:
     with pytest.raises(PeerError) as raised:
         respond(blocks)
     assert raised.value.check == check
 
 
 @pytest.mark.parametrize("change", [lambda h: replace(h, epoch=1), lambda h: replace(h, cut=h.cut[:3])])
-def test_R2_block_with_the_wrong_epoch_or_lane_count_is_rejected(change: Callable[..., object]) -> None:
+def test_R2b_block_with_the_wrong_epoch_or_lane_count_is_rejected(change: Callable[..., object]) -> None:
     header = change(BLOCKS[0].header)
     certificate = GROUP.certify(VoteKind.FINALIZE, 1, header.digest)  # type: ignore[attr-defined] # a header
     with pytest.raises(PeerError) as raised:
@@ -166,7 +166,7 @@ def test_R2_block_with_the_wrong_epoch_or_lane_count_is_rejected(change: Callabl
     assert raised.value.check == "sync.committee"
 
 
-def test_R2_batch_in_a_block_that_rewinds_its_lane_is_rejected() -> None:
+def test_R2b_batch_in_a_block_that_rewinds_its_lane_is_rejected() -> None:
     back = GROUP.child(BLOCKS[0].header, cut=set_tip(GROUP.root.cut, 1, Tip(1, CHAIN[0].digest)))
     last = FinalizedBlock(back, GROUP.certify(VoteKind.FINALIZE, back.view, back.digest), (CHAIN[0],))
     with pytest.raises(PeerError) as raised:
@@ -185,7 +185,7 @@ def make_long_run(batches: tuple[Batch, ...] = ()) -> list[FinalizedBlock]:
     return [*blocks[:-1], replace(blocks[-1], finalization=certificate)]
 
 
-def test_R2_response_above_the_block_limit_is_accepted_only_without_batches() -> None:
+def test_R2d_response_above_the_block_limit_is_accepted_only_without_batches() -> None:
     assert len(respond(make_long_run())) == MAX_SYNC_BLOCKS + 1
     with pytest.raises(PeerError) as raised:
         respond(make_long_run((CHAIN[0],)))
@@ -201,7 +201,7 @@ def test_R2_unsolicited_or_repeated_response_is_ignored() -> None:
     assert sync.verify_response(1, reply, GROUP.root) == ()
 
 
-def test_R2_late_response_is_accepted_once() -> None:
+def test_R2c_late_response_is_accepted_once() -> None:
     """Otherwise a node whose peers are all slow would never catch up."""
     sync = make_sync(100, 100)
     assert [poll(sync), poll(sync, now_ms=RESPONSE_TIMEOUT_MS)] == [1, 2]
@@ -210,7 +210,7 @@ def test_R2_late_response_is_accepted_once() -> None:
     assert sync.verify_response(1, reply, GROUP.root) == ()
 
 
-def test_R2_late_redundant_response_does_not_penalize_its_sender() -> None:
+def test_R2c_late_redundant_response_does_not_penalize_its_sender() -> None:
     sync = make_sync(100, 100)
     assert [poll(sync), poll(sync, now_ms=RESPONSE_TIMEOUT_MS)] == [1, 2]
     reply = SyncResponse(tuple(BLOCKS), None)
@@ -244,7 +244,7 @@ def test_R2_sync_starts_when_delivery_has_been_blocked_long_enough(blocked_ms: i
     assert poll(make_sync(0), now_ms=blocked_ms, blocked=0) == peer
 
 
-def test_R2_no_second_request_is_sent_before_the_first_times_out() -> None:
+def test_R2c_no_second_request_is_sent_before_the_first_times_out() -> None:
     sync = make_sync(100, 100, 100)
     assert [poll(sync, now_ms=now) for now in (0, 1, RESPONSE_TIMEOUT_MS - 1, RESPONSE_TIMEOUT_MS)] == [
         1,
@@ -254,12 +254,12 @@ def test_R2_no_second_request_is_sent_before_the_first_times_out() -> None:
     ]
 
 
-def test_R2_requests_rotate_among_unresponsive_peers() -> None:
+def test_R2c_requests_rotate_among_unresponsive_peers() -> None:
     sync = make_sync(100, 100, 100)
     assert [poll(sync, now_ms=n * RESPONSE_TIMEOUT_MS) for n in range(5)] == [1, 2, 3, 1, 2]
 
 
-def test_R2_disconnection_moves_the_request_to_the_next_peer() -> None:
+def test_R2c_disconnection_moves_the_request_to_the_next_peer() -> None:
     sync = make_sync(100, 100)
     poll(sync)
     sync.on_disconnected(1)
@@ -343,11 +343,13 @@ def report_pruned(sync: BlockSync, *peers: int, oldest: int = 50) -> None:
 @pytest.mark.parametrize(
     ("heights", "need"), [((100, 100, 7), SnapshotNeed.FAR_BEHIND), ((100, 99, 99), SnapshotNeed.NONE)]
 )
-def test_R2_node_is_far_behind_only_if_a_weak_quorum_is_far_ahead(heights: tuple[int, ...], need: SnapshotNeed) -> None:
+def test_R2e_node_is_far_behind_only_if_a_weak_quorum_is_far_ahead(
+    heights: tuple[int, ...], need: SnapshotNeed
+) -> None:
     assert get_need(make_sync(*heights)) is need
 
 
-def test_R2_state_sync_starts_when_a_weak_quorum_has_pruned_the_next_block() -> None:
+def test_R2e_state_sync_starts_when_a_weak_quorum_has_pruned_the_next_block() -> None:
     sync = make_sync(60, 60, 60)
     report_pruned(sync, 1)
     assert get_need(sync) is SnapshotNeed.NONE
@@ -355,20 +357,20 @@ def test_R2_state_sync_starts_when_a_weak_quorum_has_pruned_the_next_block() -> 
     assert get_need(sync) is SnapshotNeed.BLOCKS_PRUNED
 
 
-def test_R2_state_sync_starts_when_the_only_peer_has_pruned_the_next_block() -> None:
+def test_R2e_state_sync_starts_when_the_only_peer_has_pruned_the_next_block() -> None:
     sync = make_sync(60)
     report_pruned(sync, 1)
     assert get_need(sync) is SnapshotNeed.BLOCKS_PRUNED
 
 
-def test_R2_pruning_reports_expire_when_the_pruned_blocks_are_delivered() -> None:
+def test_R2e_pruning_reports_expire_when_the_pruned_blocks_are_delivered() -> None:
     sync = make_sync(60)
     report_pruned(sync, 1)
     assert [get_need(sync, delivered) for delivered in (48, 49)] == [SnapshotNeed.BLOCKS_PRUNED, SnapshotNeed.NONE]
 
 
 @pytest.mark.parametrize("is_continuous", [False, True])
-def test_R2_peers_that_have_pruned_the_next_block_are_skipped_while_another_may_have_it(is_continuous: bool) -> None:
+def test_R2c_peers_that_have_pruned_the_next_block_are_skipped_while_another_may_have_it(is_continuous: bool) -> None:
     sync = make_sync(60, 60, 60)
     sync.is_continuous = is_continuous
     for peer in (1, 2, 3):
@@ -384,7 +386,7 @@ def test_R2_peers_that_have_pruned_the_next_block_are_skipped_while_another_may_
 
 @pytest.mark.parametrize("is_silent", [False, True])
 @pytest.mark.parametrize("is_follower", [False, True])
-def test_R2_node_turns_to_state_sync_when_its_only_unpruned_peer_is_behind_or_silent(
+def test_R2e_node_turns_to_state_sync_when_its_only_unpruned_peer_is_behind_or_silent(
     is_follower: bool, is_silent: bool
 ) -> None:
     sync = make_sync() if is_follower else make_sync(20, 20)
@@ -403,13 +405,13 @@ def test_R2_node_turns_to_state_sync_when_its_only_unpruned_peer_is_behind_or_si
     assert get_need(sync, delivered=1) is SnapshotNeed.NONE
 
 
-def test_R2_empty_response_from_unpruned_peer_does_not_start_state_sync() -> None:
+def test_R2e_empty_response_from_unpruned_peer_does_not_start_state_sync() -> None:
     sync = make_sync(60, 60)
     report_pruned(sync, 1, 2, oldest=1)
     assert get_need(sync) is SnapshotNeed.NONE
 
 
-def test_R2_full_node_requests_snapshot_offers_once_before_blocks() -> None:
+def test_R2e_full_node_requests_snapshot_offers_once_before_blocks() -> None:
     sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY, is_continuous=True)
     assert sync.get_snapshot_need(0, 100, knows_heights=False) is SnapshotNeed.FAR_BEHIND
     assert sync.get_snapshot_need(0, 100, knows_heights=True) is SnapshotNeed.NONE

@@ -1,4 +1,4 @@
-"""Block sync and state sync cross the end of an epoch only with its proof (E6)."""
+"""Block sync and state sync cross the end of an epoch only with its proof (E6c)."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def respond(
 # Block sync
 
 
-def test_E6_epoch_change_replaces_the_finalization_of_the_closing_block() -> None:
+def test_E6c_epoch_change_replaces_the_finalization_of_the_closing_block() -> None:
     assert respond(UNPROVEN, make_change()) == UNPROVEN
 
 
@@ -88,7 +88,7 @@ def test_E6_epoch_change_replaces_the_finalization_of_the_closing_block() -> Non
     [None, make_change(replace(CLOSING, view=9)), make_change(keys=(0, 1)), make_change(keys=NEW_KEYS)],
     ids=["none", "another block", "no quorum", "next committee"],
 )
-def test_E6_closing_block_without_a_valid_proof_is_rejected(change: EpochChange | None) -> None:
+def test_E6c_closing_block_without_a_valid_proof_is_rejected(change: EpochChange | None) -> None:
     with pytest.raises(PeerError):
         respond(UNPROVEN, change)
 
@@ -101,25 +101,25 @@ def test_E6_closing_block_without_a_valid_proof_is_rejected(change: EpochChange 
     ],
     ids=["suffix block", "next epoch"],
 )
-def test_E6_response_that_continues_past_the_closing_block_is_rejected(block: FinalizedBlock, check: str) -> None:
+def test_E6c_response_that_continues_past_the_closing_block_is_rejected(block: FinalizedBlock, check: str) -> None:
     with pytest.raises(PeerError) as caught:
         respond((*UNPROVEN, block))
     assert caught.value.check == check
 
 
 @pytest.mark.parametrize("head", [FIRST, CLOSING], ids=["below the closing block", "at the closing block"])
-def test_E6_block_of_an_epoch_that_the_node_has_not_entered_is_ignored_without_a_ban(head: BlockHeader) -> None:
+def test_E6c_block_of_an_epoch_that_the_node_has_not_entered_is_ignored_without_a_ban(head: BlockHeader) -> None:
     assert respond((finalize(OPENING, NEW_KEYS),), head=head) == ()
 
 
-def test_E6_first_block_of_an_epoch_extends_the_base_header_and_needs_the_new_committee() -> None:
+def test_E6c_first_block_of_an_epoch_extends_the_base_header_and_needs_the_new_committee() -> None:
     blocks = (finalize(OPENING, NEW_KEYS),)
     assert respond(blocks, head=BASE) == blocks
     with pytest.raises(PeerError):
         respond((finalize(OPENING, OLD_KEYS),), head=BASE)
 
 
-def test_E6_server_sends_a_closing_block_without_finalization_only_with_its_proof() -> None:
+def test_E6c_server_sends_a_closing_block_without_finalization_only_with_its_proof() -> None:
     change = make_change()
     response = make_blocks_response(StoredBlocks(UNPROVEN, None, epoch_change=change))
     assert (response.blocks, response.epoch_change) == (UNPROVEN, change)
@@ -150,20 +150,20 @@ def learn_next_committee(sync: StateSync, follower: CommitteeFollower) -> None:
     sync.on_committee(follower.committee, at(1_001))
 
 
-def test_E6_snapshot_of_a_later_epoch_is_fetched_once_its_committee_is_known() -> None:
+def test_E6c_snapshot_of_a_later_epoch_is_fetched_once_its_committee_is_known() -> None:
     sync, follower = offer_from_next_epoch(NEW_KEYS)
     learn_next_committee(sync, follower)
     assert poll(sync, 1_001) == [GetSnapshotChunk(OPENING.height, 0)]
 
 
-def test_E6_snapshot_that_the_retired_committee_certified_bans_its_provider() -> None:
+def test_E6c_snapshot_that_the_retired_committee_certified_bans_its_provider() -> None:
     sync, follower = offer_from_next_epoch(OLD_KEYS)
     learn_next_committee(sync, follower)
     assert poll(sync, 1_001) == []
     assert [ban.peer for ban in sync.output.bans.drain()] == [4]
 
 
-def test_E6_snapshot_whose_committee_stays_unknown_is_dropped_without_a_ban() -> None:
+def test_E6c_snapshot_whose_committee_stays_unknown_is_dropped_without_a_ban() -> None:
     sync, _ = offer_from_next_epoch(NEW_KEYS)
     assert poll(sync, 1_000 + OFFER_TIMEOUT_MS) == []
     assert (sync.describe(), sync.get_faulty_peers()) == (None, {})

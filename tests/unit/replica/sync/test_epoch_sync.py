@@ -1,4 +1,4 @@
-"""Epoch changes are requested from peers in rotation, and no single peer can withhold them (E6)."""
+"""Epoch changes are requested from peers in rotation, and no single peer can withhold them (E6b)."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ def poll(sync: EpochSync, newest: int, now_ms: int = 0, awaited: int | None = No
     return send.peer, send.message.first
 
 
-def test_E6_node_that_knows_every_claimed_epoch_requests_nothing() -> None:
+def test_E6b_node_that_knows_every_claimed_epoch_requests_nothing() -> None:
     sync = make_sync(2, 1)
     assert (poll(sync, 2), sync.get_timer()) == (None, None)
 
 
-def test_E6_requests_go_to_the_claimant_until_the_claimed_epoch_is_known() -> None:
+def test_E6b_requests_go_to_the_claimant_until_the_claimed_epoch_is_known() -> None:
     sync = make_sync(0, 40)
     assert poll(sync, 0) == (2, 0)
     assert (poll(sync, 0, 1), sync.get_timer()) == (None, RESPONSE_TIMEOUT_MS)
@@ -42,28 +42,28 @@ def test_E6_requests_go_to_the_claimant_until_the_claimed_epoch_is_known() -> No
     assert (poll(sync, 40, 3), sync.get_timer()) == (None, None)
 
 
-def test_E6_silent_claimant_is_replaced_after_the_timeout() -> None:
+def test_E6b_silent_claimant_is_replaced_after_the_timeout() -> None:
     sync = make_sync(9, 3)
     assert poll(sync, 0) == (1, 0)
     assert poll(sync, 0, RESPONSE_TIMEOUT_MS - 1) is None
     assert poll(sync, 0, RESPONSE_TIMEOUT_MS) == (2, 0)
 
 
-def test_E6_disconnected_claimant_is_replaced_at_once() -> None:
+def test_E6b_disconnected_claimant_is_replaced_at_once() -> None:
     sync = make_sync(9, 3)
     assert poll(sync, 0) == (1, 0)
     sync.on_disconnected(1)
     assert poll(sync, 0, 1) == (2, 0)
 
 
-def test_E6_claim_is_discarded_when_the_peer_has_no_proof() -> None:
+def test_E6b_claim_is_discarded_when_the_peer_has_no_proof() -> None:
     sync = make_sync(9)
     assert poll(sync, 0) == (1, 0)
     sync.on_response(1, False, at(1))
     assert (poll(sync, 0, 10_000), sync.get_timer()) == (None, None)
 
 
-def test_E6_claim_that_overtakes_an_outdated_response_is_kept() -> None:
+def test_E6b_claim_that_overtakes_an_outdated_response_is_kept() -> None:
     """HELLO and the response travel on different streams, and the peer will not repeat its claim."""
     sync = make_sync(1)
     assert poll(sync, 0) == (1, 0)
@@ -72,7 +72,7 @@ def test_E6_claim_that_overtakes_an_outdated_response_is_kept() -> None:
     assert poll(sync, 1, 1 + POLL_INTERVAL_MS) == (1, 1)
 
 
-def test_E6_unrequested_response_neither_ends_the_wait_nor_discards_a_claim() -> None:
+def test_E6b_unrequested_response_neither_ends_the_wait_nor_discards_a_claim() -> None:
     sync = make_sync(9, 9)
     assert poll(sync, 0) == (1, 0)
     sync.on_response(2, False, at(1))
@@ -80,13 +80,13 @@ def test_E6_unrequested_response_neither_ends_the_wait_nor_discards_a_claim() ->
     assert poll(sync, 0, RESPONSE_TIMEOUT_MS) == (2, 0)
 
 
-def test_E6_claim_of_a_peer_that_is_not_connected_is_ignored() -> None:
+def test_E6b_claim_of_a_peer_that_is_not_connected_is_ignored() -> None:
     sync = make_sync(0)
     sync.on_claim(7, 9)
     assert poll(sync, 0) is None
 
 
-def test_E6_end_of_the_own_epoch_is_requested_from_all_peers_in_turn() -> None:
+def test_E6b_end_of_the_own_epoch_is_requested_from_all_peers_in_turn() -> None:
     sync = make_sync(0, 0, 0)
     peers = []
     for now_ms in range(0, 4 * POLL_INTERVAL_MS, POLL_INTERVAL_MS):
@@ -98,7 +98,7 @@ def test_E6_end_of_the_own_epoch_is_requested_from_all_peers_in_turn() -> None:
     assert peers == [(1, 4), (2, 4), (3, 4), (1, 4)]
 
 
-def test_E6_peer_that_keeps_raising_a_false_claim_does_not_attract_every_request() -> None:
+def test_E6b_peer_that_keeps_raising_a_false_claim_does_not_attract_every_request() -> None:
     sync = make_sync(0, 0, 0)
     peers = set()
     now_ms = 0
@@ -112,7 +112,7 @@ def test_E6_peer_that_keeps_raising_a_false_claim_does_not_attract_every_request
     assert peers == {1, 2, 3}
 
 
-def test_E6_silent_claimant_does_not_withhold_the_end_of_the_own_epoch() -> None:
+def test_E6b_silent_claimant_does_not_withhold_the_end_of_the_own_epoch() -> None:
     sync = make_sync(9, 0)
     assert poll(sync, 0, awaited=0) == (1, 0)
     assert poll(sync, 0, RESPONSE_TIMEOUT_MS, awaited=0) == (2, 0)
@@ -122,7 +122,7 @@ def test_E6_silent_claimant_does_not_withhold_the_end_of_the_own_epoch() -> None
     ("sender", "awaited", "expected_ms"),
     [(1, None, MAX_RESPONSE_MS), (2, None, RESPONSE_TIMEOUT_MS), (1, 0, RESPONSE_TIMEOUT_MS)],
 )
-def test_E6_bytes_of_the_asked_peer_postpone_the_next_request_unless_the_node_awaits_its_own_epochs_end(
+def test_E6b_bytes_of_the_asked_peer_postpone_the_next_request_unless_the_node_awaits_its_own_epochs_end(
     sender: int, awaited: int | None, expected_ms: int
 ) -> None:
     sync = make_sync(40, 40)

@@ -99,7 +99,7 @@ def test_R2_oversized_block_is_sent_without_batches() -> None:
     assert (block.header.height, block.finalization is None, block.batches) == (1, False, ())
 
 
-def test_R2_oversized_range_is_sent_as_headers_up_to_the_first_finalization() -> None:
+def test_R2d_oversized_range_is_sent_as_headers_up_to_the_first_finalization() -> None:
     batch = GROUP.batch(1, 1, items=[bytes(65_000)] * 4)
     blocks = serve(
         make_blocks(False, False, True, True, batches=(batch,) * (MAX_RESPONSE_BYTES // 2 // 260_000))

@@ -43,7 +43,7 @@ def install_snapshot(late: ReplicaCluster) -> tuple[Effect, ...]:
     return effects
 
 
-def test_R2_invalid_have_in_a_hello_does_not_break_snapshot_installation() -> None:
+def test_R2g_invalid_have_in_a_hello_does_not_break_snapshot_installation() -> None:
     """The sender is banned, but its disconnection may be reported only after the installation."""
     late = make_late()
     hello = next(e.message for e in late.find(2, Send) if isinstance(e.message, Hello))

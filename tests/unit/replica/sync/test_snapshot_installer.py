@@ -63,7 +63,7 @@ def begin() -> SnapshotInstaller:
     return installer
 
 
-def test_R2_valid_snapshot_is_installed_and_restores_the_state() -> None:
+def test_R2g_valid_snapshot_is_installed_and_restores_the_state() -> None:
     installer = SnapshotInstaller()
     effect = installer.begin(restore_fetched(VALID, GENESIS), VALID.manifest, DATA)
     assert (effect.manifest, effect.snapshot, installer.is_running) == (VALID.manifest, DATA, True)
@@ -144,7 +144,7 @@ def reencode(snapshot: bytes) -> bytes:
     return encode((*whole[:3], split, *whole[4:]))
 
 
-def test_R2_non_canonical_encoding_of_the_certified_state_is_rejected() -> None:
+def test_R2g_non_canonical_encoding_of_the_certified_state_is_rejected() -> None:
     ahead = ReplicaCluster(indices=(0, 1, 2))
     for sequence in range(3):
         ahead.submit(0, make_bundle(GENESIS, sequence), request=sequence + 1)
@@ -166,7 +166,7 @@ def fetch_from(chain: ExternalHarness) -> FetchedSnapshot:
     )
 
 
-def test_R2_pending_bundles_in_an_installed_snapshot_are_decided_as_on_other_nodes() -> None:
+def test_R2g_pending_bundles_in_an_installed_snapshot_are_decided_as_on_other_nodes() -> None:
     chain = ExternalHarness()
     late = ExternalHarness()
     first = chain.bundle(write_leg(ALPHA, "k"), write_leg(DELTA, "k"))
@@ -176,7 +176,7 @@ def test_R2_pending_bundles_in_an_installed_snapshot_are_decided_as_on_other_nod
     assert late.get(ALPHA, "kv/k") == 2
 
 
-def test_R2_snapshot_with_external_rollup_state_is_rejected() -> None:
+def test_R2g_snapshot_with_external_rollup_state_is_rejected() -> None:
     """The commitment does not cover that state, so the roots match although it cannot be verified."""
     chain = ExternalHarness(runs=frozenset({DELTA}))
     chain.run(chain.bundle(write_leg(DELTA, "k")))
@@ -184,7 +184,7 @@ def test_R2_snapshot_with_external_rollup_state_is_rejected() -> None:
         restore_fetched(fetch_from(chain), chain.genesis)
 
 
-def test_R2_deferred_events_keep_their_order_and_timers_are_discarded() -> None:
+def test_R2g_deferred_events_keep_their_order_and_timers_are_discarded() -> None:
     installer = begin()
     events: list[Event] = [
         PeerConnected(1),
@@ -213,7 +213,7 @@ def test_I11_full_queue_drops_messages_but_not_connection_events() -> None:
 
 
 @pytest.mark.parametrize("is_alarmed", [True, False])
-def test_C2_replica_installs_no_snapshot_after_an_alarm(is_alarmed: bool) -> None:
+def test_C2c_replica_installs_no_snapshot_after_an_alarm(is_alarmed: bool) -> None:
     """Rebuilding the components would clear the alarm and resume signing."""
     ahead = ReplicaCluster(indices=(0, 1, 2))
     ahead.run(5_000, lambda: ahead.heights[0] >= 2)

@@ -79,7 +79,7 @@ def test_R2_responsive_validator_is_polled_at_the_rate_limit() -> None:
     assert [peer for peer in requested if peer >= 0] == [0] * 10
 
 
-def test_R2_empty_response_switches_validators() -> None:
+def test_R2c_empty_response_switches_validators() -> None:
     sync = make_follower(0, 1, 2, 3)
     assert poll(sync, 0) == 0
     sync.verify_response(0, SyncResponse((), None), GROUP.root)
@@ -96,12 +96,12 @@ def test_I14_follower_slows_down_while_no_validator_has_blocks() -> None:
     assert 50 <= requests <= 55
 
 
-def test_R2_timeout_switches_validators() -> None:
+def test_R2c_timeout_switches_validators() -> None:
     sync = make_follower(0, 1, 2)
     assert [poll(sync, n * RESPONSE_TIMEOUT_MS) for n in range(5)] == [0, 1, 2, 0, 1]
 
 
-def test_R2_disconnection_switches_validators() -> None:
+def test_R2c_disconnection_switches_validators() -> None:
     sync = make_follower(0, 1)
     assert poll(sync, 0) == 0
     sync.on_disconnected(0)
@@ -110,7 +110,7 @@ def test_R2_disconnection_switches_validators() -> None:
 
 @pytest.mark.parametrize("is_member", [False, True])
 @pytest.mark.parametrize(("first", "second"), [(1, 2), (2, 1)])
-def test_R2_peer_that_supplies_a_block_first_gets_the_next_request(is_member: bool, first: int, second: int) -> None:
+def test_R2c_peer_that_supplies_a_block_first_gets_the_next_request(is_member: bool, first: int, second: int) -> None:
     sync = start_comparison(is_member)
     respond(sync, first, BLOCKS[:1])
     respond(sync, second, BLOCKS[:1])  # The block has not been executed yet.
@@ -118,7 +118,7 @@ def test_R2_peer_that_supplies_a_block_first_gets_the_next_request(is_member: bo
 
 
 @pytest.mark.parametrize("is_member", [False, True])
-def test_R2_source_that_answers_first_but_with_fewer_blocks_is_replaced(is_member: bool) -> None:
+def test_R2c_source_that_answers_first_but_with_fewer_blocks_is_replaced(is_member: bool) -> None:
     sync = start_comparison(is_member)
     respond(sync, 1, BLOCKS[:1])
     assert poll(sync, COMPARISON_INTERVAL_MS + 1, delivered=1) == 1
@@ -127,14 +127,14 @@ def test_R2_source_that_answers_first_but_with_fewer_blocks_is_replaced(is_membe
 
 
 @pytest.mark.parametrize(("first", "second"), [(1, 2), (2, 1)])
-def test_R2_peer_that_answers_first_but_omits_the_batches_loses_the_comparison(first: int, second: int) -> None:
+def test_R2c_peer_that_answers_first_but_omits_the_batches_loses_the_comparison(first: int, second: int) -> None:
     sync = start_comparison()
     respond(sync, first, [replace(block, batches=()) for block in BLOCKS])
     respond(sync, second, BLOCKS)
     assert sync.followed_peer == second
 
 
-def test_R2_peer_that_wins_a_comparison_and_then_withholds_cannot_postpone_the_next() -> None:
+def test_R2c_peer_that_wins_a_comparison_and_then_withholds_cannot_postpone_the_next() -> None:
     sync = start_comparison()
     respond(sync, 2, BLOCKS[:1], newest=1_000_000)
     assert poll(sync, 2 * COMPARISON_INTERVAL_MS - 1, delivered=1) == 2
@@ -142,7 +142,7 @@ def test_R2_peer_that_wins_a_comparison_and_then_withholds_cannot_postpone_the_n
 
 
 @pytest.mark.parametrize(("peers", "per_comparison"), [(1, 0), (4, 1), (7, 2), (31, MAX_COMPARED_PEERS)])
-def test_R2_comparisons_take_all_other_peers_in_turn(peers: int, per_comparison: int) -> None:
+def test_R2c_comparisons_take_all_other_peers_in_turn(peers: int, per_comparison: int) -> None:
     sync = make_follower(*range(peers))
     assert poll(sync, 0) == 0
     rounds = [compare(sync, number * COMPARISON_INTERVAL_MS) for number in range(1, 11)]
@@ -150,7 +150,7 @@ def test_R2_comparisons_take_all_other_peers_in_turn(peers: int, per_comparison:
     assert {peer for compared in rounds for peer in compared} == set(range(1, peers))
 
 
-def test_R2_overtaken_source_cannot_take_its_place_back_with_a_late_response() -> None:
+def test_R2c_overtaken_source_cannot_take_its_place_back_with_a_late_response() -> None:
     sync = start_comparison()
     respond(sync, 2, BLOCKS[:1])
     assert poll(sync, COMPARISON_INTERVAL_MS + 1, delivered=1) == 2
@@ -187,20 +187,20 @@ def make_large_response() -> list[FinalizedBlock]:
     return [*(FinalizedBlock(header, None, ()) for header in headers), FinalizedBlock(last, finalization, ())]
 
 
-def test_R2_request_is_not_repeated_while_its_response_can_still_be_arriving() -> None:
+def test_R2c_request_is_not_repeated_while_its_response_can_still_be_arriving() -> None:
     assert receive_until_next_request(start_request(), 1, 2 * SOLE_SENDER_BYTES_PER_SECOND) == MAX_RESPONSE_MS
 
 
-def test_R2_trickle_of_bytes_hardly_postpones_the_comparison() -> None:
+def test_R2c_trickle_of_bytes_hardly_postpones_the_comparison() -> None:
     assert receive_until_next_request(start_request(), 1, 8_000) == COMPARISON_INTERVAL_MS + BUSY_CHECK_MS
 
 
-def test_R2_first_source_that_sends_just_above_the_minimum_rate_is_soon_compared() -> None:
+def test_R2c_first_source_that_sends_just_above_the_minimum_rate_is_soon_compared() -> None:
     assert receive_until_next_request(start_request(), 1, MIN_BYTES_PER_SECOND + 1_000) == 1_400
 
 
 @pytest.mark.parametrize("lag_ms", [3_000, 100_000])
-def test_R2_node_with_a_slow_link_makes_one_copy_and_then_accepts_that_rate(lag_ms: int) -> None:
+def test_R2c_node_with_a_slow_link_makes_one_copy_and_then_accepts_that_rate(lag_ms: int) -> None:
     sync = make_follower(*range(31))
     assert poll(sync, 0) == 0
     senders = [0]
@@ -214,30 +214,30 @@ def test_R2_node_with_a_slow_link_makes_one_copy_and_then_accepts_that_rate(lag_
     assert receive_until_next_request(sync, poll(sync, 30_000), 100_000, start_ms=30_000, end_ms=60_000) is None
 
 
-def test_R2_slow_source_alone_cannot_lower_the_required_rate() -> None:
+def test_R2c_slow_source_alone_cannot_lower_the_required_rate() -> None:
     sync = start_request()
     assert receive_until_next_request(sync, 1, 70_000) == 1_400
     respond(sync, 1, make_large_response())
     assert receive_until_next_request(sync, poll(sync, 1_400), 70_000, start_ms=1_400) == 2_800
 
 
-def test_R2_source_that_falls_silent_in_a_response_is_compared_after_one_interval() -> None:
+def test_R2c_source_that_falls_silent_in_a_response_is_compared_after_one_interval() -> None:
     sync = start_request()
     assert receive_until_next_request(sync, 1, 1_000_000, end_ms=3_000) is None
     assert receive_until_next_request(sync, 1, 0, start_ms=3_000) == 3_000 + COMPARISON_INTERVAL_MS
 
 
-def test_R2_bytes_of_a_peer_that_was_not_asked_postpone_nothing() -> None:
+def test_R2c_bytes_of_a_peer_that_was_not_asked_postpone_nothing() -> None:
     assert receive_until_next_request(start_request(), 2, 1_000_000) == COMPARISON_INTERVAL_MS
 
 
 @pytest.mark.parametrize(("lag_ms", "expected_ms"), [(300, COMPARISON_INTERVAL_MS), (5_000, 5_000)])
-def test_R2_bytes_postpone_a_comparison_no_longer_than_the_node_was_behind(lag_ms: int, expected_ms: int) -> None:
+def test_R2c_bytes_postpone_a_comparison_no_longer_than_the_node_was_behind(lag_ms: int, expected_ms: int) -> None:
     assert receive_until_next_request(start_request(), 1, 400_000, lag_ms=lag_ms) == expected_ms
 
 
 @pytest.mark.parametrize(("rate", "expected_ms"), [(0, 2_000), (100_000, 2_100), (2_000_000, None)])
-def test_R2_after_a_large_response_the_next_peer_is_compared_only_if_much_slower(
+def test_R2c_after_a_large_response_the_next_peer_is_compared_only_if_much_slower(
     rate: int, expected_ms: int | None
 ) -> None:
     sync = start_request()
@@ -247,7 +247,7 @@ def test_R2_after_a_large_response_the_next_peer_is_compared_only_if_much_slower
     assert receive_until_next_request(sync, 2, rate, start_ms=1_000, end_ms=3_000) == expected_ms
 
 
-def test_R2_copy_that_is_arriving_is_not_requested_again_when_the_source_disconnects() -> None:
+def test_R2c_copy_that_is_arriving_is_not_requested_again_when_the_source_disconnects() -> None:
     sync = start_comparison()
     assert receive_until_next_request(sync, 2, 400_000, start_ms=1_000, end_ms=3_000) is None
     sync.on_disconnected(1)
@@ -256,7 +256,7 @@ def test_R2_copy_that_is_arriving_is_not_requested_again_when_the_source_disconn
     assert sync.followed_peer == 2
 
 
-def test_R2_source_that_a_large_response_has_overtaken_loses_its_next_turn() -> None:
+def test_R2c_source_that_a_large_response_has_overtaken_loses_its_next_turn() -> None:
     sync = make_follower(1, 2)
     assert poll(sync, 0) == 1
     assert compare(sync, 1_000) == [2]
@@ -266,7 +266,7 @@ def test_R2_source_that_a_large_response_has_overtaken_loses_its_next_turn() -> 
 
 
 @pytest.mark.parametrize(("start_ms", "turns"), [(0, [3, 4, 1]), (RATE_MEMORY_MS, [2, 3, 4])])
-def test_R2_large_requests_skip_a_slower_peer_until_its_rate_is_forgotten(start_ms: int, turns: list[int]) -> None:
+def test_R2c_large_requests_skip_a_slower_peer_until_its_rate_is_forgotten(start_ms: int, turns: list[int]) -> None:
     peers = [1, 2, 3, 4]
     selector = SourceSelector()
     assert selector.choose(peers, now_ms=0) == 1
@@ -277,7 +277,7 @@ def test_R2_large_requests_skip_a_slower_peer_until_its_rate_is_forgotten(start_
         assert selector.source == peer
 
 
-def test_R2_time_in_which_the_node_executes_a_large_response_does_not_count_against_its_source() -> None:
+def test_R2c_time_in_which_the_node_executes_a_large_response_does_not_count_against_its_source() -> None:
     sync = start_request()
     respond(sync, 1, make_large_response())
     assert poll(sync, 500) == 1

@@ -121,7 +121,7 @@ def serve(*peers: bytes, need: SnapshotNeed = SnapshotNeed.BLOCKS_PRUNED) -> Syn
 # Selecting an offer
 
 
-def test_R2_chunks_are_spread_over_all_providers() -> None:
+def test_R2f_chunks_are_spread_over_all_providers() -> None:
     harness = serve(DATA, DATA, DATA)
     fetched = harness.run()
     assert fetched == FetchedSnapshot(MANIFEST, DATA, (1, 2, 3))
@@ -129,7 +129,7 @@ def test_R2_chunks_are_spread_over_all_providers() -> None:
     assert (len(chunks), set(chunks)) == (4, {1, 2, 3})
 
 
-def test_R2_progress_message_counts_the_chunks_that_have_arrived() -> None:
+def test_R2f_progress_message_counts_the_chunks_that_have_arrived() -> None:
     harness = serve(DATA, DATA, DATA)
     for request_for_offer in harness.sync.poll(0, harness.need, at(0)):
         harness.respond(request_for_offer)
@@ -138,7 +138,7 @@ def test_R2_progress_message_counts_the_chunks_that_have_arrived() -> None:
     assert harness.sync.describe() == f"fetching the snapshot of height {MANIFEST.height}: 1 of 4 chunks"
 
 
-def test_R2_open_requests_are_limited_per_peer_and_in_total() -> None:
+def test_R2f_open_requests_are_limited_per_peer_and_in_total() -> None:
     group = SigningCommittee(make_genesis(powers=(1,) * 16))
     data = bytes(SNAPSHOT_CHUNK_BYTES * 20)
     manifest = make_manifest(group, data, signers=range(16))
@@ -156,23 +156,23 @@ def test_R2_open_requests_are_limited_per_peer_and_in_total() -> None:
     ("need", "is_fetched"),
     [(SnapshotNeed.BLOCKS_PRUNED, True), (SnapshotNeed.FAR_BEHIND, False), (SnapshotNeed.NONE, False)],
 )
-def test_R2_nearby_snapshot_is_used_only_if_blocks_are_pruned(need: SnapshotNeed, is_fetched: bool) -> None:
+def test_R2f_nearby_snapshot_is_used_only_if_blocks_are_pruned(need: SnapshotNeed, is_fetched: bool) -> None:
     assert (serve(DATA, need=need).run() is not None) is is_fetched
 
 
-def test_R2_snapshot_a_full_retention_window_ahead_is_used_when_far_behind() -> None:
+def test_R2f_snapshot_a_full_retention_window_ahead_is_used_when_far_behind() -> None:
     manifest = make_manifest(GROUP, DATA, height=RETAIN)
     assert SyncHarness({1: (manifest, DATA)}, SnapshotNeed.FAR_BEHIND).run() is not None
 
 
-def test_R2_highest_offer_wins_among_equal_power() -> None:
+def test_R2f_highest_offer_wins_among_equal_power() -> None:
     newer = make_manifest(GROUP, DATA, height=9)
     fetched = SyncHarness({1: (MANIFEST, DATA), 2: (newer, DATA)}).run()
     assert fetched is not None
     assert fetched.manifest == newer
 
 
-def test_R2_silent_peer_delays_selection_only_until_the_offer_timeout() -> None:
+def test_R2f_silent_peer_delays_selection_only_until_the_offer_timeout() -> None:
     harness = serve(DATA, DATA, DATA)
     respond = harness.respond
 
@@ -213,7 +213,7 @@ INVALID_MANIFESTS = {
 
 
 @pytest.mark.parametrize("manifest", INVALID_MANIFESTS.values(), ids=list(INVALID_MANIFESTS))
-def test_R2_invalid_manifest_marks_its_sender_faulty(manifest: SnapshotManifest) -> None:
+def test_R2f_invalid_manifest_marks_its_sender_faulty(manifest: SnapshotManifest) -> None:
     harness = SyncHarness({1: (manifest, DATA), 2: (MANIFEST, DATA)})
     fetched = harness.run()
     assert fetched is not None
@@ -221,7 +221,7 @@ def test_R2_invalid_manifest_marks_its_sender_faulty(manifest: SnapshotManifest)
     assert set(harness.errors) == set(harness.sync.get_faulty_peers()) == {1}
 
 
-def test_R2_unsolicited_offer_is_not_verified() -> None:
+def test_R2f_unsolicited_offer_is_not_verified() -> None:
     sync = StateSync(GROUP.network_id, GROUP.committee, VERIFY, RETAIN, 0)
     sync.on_connected(1)
     sync.on_offer(1, SnapshotOffer(5, 9, INVALID_MANIFESTS["weak_certificate"]), at(0))
@@ -231,7 +231,7 @@ def test_R2_unsolicited_offer_is_not_verified() -> None:
 # Invalid chunks and snapshots
 
 
-def test_R2_invalid_chunk_marks_its_sender_faulty_and_is_fetched_elsewhere() -> None:
+def test_R2f_invalid_chunk_marks_its_sender_faulty_and_is_fetched_elsewhere() -> None:
     harness = serve(bytes(len(DATA)), bytes(len(DATA)), DATA)
     fetched = harness.run()
     assert fetched is not None
@@ -241,7 +241,7 @@ def test_R2_invalid_chunk_marks_its_sender_faulty_and_is_fetched_elsewhere() -> 
     assert harness.sync.counters.chunks_invalid == len(harness.errors) >= 1
 
 
-def test_R2_peers_that_served_invalid_chunks_are_excluded_even_after_reconnecting() -> None:
+def test_R2f_peers_that_served_invalid_chunks_are_excluded_even_after_reconnecting() -> None:
     harness = serve(*[bytes(len(DATA))] * 3)
     assert harness.run(MIN_FAULTY_BACKOFF_MS - 1) is None
     assert set(harness.sync.get_faulty_peers()) == {1, 2, 3}
@@ -254,7 +254,7 @@ def test_R2_peers_that_served_invalid_chunks_are_excluded_even_after_reconnectin
     assert not harness.sync.is_busy(harness.need)
 
 
-def test_R2_invalid_snapshot_bans_exactly_its_providers() -> None:
+def test_R2g_invalid_snapshot_bans_exactly_its_providers() -> None:
     forged = replace(MANIFEST, chunks=compute_chunk_digests(ALTERED))
     harness = SyncHarness({1: (forged, ALTERED), 2: (forged, ALTERED), 3: (MANIFEST, DATA)})
     first = harness.run()
@@ -272,14 +272,14 @@ def test_R2_invalid_snapshot_bans_exactly_its_providers() -> None:
     assert set(harness.sync.get_faulty_peers()) == {1, 2}
 
 
-def test_R2_offer_with_the_most_power_wins() -> None:
+def test_R2f_offer_with_the_most_power_wins() -> None:
     forged = replace(MANIFEST, chunks=compute_chunk_digests(ALTERED))
     fetched = SyncHarness({1: (forged, ALTERED), 2: (MANIFEST, DATA), 3: (MANIFEST, DATA)}).run()
     assert fetched is not None
     assert fetched.providers == (2, 3)
 
 
-def test_R2_exclusion_doubles_with_each_invalid_snapshot() -> None:
+def test_R2f_exclusion_doubles_with_each_invalid_snapshot() -> None:
     forged = replace(MANIFEST, chunks=compute_chunk_digests(ALTERED))
     harness = SyncHarness({1: (forged, ALTERED)})
     times = []
@@ -297,7 +297,7 @@ def test_R2_exclusion_doubles_with_each_invalid_snapshot() -> None:
 # Slow and disconnected peers
 
 
-def test_R2_snapshot_pruned_during_the_download_is_replaced_without_blame() -> None:
+def test_R2f_snapshot_pruned_during_the_download_is_replaced_without_blame() -> None:
     harness = serve(b"", b"")
     assert harness.run(0) is None
     newer = make_manifest(GROUP, DATA, height=16)
@@ -310,7 +310,7 @@ def test_R2_snapshot_pruned_during_the_download_is_replaced_without_blame() -> N
     assert harness.sync.get_faulty_peers() == {}
 
 
-def test_R2_unresponsive_provider_gets_a_limited_number_of_requests() -> None:
+def test_R2f_unresponsive_provider_gets_a_limited_number_of_requests() -> None:
     harness = serve(DATA, DATA)
     respond = harness.respond
     harness.respond = lambda send: (  # type: ignore[method-assign] # silence
@@ -322,7 +322,7 @@ def test_R2_unresponsive_provider_gets_a_limited_number_of_requests() -> None:
 
 
 @pytest.mark.parametrize("latency_ms", [CHUNK_TIMEOUT_MS - 1, CHUNK_TIMEOUT_MS + 1, 2 * CHUNK_TIMEOUT_MS + 1])
-def test_R2_timeouts_grow_until_a_slow_network_completes_the_download(latency_ms: int) -> None:
+def test_R2f_timeouts_grow_until_a_slow_network_completes_the_download(latency_ms: int) -> None:
     harness = serve(DATA, DATA, DATA)
     in_flight = deque[tuple[int, Send]]()
     while not harness.sync.output.fetched.drain():
@@ -363,11 +363,11 @@ def count_requests_on_slow_link(chunks: int, bytes_per_second: int) -> int:
 
 
 @pytest.mark.parametrize("rate", [70_000, 100_000, 250_000])
-def test_R2_snapshot_that_arrives_more_slowly_than_its_timeouts_and_deadline_is_downloaded_once(rate: int) -> None:
+def test_R2f_snapshot_that_arrives_more_slowly_than_its_timeouts_and_deadline_is_downloaded_once(rate: int) -> None:
     assert count_requests_on_slow_link(chunks=40, bytes_per_second=rate) == 40
 
 
-def test_R2_silent_providers_cost_one_timeout_together_while_another_is_fast() -> None:
+def test_R2f_silent_providers_cost_one_timeout_together_while_another_is_fast() -> None:
     download = SnapshotDownload(make_manifest(GROUP, CHUNK * 40), providers=range(16), now_ms=0)
     sends = download.poll(0)
     while sends and sends[0].peer == 0:
@@ -379,7 +379,7 @@ def test_R2_silent_providers_cost_one_timeout_together_while_another_is_fast() -
     assert download.get_timer() == CHUNK_TIMEOUT_MS
 
 
-def test_R2_large_state_that_a_weak_quorum_serves_slowly_is_not_abandoned() -> None:
+def test_R2f_large_state_that_a_weak_quorum_serves_slowly_is_not_abandoned() -> None:
     harness = serve(DATA, DATA)
     fetched = harness.run()
     assert fetched is not None
@@ -414,7 +414,7 @@ def begin_largest(need: SnapshotNeed, *providers: int) -> StateSync:
     return sync
 
 
-def test_R2_trickled_chunks_cannot_prolong_a_download_for_long() -> None:
+def test_R2f_trickled_chunks_cannot_prolong_a_download_for_long() -> None:
     sync = begin_largest(SnapshotNeed.BLOCKS_PRUNED, 1)
     now_ms = CONNECT_WAIT_MS
     while sync.is_busy(SnapshotNeed.BLOCKS_PRUNED):
@@ -436,7 +436,7 @@ def test_R2_trickled_chunks_cannot_prolong_a_download_for_long() -> None:
         (SnapshotNeed.BLOCKS_PRUNED, (1,), True),
     ],
 )
-def test_R2_block_sync_resumes_if_blocks_exist_and_the_providers_are_not_a_weak_quorum(
+def test_R2f_block_sync_resumes_if_blocks_exist_and_the_providers_are_not_a_weak_quorum(
     need: SnapshotNeed, providers: tuple[int, ...], is_busy: bool
 ) -> None:
     sync = begin_largest(need, *providers)
@@ -446,21 +446,21 @@ def test_R2_block_sync_resumes_if_blocks_exist_and_the_providers_are_not_a_weak_
     assert sync.is_busy(need) is is_busy
 
 
-def test_R2_offer_that_is_never_served_loses_the_next_round() -> None:
+def test_R2f_offer_that_is_never_served_loses_the_next_round() -> None:
     newer = make_manifest(GROUP, DATA, height=9)
     fetched = SyncHarness({1: (newer, b""), 2: (MANIFEST, DATA)}).run(10 * MAX_ROUND_PAUSE_MS)
     assert fetched is not None
     assert fetched.manifest == MANIFEST
 
 
-def test_R2_failed_rounds_back_off() -> None:
+def test_R2f_failed_rounds_back_off() -> None:
     harness = SyncHarness({1: (None, b"")})
     harness.run(10 * MAX_ROUND_PAUSE_MS)
     # The first round starts after the 1 s connection wait. The pauses are then 1, 2, 4, 4, ... seconds.
     assert len(harness.requested) == 3 + 9
 
 
-def test_R2_chunk_of_a_disconnected_peer_is_fetched_elsewhere() -> None:
+def test_R2f_chunk_of_a_disconnected_peer_is_fetched_elsewhere() -> None:
     harness = serve(DATA, DATA)
     respond = harness.respond
 
@@ -476,7 +476,7 @@ def test_R2_chunk_of_a_disconnected_peer_is_fetched_elsewhere() -> None:
     assert fetched.data == DATA
 
 
-def test_R2_unrequested_chunks_are_ignored() -> None:
+def test_R2f_unrequested_chunks_are_ignored() -> None:
     harness = serve(DATA)
     harness.sync.on_chunk(1, SnapshotChunk(8, 0, DATA[:10]), at(0))
     harness.sync.poll(0, SnapshotNeed.BLOCKS_PRUNED, at(0))

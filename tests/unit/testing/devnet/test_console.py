@@ -63,7 +63,7 @@ def test_height_that_has_reached_its_limit_only_counts_further_calls() -> None:
 
 
 async def test_unread_pipe_drops_whole_reports_but_no_acknowledgement(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reports, "MAX_BACKLOG_BYTES", 300_000)
+    monkeypatch.setattr(reports, "MAX_UNWRITTEN_BYTES", 300_000)
     source, sink = os.pipe()
     writer = reports.ReportWriter()
     report = reports.CallReport("evm-a", "eth_call", ("x" * 100_000,))

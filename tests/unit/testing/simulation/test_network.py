@@ -68,7 +68,7 @@ def test_open_connection_delivers_each_stream_in_order_and_independently() -> No
     assert messages != alternating
 
 
-def test_R2_delayed_response_is_reported_as_arriving_but_a_delayed_request_is_not() -> None:
+def test_R2c_delayed_response_is_reported_as_arriving_but_a_delayed_request_is_not() -> None:
     for message, is_reported in ((SyncResponse((), None), True), (make_data_message(1), False)):
         scheduler, network, endpoints = make_network(1)
         impairment = Impairment(random.Random(1), lambda *nodes: None, max_extra_us=0, hold_until_us=2 * SECOND)

@@ -69,7 +69,7 @@ def test_D1_crash_loses_only_a_suffix_of_the_unsynced_votes(
     assert counts == expected
 
 
-def test_I5_E5_batches_votes_blocks_and_the_next_epoch_become_durable_in_this_order(genesis: Genesis) -> None:
+def test_I5_E5b_batches_votes_blocks_and_the_next_epoch_become_durable_in_this_order(genesis: Genesis) -> None:
     block = FinalizedBlock(CheckerHarness().make_child(genesis.header, 1), None, ())
     batch = make_batch(0, 1)
     group: list[StoreEffect] = [

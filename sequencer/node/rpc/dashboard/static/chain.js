@@ -5,7 +5,7 @@ import { findFailedChain, isDiscarded, ranOnChains } from "./outcomes.js";
 import { explainAbortKind } from "./reasons.js";
 import { call, readHistogram } from "./rpc.js";
 
-const MAX_BACKLOG_BLOCKS = 300;
+const MAX_CATCH_UP_BLOCKS = 300;
 const MAX_DIGESTS = 20_000;
 const MAX_VIEWS = 128;
 const MAX_ACTIVE_BLOCKS = 40;
@@ -91,7 +91,7 @@ export class Chain {
     if (status.revert_count !== this.status?.revert_count) await this.#forgetDiscarded(status);
     this.status = status;
     const last = Math.min(status.height, status.certified_height);
-    const from = Math.max(this.height + 1, status.oldest_height, last - MAX_BACKLOG_BLOCKS);
+    const from = Math.max(this.height + 1, status.oldest_height, last - MAX_CATCH_UP_BLOCKS);
     if (from > last) return;
     const { blocks } = await call("seq_getBlocks", { from, until: last + 1 });
     // Blocks that were not read must not appear as idle seconds, and may have decided a pending bundle.

@@ -14,7 +14,7 @@ from sequencer.node.rpc.eth.chain import make_error
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.control import CONTROLLER, MAX_PARTS, PART_BYTES, Control, Part
+from sequencer.protocol.items.control import CONTROLLER, FRAGMENT_BYTES, MAX_FRAGMENTS, Control, Fragment
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
 
@@ -30,8 +30,8 @@ async def send_control(node: RpcBackend, backend: EvmBackend, control: Control) 
     if rejection := controls.check_control_rules(control, node.amended_genesis.item_rules):
         raise make_error(f"this test control {rejection.detail}")
     entries = controls.split_control(control, secrets.randbits(63))
-    if len(entries) > MAX_PARTS:
-        raise make_error(f"this test control exceeds {MAX_PARTS * PART_BYTES >> 20} MiB; split it")
+    if len(entries) > MAX_FRAGMENTS:
+        raise make_error(f"this test control exceeds {MAX_FRAGMENTS * FRAGMENT_BYTES >> 20} MiB; split it")
     if isinstance(control, controls.EditAccounts) and control.rollup in backend.upstreams:
         for edit in control.edits:
             await backend.upstreams[control.rollup].load(make_account_key(edit.address))
@@ -45,11 +45,11 @@ async def send_control(node: RpcBackend, backend: EvmBackend, control: Control) 
             raise make_error(f"this test control aborted with {reason}. {explain_abort(reason)}")
         if reason == NO_SNAPSHOT or isinstance(control, controls.TakeSnapshot):
             return False
-        if len(entries) > 1:  # The parts of two nodes would otherwise keep replacing each other.
+        if len(entries) > 1:  # The fragments of two nodes would otherwise keep replacing each other.
             await trio.sleep(RETRY_SECONDS * secrets.randbelow(4 * len(entries)))
 
 
-async def _send_entry(node: RpcBackend, backend: EvmBackend, entry: Control | Part) -> str:
+async def _send_entry(node: RpcBackend, backend: EvmBackend, entry: Control | Fragment) -> str:
     """Submit one item, and return its abort reason. That is `BUSY` if another node has taken its sequence number."""
     payer = CONTROLLER.public_key
     leg = controls.make_control_leg(CONTROLLER.public_key, entry)

@@ -24,7 +24,7 @@ OPENING_OPCODES = frozenset(["CALL", "CALLCODE", "DELEGATECALL", "STATICCALL", "
 
 
 def list_further_tracers(tracer: Tracer) -> list[Tracer]:
-    """Return the extra tracers that must run so that `ChainPart` can split a tracer's result by chain."""
+    """Return the extra tracers that must run so that `ChainFilter` can split a tracer's result by chain."""
     if tracer.is_parity:
         return []
     options = msgspec.json.decode(tracer.options)
@@ -37,7 +37,7 @@ def list_further_tracers(tracer: Tracer) -> list[Tracer]:
     return [calls, tracer._replace(options=encode_json(options))]
 
 
-class ChainPart(NamedTuple):
+class ChainFilter(NamedTuple):
     """One chain's part in a transaction that made cross-chain calls."""
 
     chain_id: int
@@ -143,7 +143,7 @@ class _OpenFrame:
 
 
 def _select_steps(
-    steps: Sequence[Raw], frames: Sequence[TracedCall], view: ChainPart, options: dict[str, Any]
+    steps: Sequence[Raw], frames: Sequence[TracedCall], view: ChainFilter, options: dict[str, Any]
 ) -> list[Raw]:
     """Return the opcodes that ran on one chain. Each call or creation that does not halt opens the next frame."""
     unopened = (frame for frame in frames if frame.fields["type"] != "SELFDESTRUCT")

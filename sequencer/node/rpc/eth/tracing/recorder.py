@@ -21,7 +21,7 @@ from sequencer.node.rpc.eth.calls import CallState
 from sequencer.node.rpc.eth.chain import EthChain, make_error, make_missing_peer_error, make_missing_state_error
 from sequencer.node.rpc.eth.objects import decode_included
 from sequencer.node.rpc.eth.scheduling import run_sliced
-from sequencer.node.rpc.eth.tracing.chain_view import ChainPart, list_further_tracers
+from sequencer.node.rpc.eth.tracing.chain_view import ChainFilter, list_further_tracers
 from sequencer.node.rpc.eth.tracing.undone_logs import OPCODE_TRACER, add_undone_logs, wants_undone_logs
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock, IncludedTransaction
@@ -170,10 +170,10 @@ class Recorder:
             parts += [await _open_peer(peer, linkage) for key, peer in chain.peers.items() if key in linkage.chain_ids]
         return parts
 
-    def _make_view(self, state: State, source_chain_id: int, system: Transaction | None = None) -> ChainPart:
-        return ChainPart(self._chain.rollup.chain_id, source_chain_id, system, state, Recorder(self._chain).count)
+    def _make_view(self, state: State, source_chain_id: int, system: Transaction | None = None) -> ChainFilter:
+        return ChainFilter(self._chain.rollup.chain_id, source_chain_id, system, state, Recorder(self._chain).count)
 
-    async def _finish(self, view: ChainPart, tracer: Tracer, execution: Execution, further: list[bytes]) -> bytes:
+    async def _finish(self, view: ChainFilter, tracer: Tracer, execution: Execution, further: list[bytes]) -> bytes:
         """Return this chain's part of the trace. The other parts count towards the limit too."""
         json = execution.trace
         if execution.called_chains:

@@ -103,7 +103,7 @@ class IsolationChecker(LogObserver):
             self._count_certificate(attestation, lanes=len(block.header.cut))
 
     def _count_certificate(self, attestation: Attestation, lanes: int) -> None:
-        """Allow one certificate per lane and height for each list that is owed, and for each other kind (A14)."""
+        """Allow one certificate per lane and height for each list that is owed, and for each other kind (A14k)."""
         rollup = attestation.rollup
         kind = attestation.KIND
         if isinstance(attestation, VerdictList):

@@ -129,7 +129,7 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {15: [5]}
 
 
-@STEPS.case("complete uploads raise the price of uploads", "A54.3 A54.4", upload_deposit=1)
+@STEPS.case("complete uploads raise the price of uploads", "A54b.1 A54c.1", upload_deposit=1)
 def _(scenario: Scenario) -> None:
     # Each upload counts its byte and `LAST_PART_EXTRA_BYTES`, so 32 just exceed the meter's tolerance of 4 MiB. The
     # surcharge of the 33rd rounds down to 0, and the 34th is the first to pay one.
@@ -186,7 +186,7 @@ def _(scenario: Scenario) -> None:
     expect_progress(scenario, final=2)
 
 
-@STEPS.case("the pending limits also bind a secured rollup", "A3.3", max_pending_items_per_rollup=1)
+@STEPS.case("the pending limits also bind a secured rollup", "A3b.1", max_pending_items_per_rollup=1)
 def _(scenario: Scenario) -> None:
     scenario.bundle(PAY, expect="PENDING")
     scenario.bundle(PAY, expect="PENDING_FULL")
@@ -205,7 +205,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(interval_ms=1)
 
 
-@STEPS.case("a send from a secured rollup is an exit, which needs no room", "A28.5 A28.6", room=0)
+@STEPS.case("a send from a secured rollup is an exit, which needs no room", "A28d.1", room=0)
 def _(scenario: Scenario) -> None:
     escape(scenario, SEND)
     escape(scenario, SEND)
@@ -214,7 +214,7 @@ def _(scenario: Scenario) -> None:
 # Bonds
 
 
-@STEPS.case("the signers of each listed YES are kept until it is evicted", "W5.4 A9.7")
+@STEPS.case("the signers of each listed YES are kept until it is evicted", "W5.4 A9d.2")
 def _(scenario: Scenario) -> None:
     scenario.bundle(put(DELTA), expect="PENDING")
     second = scenario.bundle(put(DELTA), expect="PENDING")

@@ -279,7 +279,7 @@ contract SettlementTest {
         vm.assertEq(deposited, 100);
     }
 
-    function test_B9_flooding_doubles_the_price_until_the_backlog_drains() public {
+    function test_B9_flooding_doubles_the_price_until_the_excess_drains() public {
         bytes memory item = new bytes(4096);
         for (uint256 i = 0; i < 6; i++) {
             vm.assertEq(settlement.forceFee(item.length), 144 * FEE << (144 * i / 256));
@@ -293,7 +293,7 @@ contract SettlementTest {
         vm.assertEq(settlement.depositFee(), FEE);
     }
 
-    function test_B9_deposits_count_towards_the_backlog() public {
+    function test_B9_deposits_count_towards_the_excess() public {
         for (uint256 i = 1; i < 256; i++) {
             _deposit(BOB, 1);
         }
