@@ -130,17 +130,19 @@ def test_adapter_that_skips_only_some_cases_of_a_handler_fails(run: Run, skipped
     assert "but not to all" in result["failures"][0]["message"]
 
 
-def test_rule_with_a_letter_is_selected_and_sorted_as_a_rule_of_its_own(run: Run, tmp_path: Path) -> None:
+def test_rule_with_a_letter_is_selected_alone_or_by_its_number(run: Run, tmp_path: Path) -> None:
     write_vectors(tmp_path, "third", {"L3": 1, "L2b.1": 2, "L2.1": 3})
     assert list(run(ECHO, "--handler", "third")[1]["rules"]) == ["L2", "L2b", "L3"]
     assert list(run(ECHO, "--rule", "L2b")[1]["rules"]) == ["L2b"]
+    assert list(run(ECHO, "--rule", "L2")[1]["rules"]) == ["L2", "L2b"]
 
 
-def write_extension_vectors(directory: Path) -> None:
-    """Write cases whose inputs are 10 to 14 for the handler `mixed`, and 20 for the handler `stakes`."""
+def write_extension_vectors(directory: Path, **others: dict[int, list[str]]) -> None:
+    """Write cases whose inputs are 10 to 14 for the handler `mixed`, 20 for the handler `stakes`, and any others."""
     needs: dict[str, dict[int, list[str]]] = {
         "mixed": {10: [], 11: ["staking", "bridge"], 12: ["staking"], 13: ["staking"], 14: ["bridge"]},
         "stakes": {20: ["staking"]},
+        **others,
     }
     for handler, extensions in needs.items():
         write_vectors(directory, handler, {f"A1.{value}": value for value in extensions})
@@ -158,7 +160,7 @@ def write_extension_vectors(directory: Path) -> None:
         ("r['extensions']", "", 0, "passed, not supported, not supported"),
         ("'bridge' in r['extensions']", "", 0, "passed, passed, not supported"),
         ("r['handler'] == 'stakes'", "", 0, "passed, incomplete, passed"),
-        ("r['handler'] == 'first'", "", 0, "incomplete, passed, passed"),
+        ("r['handler'] == 'first'", "", 0, "incomplete, incomplete, incomplete"),
         ("r['input'] == 10", "", 1, "incomplete, failed, failed"),
         ("r['input'] == 11", "", 1, "passed, incomplete, failed"),
         ("r['input'] == 13", "", 1, "passed, failed, passed"),
@@ -184,6 +186,15 @@ def test_core_or_extension_passes_only_if_none_of_it_is_left_out(
     for element, (name, scope) in zip(properties, scopes.items(), strict=True):
         assert element.attrib["name"] == name
         assert element.attrib["value"].startswith(scope["status"])
+
+
+@pytest.mark.parametrize(("wrong", "statuses"), [(20, ["failed", "incomplete"]), (30, ["passed", "failed"])])
+def test_failure_counts_against_an_extension_and_those_that_build_on_it(
+    run: Run, tmp_path: Path, wrong: int, statuses: list[str]
+) -> None:
+    write_extension_vectors(tmp_path, bonds={30: ["staking", "secured-rollups"]})
+    _, result = run(make_adapter(f"say(output=0 if r['input'] == {wrong} else r['input'])"))
+    assert [result["scopes"][name]["status"] for name in ("staking", "secured-rollups")] == statuses
 
 
 def test_fail_fast_stops_after_the_first_failure(run: Run) -> None:

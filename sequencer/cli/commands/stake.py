@@ -220,6 +220,7 @@ def _transact(
 ) -> None:
     """Send a system operation and print its outcome. Exit with 1 if it aborts."""
     from sequencer.cli.sending.wallet import run_with_wallet
+    from sequencer.protocol.chain.extensions import Extension, explain_absence
     from sequencer.sdk.builder import BundleBuilder
 
     async def send(wallet: Wallet) -> dict[str, object]:
@@ -227,6 +228,8 @@ def _transact(
         account = get_signer(wallet, key)
         if network_id not in (None, client.genesis.network_id):
             raise CommandError("--rpc belongs to another network than the validator; pass the URL of one of its peers")
+        if Extension.STAKING not in client.genesis.extensions:  # `add_operation` may already create keys.
+            raise CommandError(f"this command {explain_absence(Extension.STAKING)}")
         return await send_operation(client, add_operation(BundleBuilder(client.genesis), account), account)
 
     print_outcome(run_with_wallet(url, [key], passphrase_file, send), as_json)

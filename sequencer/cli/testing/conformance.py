@@ -97,6 +97,17 @@ def _select_required(checks: Iterable[Check], required: set[str] | None) -> list
     return [check for check in checks if required is None or required.issuperset(check.extensions)]
 
 
+def _require_selected_handlers(checks: list[Check], required: list[Check], handlers: list[str]) -> None:
+    """Refuse a pattern that matches only handlers which `--require` leaves out."""
+    from sequencer.testing.conformance.results import select_checks
+
+    for pattern in handlers:
+        matching = select_checks(checks, [pattern], [], "")
+        if matching and not select_checks(required, [pattern], [], ""):
+            needed = min((check.extensions for check in matching), key=len)
+            raise CommandError(f"--handler {pattern}: its cases need an extension; add {','.join(needed)} to --require")
+
+
 def _apply_filters(checks: list[Check], handlers: list[str], rules: list[str], text: str) -> list[Check]:
     """Return the checks that pass all filters. Refuse a filter that selects nothing, alone or with the others."""
     from sequencer.testing.conformance.results import select_checks
@@ -320,8 +331,9 @@ def conformance(
                 checks = results.bind_files(files, implementation, is_regression=regression)
                 exact = results.bind_files(files, implementation, is_regression=True)
                 _require_binding_cases(checks, exact, handler or [], rule or [], case or "")
-                checks = _select_required(checks, required)
-                suite = checks
+                suite = _select_required(checks, required)
+                _require_selected_handlers(checks, suite, handler or [])
+                checks = suite
         selected = _apply_filters(checks, handler or [], rule or [], case or "")
         if junit is not None:
             junit_file = stack.enter_context(junit.open("wb"))

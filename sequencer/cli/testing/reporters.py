@@ -130,6 +130,8 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
         "Keys": str(Path(ready["accounts"][0]["key_file"]).parent),
         "Logs": f"{directory}/*/node.log",
     }
+    if ready["profile"] == "core":
+        network["Extensions"] = ", ".join(ready["extensions"]) or "none"
     yield "Sequencer", network
     if l1:
         details = {"JSON-RPC": l1["rpc"], "Chain id": str(l1["chain_id"]), "Contract": l1["contract"]}

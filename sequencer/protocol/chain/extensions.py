@@ -39,3 +39,18 @@ ROLLUP_EXTENSIONS = (
     Extension.VALIDITY_PROOFS,
 )
 """The extensions that add a kind of rollup. A network on which rollups can register has all of them."""
+
+_REMEDIES = {
+    Extension.STAKING: "use a network whose validators have stake accounts",
+    Extension.DIRECTORY: "use a network that allows registration, as `init --allow-registrant` does",
+    Extension.ENCRYPTION: "use a network whose validators have encryption keys",
+    Extension.BRIDGE: "use a network with an L1",
+    Extension.ETHEREUM: "use a network with an Ethereum rollup",
+    Extension.DEVELOPMENT: "use a development network",
+    Extension.SECURED_ROLLUPS: "use a network with a secured rollup",
+}
+
+
+def explain_absence(extension: Extension) -> str:
+    """Return why a network refuses an item of this extension, and a remedy."""
+    return f"needs the extension {extension}, which this network lacks; {_REMEDIES[extension]}"

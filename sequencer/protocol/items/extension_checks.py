@@ -5,7 +5,7 @@ These checks precede the extension's own, so that this node agrees with a node t
 
 from __future__ import annotations
 
-from sequencer.protocol.chain.extensions import Extension
+from sequencer.protocol.chain.extensions import Extension, explain_absence
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.items.accusation import ACCUSATION_KIND
 from sequencer.protocol.items.attestation import AttestationKind
@@ -48,15 +48,6 @@ _EXTENSIONS_BY_OPERATION = {
     CONTROL: Extension.DEVELOPMENT,
     UPLOAD: Extension.SECURED_ROLLUPS,
 }
-_REMEDIES = {
-    Extension.STAKING: "use a network whose validators have stake accounts",
-    Extension.DIRECTORY: "use a network that allows registration, or whose executors have accounts",
-    Extension.ENCRYPTION: "use a network whose validators have encryption keys",
-    Extension.BRIDGE: "use a network with an L1",
-    Extension.ETHEREUM: "use a network with an Ethereum rollup",
-    Extension.DEVELOPMENT: "use a development network",
-    Extension.SECURED_ROLLUPS: "use a network with a secured rollup",
-}
 
 
 def check_kind_extension(kind: int, rules: ItemRules) -> Rejection | None:
@@ -76,5 +67,4 @@ def check_operation_extension(bundle: Bundle, rules: ItemRules) -> Rejection | N
 def _check_extension(extension: Extension | None, path: str, rules: ItemRules) -> Rejection | None:
     if extension is None or extension in rules.extensions:
         return None
-    detail = f"needs the extension {extension}, which this network lacks; {_REMEDIES[extension]}"
-    return Rejection(Reason.UNKNOWN_KIND, path, detail)
+    return Rejection(Reason.UNKNOWN_KIND, path, explain_absence(extension))

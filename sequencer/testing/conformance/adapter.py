@@ -73,7 +73,7 @@ class _Support:
 
         for needed in skipped:
             if supported is not None and needed <= supported:
-                names = " and ".join(["the core", *sorted(needed)])
+                names = ", ".join(sorted(needed)) or "the core"
                 raise CaseFailed(
                     f'the adapter answered "unsupported" to some of this handler\'s cases for {names}, but not to all'
                 )

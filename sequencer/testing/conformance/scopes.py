@@ -8,7 +8,7 @@ from typing import Literal, TypeAlias
 
 from sequencer.testing.conformance.results import Check, Result
 from sequencer_spec.generators.requirements import CORE
-from sequencer_spec.types.extension import Extension
+from sequencer_spec.types.extension import PREREQUISITES, Extension
 
 SCOPES = (CORE, *(extension.value for extension in Extension))
 _NEEDING_ENGINE = {Extension.BRIDGE, Extension.ETHEREUM, Extension.DEVELOPMENT, Extension.VALIDITY_PROOFS}
@@ -24,15 +24,15 @@ class ScopeResult:
     passed: int = 0
     """The number of its cases that have passed."""
     handlers: tuple[str, ...] = ()
-    """The handlers that have failed, or else those with a case that was skipped or has not run."""
+    """The handlers that have failed, or else those with a case that it needs and that has not passed."""
 
 
 def judge_scopes(suite: Sequence[Check], results: Sequence[Result]) -> dict[str, ScopeResult]:
     """Return the result of each scope that has a case in `suite`, which lists the cases before any filter.
 
-    A case belongs to every extension that it needs. If the implementation supports no case of an extension, the other
-    extensions can pass without the cases that they share with it. They can also pass without the cases that this
-    node skips because another extension needs its EVM engine.
+    A case belongs to every extension that it needs, except those on which another of them builds. An extension passes
+    only if the core and its prerequisites do. It can pass without the cases that it shares with an unsupported
+    extension, or with one for which this node lacks its EVM engine.
     """
     requested: set[str] = set()
     supported: set[str] = set()
@@ -73,8 +73,9 @@ def _judge_supported(scope: str, results: Sequence[Result], missing: Sequence[Ch
     failures = [result for result in results if result.status == "failed"]
     if handlers := _list_handlers(scope, failures):
         return ScopeResult("failed", passed, handlers)
-    if handlers := _list_handlers(scope, missing):
-        return ScopeResult("incomplete", passed, handlers)
+    for needed in (scope, *_list_prerequisites(scope), CORE):
+        if handlers := _list_handlers(needed, missing):
+            return ScopeResult("incomplete", passed, handlers)
     return ScopeResult("passed", passed)
 
 
@@ -83,4 +84,9 @@ def _list_handlers(scope: str, cases: Sequence[Check | Result]) -> tuple[str, ..
 
 
 def _list_scopes(case: Check | Result) -> tuple[str, ...]:
-    return case.extensions or (CORE,)
+    implied = {needed for extension in case.extensions for needed in _list_prerequisites(extension)}
+    return tuple(extension for extension in case.extensions if extension not in implied) or (CORE,)
+
+
+def _list_prerequisites(scope: str) -> tuple[str, ...]:
+    return next((needed for extension, needed in PREREQUISITES.items() if extension == scope), ())

@@ -15,7 +15,8 @@ from sequencer.node.rpc.server import serve_rpc
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.inbox import Deposit
 from sequencer.sdk import Client
-from tests.integration.cli.conftest import Shell
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from tests.integration.cli.conftest import InstantNode, Shell
 from tests.integration.rpc.conftest import RunningServer
 from tests.support.core.claims import BRIDGE_GENESIS, PAYEE, RECOVERY, ClaimsHarness
 from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, make_leg
@@ -72,8 +73,13 @@ async def test_S8_saved_proof_verifies_offline_until_it_is_altered(
     assert (await shell.run("proof", "verify", str(file), "--genesis", str(genesis))).status == 1
 
 
-async def test_S7_commands_register_an_exit_address_and_withdraw(shell: Shell) -> None:
+async def test_S7_command_registers_an_exit_address_only_with_an_l1(shell: Shell, nursery: trio.Nursery) -> None:
     options = ("--from", "alice", "--to", "0x" + PAYEE.hex().upper())
+    assert "needs the extension bridge" in (await shell.run_json("bridge", "set-exit", *options)).out
+
+    network = generate_network(DevnetConfig(4, "alpha", 5))
+    node = InstantNode(replace(network, genesis=replace(network.genesis, l1=BRIDGE_GENESIS.l1)))
+    shell = replace(shell, node=node, url=f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcConfig())}")
     assert (await shell.run_json("bridge", "set-exit", *options)).result["status"] == "committed"
     alice = next(account for account in shell.node.network.accounts if account.name == "alice")
     assert shell.node.engine.get_system_value(f"exit/{alice.address.hex()}") == PAYEE

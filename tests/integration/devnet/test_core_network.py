@@ -11,6 +11,7 @@ from sequencer.api.keys import read_key
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.sdk import Account, RejectedError
 from sequencer.testing import Checker, Devnet, wait_until
+from tests.support.devnet import run_cli
 
 
 def read_alice(devnet: Devnet) -> Account:
@@ -28,6 +29,23 @@ def test_N3_core_network_refuses_an_operation_of_an_extension() -> None:
 
         assert refusal.value.reason == Reason.UNKNOWN_KIND
         assert client.pay(alice, bytes(range(32)), 1).status is Status.COMMIT
+
+
+@pytest.mark.parametrize(
+    ("command", "node", "extension"),
+    [("stake set-keys", "val0", "staking"), ("rollup set-executor gamma", "gamma-0", "directory")],
+)
+def test_rotation_on_a_core_network_names_the_extension_and_adds_no_key(
+    command: str, node: str, extension: str
+) -> None:
+    with Devnet(1, rollups="gamma:transfer:executors=1", profile="core", time="virtual", seed=1) as devnet:
+        home = devnet.get_home(node)
+        keys = set((home / "keys").iterdir())
+
+        result = run_cli(devnet, *command.split(), "--home", str(home), "--key", "alice", "--rotate")
+
+        assert f"needs the extension {extension}" in result.stderr
+        assert set((home / "keys").iterdir()) == keys
 
 
 @pytest.mark.release

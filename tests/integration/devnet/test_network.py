@@ -42,6 +42,7 @@ def test_ready_file_has_stable_fields(devnet: DevnetProcess) -> None:
         "dashboard",
         "network_id",
         "profile",
+        "extensions",
         "is_exposed",
         "genesis",
         "rollups",
