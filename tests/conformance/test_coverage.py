@@ -4,20 +4,52 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from sequencer_spec.generators.coverage import read_coverage
 from sequencer_spec.generators.requirements import CORE
+from sequencer_spec.types.extension import Extension
 from tests.support.repository import ROOT
 
 COVERAGE = read_coverage()
+COMBINATIONS: dict[str, list[str]] = {
+    Extension.STAKING: ["K4.3"],  # Stake is held until the L1 has anchored its epochs.
+    Extension.DIRECTORY: [
+        # These concern registration, which implies every kind of rollup (N1).
+        *("A50.2", "A51.3"),
+        *("A53.1", "A53.2", "A53.3", "A53.4", "A53.5", "A53.6", "A53.7", "A53.8", "A53.9"),
+    ],
+    Extension.ENCRYPTION: [
+        "H4.4",  # An encrypted bundle cannot be forced through the L1.
+        *("H5.3", "H5.4"),  # These concern the markers of Ethereum transactions.
+    ],
+    Extension.BRIDGE: [
+        *("B4.11", "B8.6", "B8.7"),  # These concern Ethereum transactions that are held back or forced.
+        *("B5.2", "B11.1", "B11.2", "B11.3", "S2b.1"),  # These concern the deposits and claims of EVM rollups.
+    ],
+    Extension.ETHEREUM: ["A57.3"],  # The courier pays the advance on a geth rollup.
+    Extension.DEVELOPMENT: ["A44.2"],  # A network with an L1 refuses some controls.
+    Extension.EXECUTION_CLIENTS: ["A38.7"],  # A geth rollup admits Ethereum transactions.
+    Extension.SECURED_ROLLUPS: [
+        "W3.2",  # A wrapper carries Ethereum transactions.
+        "W7.6",  # A withdrawal goes to the L1.
+        *("W14.1", "W14.2", "W14.3"),  # These concern ether from the L1 on an EVM rollup.
+    ],
+}
+"""The requirements of each extension that apply only together with another extension."""
+TESTED_ONLY_ON_GETH: dict[str, list[str]] = {Extension.EXECUTION_CLIENTS: ["A38.2", "A38.3", "A38.5", "A38.6"]}
+"""These also apply to client rollups, but the scripted client of `executor_steps` runs only Ethereum transactions."""
 
 
 def test_every_requirement_is_covered_and_every_cited_id_exists() -> None:
     assert (COVERAGE.list_uncovered(), COVERAGE.list_unknown()) == ([], [])
 
 
-def test_core_requirement_with_a_binding_case_has_one_that_needs_no_extension() -> None:
-    with_vector = COVERAGE.vectors.keys() & COVERAGE.list_in_scope(CORE)
-    assert sorted(with_vector - COVERAGE.tested_alone) == []
+@pytest.mark.parametrize("scope", [CORE, *Extension])
+def test_requirement_with_a_binding_case_has_one_that_needs_no_further_extension(scope: str) -> None:
+    with_vector = COVERAGE.vectors.keys() & COVERAGE.list_in_scope(scope)
+    exceptions = {*COMBINATIONS.get(scope, ()), *TESTED_ONLY_ON_GETH.get(scope, ())}
+    assert with_vector - COVERAGE.tested_alone == exceptions
 
 
 def test_coverage_table_is_current() -> None:

@@ -693,15 +693,17 @@ def _add_invalid_network_settings(examples: Examples) -> None:
     )
 
 
-def _make_genesis_of_longer_lists() -> Genesis:
-    """Return a genesis whose lists have four elements, and so a first, a middle and a last pair."""
+def _make_samples_of_longer_lists() -> tuple[Genesis, dict[str, Genesis]]:
+    """Return a core genesis, and by subject one for each extension that has lists of its own.
+
+    The lists have four elements, and so a first, a middle and a last pair.
+    """
 
     def make_state(prefix: str) -> tuple[tuple[str, bytes], ...]:
         return tuple((f"{prefix}/{number}", b"\1") for number in range(4))
 
-    genesis = _with_l1()
     accounts = tuple(map(fill, range(1, 5)))
-    validators = [replace(validator, account=accounts[index]) for index, validator in enumerate(genesis.validators)]
+    validators = [replace(validator, account=accounts[index]) for index, validator in enumerate(GENESIS.validators)]
     embedded = [
         replace(samples.EVM_GENESIS.get_rollup(EVM), id=number, name=f"r{number}", chain_id=number)
         for number in (1, 2, 3)
@@ -709,15 +711,18 @@ def _make_genesis_of_longer_lists() -> Genesis:
     external = replace(
         GENESIS.get_rollup(EXTERNAL), id=4, executors=samples.list_executors("x", 4), state=make_state("kv")
     )
-    return replace(
-        genesis,
-        validators=tuple(validators),
-        rollups=(*embedded, external),
+    core = replace(
+        GENESIS,
+        rollups=(*GENESIS.rollups[:2], external, GENESIS.rollups[4]),
         fee_balances=tuple((account, 5) for account in accounts),
-        allowed_validators=accounts,
-        registration=RegistrationRules(accounts, call_groups=(1, 2, 3, 4)),
-        ethereum_state=make_state("c"),
     )
+    small = samples.SMALL_GENESIS
+    return core, {
+        "staking": replace(small, validators=tuple(validators), allowed_validators=accounts),
+        "an L1": replace(_with_l1(), rollups=small.rollups),
+        "EVM rollups": replace(small, rollups=(*embedded, external), ethereum_state=make_state("c")),
+        "registration": replace(small, registration=RegistrationRules(accounts, call_groups=(1, 2, 3, 4))),
+    }
 
 
 def _derive_genesis_constraints() -> Constraints:
@@ -725,12 +730,7 @@ def _derive_genesis_constraints() -> Constraints:
     account = fill(1)
     rollup = replace(GENESIS.get_rollup(EXTERNAL), executors=EXECUTORS[:1], state=(("a", 1), ("b", b"a")))
     core = replace(GENESIS, validators=GENESIS.validators[:1], rollups=(rollup,), fee_balances=((account, 5),))
-    longer = _make_genesis_of_longer_lists()
-    longer_core = replace(
-        GENESIS,
-        rollups=(*GENESIS.rollups[:2], longer.rollups[-1], GENESIS.rollups[4]),
-        fee_balances=longer.fee_balances,
-    )
+    longer_core, longer_extended = _make_samples_of_longer_lists()
     staking = replace(core, validators=(replace(core.validators[0], account=fill(7)),), allowed_validators=(account,))
     with_seat = replace(rollup, executors=(replace(EXECUTORS[0], account=fill(8)),))
     with_l1 = _with_l1()
@@ -749,7 +749,8 @@ def _derive_genesis_constraints() -> Constraints:
     constraints.add_rules("A core genesis of longer lists", "genesis#genesis", longer_core)
     for subject, genesis in subjects.items():
         constraints.add(subject, "genesis#genesis", genesis)
-    constraints.add_rules("A genesis of longer lists", "genesis#genesis", longer)
+    for subject, genesis in longer_extended.items():
+        constraints.add_rules(f"A genesis of longer lists for {subject}", "genesis#genesis", genesis)
     return constraints
 
 

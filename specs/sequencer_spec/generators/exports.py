@@ -238,9 +238,19 @@ def _make_genesis_case(
     return _make_case(network, name, export, rules=rules, refused=refused, continuation=replace(recovery, **changes))
 
 
-def _list_fixed_fields() -> Iterator[Case]:
-    """Yield recoveries that change the fields which they may, and those which they may not."""
+def _list_plugin_changes() -> Iterator[Case]:
+    """Yield recoveries that add, remove or update a plug-in."""
     attested = replace(samples.GENESIS.get_rollup(EXTERNAL), vm="counter", plugin=Plugin("1", has_balances=False))
+    network = Network(rollups=(attested,), has_stake_accounts=True)
+    network.grow(1)
+    alpha = network.genesis.rollups[0]
+    newer = Plugin("2", has_balances=False)
+    updated = replace(attested, plugin=newer)
+    case = partial(_make_genesis_case, network, _export(network), rules="U3.2")
+    yield case("another version of a plug-in", rollups=(alpha, updated))
+    yield case("a further plug-in", rollups=(replace(alpha, vm="counter", plugin=newer), attested), refused="rollups")
+    yield case("one plug-in less", rollups=(alpha, replace(attested, vm="transfer", plugin=None)), refused="rollups")
+
     secured = replace(
         attested,
         id=9,
@@ -251,27 +261,41 @@ def _list_fixed_fields() -> Iterator[Case]:
     )
     network = Network(rollups=(attested, secured), has_stake_accounts=True)
     network.grow(1)
-    export = _export(network)
-    alpha = network.genesis.rollups[0]
-    newer = Plugin("2", has_balances=False)
-    parameters = Parameters(upload_deposit=1)
-    case = partial(_make_genesis_case, network, export)
+    case = partial(_make_genesis_case, network, _export(network), rules="U3.2")
     yield case(
         "every permitted change",
         rules="U3.1 U3.2",
-        rollups=(replace(alpha, state_quota=9_000), replace(attested, plugin=newer), secured),
+        rollups=(replace(alpha, state_quota=9_000), updated, secured),
+        name="next",
+        parameters=Parameters(upload_deposit=1),
+        allowed_validators=(BOB,),
+    )
+    rollups = alpha, attested, replace(secured, plugin=newer)
+    yield case("another version of a secured plug-in", rollups=rollups, refused="rollups")
+
+
+def _list_fixed_fields() -> Iterator[Case]:
+    """Yield recoveries that change the fields which they may, and those which they may not."""
+    attested = samples.GENESIS.get_rollup(EXTERNAL)
+    network = Network(rollups=(attested,), has_stake_accounts=True)
+    network.grow(1)
+    export = _export(network)
+    alpha = network.genesis.rollups[0]
+    parameters = Parameters(upload_deposit=1)
+    case = partial(_make_genesis_case, network, export)
+    yield case(
+        "another quota, name, deposit and list of allowed validators",
+        rules="U3.1 U3.2",
+        rollups=(replace(alpha, state_quota=9_000), attested),
         name="next",
         parameters=parameters,
         allowed_validators=(BOB,),
     )
 
     refuse = partial(case, rules="U3.2", refused="rollups")
-    yield refuse("another initial state", rollups=(replace(alpha, state=()), attested, secured))
-    yield refuse("other executors", rollups=(alpha, replace(attested, executors=attested.executors[:1]), secured))
-    yield refuse("another version of a secured plug-in", rollups=(alpha, attested, replace(secured, plugin=newer)))
-    yield refuse("a further plug-in", rollups=(replace(alpha, vm="counter", plugin=newer), attested, secured))
-    yield refuse("one plug-in less", rollups=(alpha, replace(attested, vm="transfer", plugin=None), secured))
-    yield refuse("one rollup less", rollups=(alpha, attested))
+    yield refuse("another initial state", rollups=(replace(alpha, state=()), attested))
+    yield refuse("other executors", rollups=(alpha, replace(attested, executors=attested.executors[:1])))
+    yield refuse("one rollup less", rollups=(alpha,))
 
     genesis_changes: dict[str, Any] = {
         "fee_balances": (),
@@ -314,7 +338,7 @@ def _list_checkpoint_checks() -> Iterator[Case]:
 
 def _list_state_checks() -> Iterator[Case]:
     """Yield recoveries whose founder or parameters must suit the exported system state."""
-    network = Network(has_l1=True, has_stake_accounts=True)
+    network = Network(has_stake_accounts=True)
     network.grow(1)
     genesis = network.genesis
 
@@ -326,7 +350,6 @@ def _list_state_checks() -> Iterator[Case]:
     yield case(
         "an old consensus key", rules="U3.4", founder=replace(HEIR, public_key=old.public_key), refused="old key"
     )
-    yield case("an old L1 key", rules="U3.4", founder=replace(HEIR, l1_address=old.l1_address), refused="old key")
     yield case("the name of another account", rules="U3.5", founder=replace(HEIR, name=old.name), refused="name")
     yield case("an old name and its account", rules="U3.5", founder=replace(HEIR, name=old.name, account=old.account))
     hosted = replace(HEIR, open="home")
@@ -360,6 +383,13 @@ def _list_state_checks() -> Iterator[Case]:
     )
     yield case("just enough gas for the registered rollups", rules="U3.7", system={"rollup_budgets": 1})
     yield case("too little gas for the registered rollups", rules="U3.7", system={"rollup_budgets": 2}, refused="gas")
+
+    bridged = Network(has_l1=True, has_stake_accounts=True)
+    bridged.grow(1)
+    founders = (replace(HEIR, l1_address=bridged.genesis.validators[0].l1_address),)
+    yield _make_genesis_case(
+        bridged, _export(bridged), "an old L1 key", rules="U3.4", validators=founders, refused="old key"
+    )
 
 
 def _list_upgrades() -> Iterator[Case]:
@@ -396,6 +426,7 @@ def _list_cases() -> list[Case]:
         *_list_proofs(),
         *_list_pending(),
         *_list_fixed_fields(),
+        *_list_plugin_changes(),
         *_list_checkpoint_checks(),
         *_list_state_checks(),
         *_list_upgrades(),

@@ -46,8 +46,8 @@ from sequencer_spec.types.primitives import RollupId
 from sequencer_spec.types.steps import Step
 
 _SECURED = replace(samples.GENESIS.get_rollup(EXTERNAL), gas_per_second=4_000_000, security=Security.OPTIMISTIC)
-_WITHOUT_L1 = replace(samples.GENESIS, rollups=(samples.GENESIS.rollups[0], _SECURED))
-_GENESIS = add_l1(_WITHOUT_L1)
+_GENESIS = replace(samples.GENESIS, rollups=(samples.GENESIS.rollups[0], _SECURED))
+_WITH_L1 = add_l1(_GENESIS)
 _PAYEE = b"\x77" * 20
 _PAYEE_WORD = _PAYEE.rjust(32, b"\0")
 _SENDER_KEY = f"a/{samples.make_transaction().sender.hex()}"
@@ -108,9 +108,9 @@ def _make_case(
     return Case(name, rules, given, is_negative=bool(expect))
 
 
-def _make_witness(state: State, step: Step) -> list[bytes]:
+def _make_witness(state: State, step: Step, genesis: Genesis = _GENESIS) -> list[bytes]:
     tree = PartialTree.from_state(state)
-    run_step(tree, step, EXTERNAL, RollupTable.from_genesis(_GENESIS))
+    run_step(tree, step, EXTERNAL, RollupTable.from_genesis(genesis))
     return tree.loaded
 
 
@@ -129,9 +129,10 @@ def _stack_branches(depth: int, bottom: Sequence[bytes] = ()) -> list[bytes]:
 def _list_result_cases() -> Iterator[Case]:
     """Yield steps of built-in operations, each with exactly the witness that it needs."""
 
-    def case(name: str, *, rules: str, legs: list[Leg], expect: str = "") -> Case:
+    def case(name: str, *, rules: str, legs: list[Leg], expect: str = "", genesis: Genesis = _GENESIS) -> Case:
         step = _make_step(*legs)
-        return _make_case(name, rules=rules, step=step, witness=_make_witness(_STATE, step), expect=expect)
+        witness = _make_witness(_STATE, step, genesis)
+        return _make_case(name, rules=rules, step=step, witness=witness, expect=expect, genesis=genesis)
 
     pay = op("transfer", "usd", BOB, 5)
     yield case("A step of one empty leg keeps the root", rules="W9.1", legs=[_on_secured()])
@@ -154,7 +155,7 @@ def _list_result_cases() -> Iterator[Case]:
     send = op("send", ALPHA, "usd", BOB, 5)
     withdraw = op("withdraw", _PAYEE, 10**6)
     yield case("A send is a transfer", rules="W9.3 W9.5", legs=[_on_secured(pay, send)])
-    yield case("A withdrawal is a transfer", rules="W9.5", legs=[_on_secured(pay, withdraw)])
+    yield case("A withdrawal is a transfer", rules="W9.5", legs=[_on_secured(pay, withdraw)], genesis=_WITH_L1)
     yield case(
         "A second send makes the step void",
         rules="W9.6",
@@ -162,21 +163,30 @@ def _list_result_cases() -> Iterator[Case]:
         expect="TOO_MANY_TRANSFERS@legs[0]",
     )
     yield case(
+        "A send in each of two legs makes the step void",
+        rules="W9.6",
+        legs=[_on_secured(send), _on_secured(send)],
+        expect="TOO_MANY_TRANSFERS@legs[1]",
+    )
+    yield case(
         "A second withdrawal to the same payee makes the step void",
         rules="W9.6",
         legs=[_on_secured(withdraw, withdraw)],
+        genesis=_WITH_L1,
         expect="TOO_MANY_TRANSFERS@legs[0]",
     )
     yield case(
         "A transfer in a second leg makes the step void",
         rules="W9.6",
         legs=[_on_secured(send), _on_secured(withdraw)],
+        genesis=_WITH_L1,
         expect="TOO_MANY_TRANSFERS@legs[1]",
     )
     yield case(
         "A small withdrawal makes the step void",
         rules="W9.6",
         legs=[_on_secured(op("withdraw", _PAYEE, 10**6 - 1))],
+        genesis=_WITH_L1,
         expect="BELOW_MINIMUM@legs[0]",
     )
 
@@ -189,7 +199,6 @@ def _list_context_cases() -> Iterator[Case]:
         "A withdrawal without an L1 makes the step void",
         rules="W9.6",
         step=step,
-        genesis=_WITHOUT_L1,
         expect="NO_BRIDGE",
     )
     step = _make_step(leg(ALPHA), _on_secured(op("set", "kv/0", ref(0, "value"))))
@@ -319,8 +328,8 @@ def _list_limit_cases() -> Iterator[Case]:
 class _SecuredEvm:
     """A secured EVM rollup, on which Alice has one ether and 200 further accounts make the state tree deep."""
 
-    def __init__(self) -> None:
-        genesis = make_secured_genesis(has_evm=True, has_l1=True)
+    def __init__(self, *, has_l1: bool) -> None:
+        genesis = make_secured_genesis(has_evm=True, has_l1=has_l1)
         self.genesis = change_rollup(genesis, REMOTE, fee_recipient=samples.fill(8)[:20])
         self.rollup = self.genesis.get_rollup(REMOTE)
         self.state = make_evm_rollup(self.rollup, self.genesis).state | {_SENDER_KEY: Account(0, 10**18).to_bytes()}
@@ -364,15 +373,16 @@ class _SecuredEvm:
 
 
 def _list_evm_cases() -> Iterator[Case]:
-    evm = _SecuredEvm()
+    evm = _SecuredEvm(has_l1=False)
+    bridged = _SecuredEvm(has_l1=True)
     yield from _list_transaction_cases(evm)
     yield from _list_false_state_cases(evm)
-    yield from _list_unusual_call_cases(evm)
-    yield from _list_false_contract_cases(evm)
+    yield from _list_bridge_cases(bridged)
+    yield from _list_false_contract_cases(bridged)
 
 
 def _list_transaction_cases(evm: _SecuredEvm) -> Iterator[Case]:
-    """Yield transfers, calls, a deposit and withdrawals on a true state."""
+    """Yield transfers and calls on a true state."""
     yield evm.case("A transfer of ether loads its accounts and the head", rules="W9.1 W9.3", step=evm.transact())
     step = evm.transact(max_fee=2 * GWEI, priority_fee=1)
     yield evm.case("The fee recipient gets the priority fee", rules="W9.1 A32.8", step=step)
@@ -380,20 +390,21 @@ def _list_transaction_cases(evm: _SecuredEvm) -> Iterator[Case]:
     yield evm.case("A call loads the code and the storage slot", rules="W9.3", step=step)
     step = evm.transact(to=MARKER_CONTRACT, value=0, gas=60_000, data=samples.fill(1) + b"!")
     yield evm.case("A call that reverts gets its block", rules="W9.1", step=step)
-    deposit = replace(samples.TRANSFER, source=0, destination=REMOTE, asset="eth", to=_PAYEE_WORD)
-    yield evm.case("A deposit of ether seals a block", rules="W9.3 W14.3", step=Step(bundle=None, transfer=deposit))
-    yield evm.case("A logged withdrawal is a transfer", rules="W9.5", step=evm.withdraw())
 
     void = partial(evm.case, rules="W9.6")
-    yield void(
-        "A withdrawal of a fraction of a gwei is void", step=evm.withdraw(wei=10**6 * GWEI + 1), expect="VM_ERROR"
-    )
-    yield void("A small logged withdrawal is void", step=evm.withdraw(wei=GWEI), expect="BELOW_MINIMUM")
     yield void("A transaction with a wrong nonce is void", step=evm.transact(nonce=1), expect="INVALID_TRANSACTION")
+    yield void("A transaction below the base fee is void", step=evm.transact(max_fee=1), expect="INVALID_TRANSACTION")
+    yield evm.case(
+        "A witness of a transaction without its last node is invalid",
+        rules="W9.2",
+        step=evm.transact(),
+        is_complete=False,
+        expect="invalid",
+    )
 
 
 def _list_false_state_cases(evm: _SecuredEvm) -> Iterator[Case]:
-    """Yield one transfer on states with a false account, block hash or head."""
+    """Yield transactions on states with a false account, block hash, code chunk or head."""
     transfer = evm.transact()
     void = partial(evm.case, rules="W9.6", step=transfer, expect="VM_ERROR")
     carol = samples.make_transaction("carol").sender
@@ -409,6 +420,9 @@ def _list_false_state_cases(evm: _SecuredEvm) -> Iterator[Case]:
     yield void("An account that is an integer makes the step void", changes={_SENDER_KEY: 1})
     yield void("A malformed head makes the step void", changes={"head": b"x"})
     yield void("A long block hash makes the step void", changes={"h/0": bytes(33)})
+    call = evm.transact(to=MAILBOX_ADDRESS, data=WITHDRAWAL_TOPIC + bytes(32))
+    code_key = f"c/{keccak(PROGRAMS[MAILBOX_ADDRESS]).hex()}/0"
+    yield void("A code chunk that is an integer makes the step void", step=call, changes={code_key: 1})
     head = decode_header(bytes(evm.state["head"]))
     false_fields: dict[str, Any] = {
         "number": 2**63,
@@ -429,16 +443,19 @@ def _list_false_state_cases(evm: _SecuredEvm) -> Iterator[Case]:
         )
 
 
-def _list_unusual_call_cases(evm: _SecuredEvm) -> Iterator[Case]:
-    """Yield logs that only resemble withdrawals, and transactions that lack their code, their fee or a node."""
+def _list_bridge_cases(evm: _SecuredEvm) -> Iterator[Case]:
+    """Yield a deposit, withdrawals, and logs that only resemble withdrawals."""
+    deposit = replace(samples.TRANSFER, source=0, destination=REMOTE, asset="eth", to=_PAYEE_WORD)
+    yield evm.case("A deposit of ether seals a block", rules="W9.3 W14.3", step=Step(bundle=None, transfer=deposit))
+    yield evm.case("A logged withdrawal is a transfer", rules="W9.5", step=evm.withdraw())
+
     void = partial(evm.case, rules="W9.6", expect="VM_ERROR")
+    yield void("A withdrawal of a fraction of a gwei is void", step=evm.withdraw(wei=10**6 * GWEI + 1))
+    yield void("A small logged withdrawal is void", step=evm.withdraw(wei=GWEI), expect="BELOW_MINIMUM")
     yield void("A logged withdrawal to zero is void", step=evm.withdraw(payee=bytes(32)))
     yield void("A logged withdrawal to a word that is no address is void", step=evm.withdraw(payee=samples.fill(1)))
     imitation = evm.transact(to=MAILBOX_ADDRESS, data=WITHDRAWAL_TOPIC + bytes(32))
     yield evm.case("Another contract's log is no withdrawal", rules="W9.5", step=imitation)
-    code_key = f"c/{keccak(PROGRAMS[MAILBOX_ADDRESS]).hex()}/0"
-    yield void("A code chunk that is an integer makes the step void", step=imitation, changes={code_key: 1})
-    yield void("A transaction below the base fee is void", step=evm.transact(max_fee=1), expect="INVALID_TRANSACTION")
 
     # A false state can give the contract any code. This one has the mailbox's, which logs two topics.
     logger = {f"a/{WITHDRAWALS_ADDRESS.hex()}": evm.state[f"a/{MAILBOX_ADDRESS.hex()}"]}
@@ -453,13 +470,6 @@ def _list_unusual_call_cases(evm: _SecuredEvm) -> Iterator[Case]:
         rules="W9.5",
         step=evm.transact(to=WITHDRAWALS_ADDRESS, data=WITHDRAWAL_TOPIC + bytes(64)),
         changes=logger,
-    )
-    yield evm.case(
-        "A witness of a transaction without its last node is invalid",
-        rules="W9.2",
-        step=evm.transact(),
-        is_complete=False,
-        expect="invalid",
     )
 
 
@@ -493,7 +503,7 @@ def _list_false_contract_cases(evm: _SecuredEvm) -> Iterator[Case]:
 
 def _list_plugin_cases() -> Iterator[Case]:
     probe = replace(_SECURED, vm="probe", plugin=Plugin("1", has_balances=True))
-    without_l1 = replace(_WITHOUT_L1, rollups=(_WITHOUT_L1.rollups[0], probe))
+    without_l1 = replace(_GENESIS, rollups=(_GENESIS.rollups[0], probe))
     with_l1 = add_l1(without_l1)
     funds = balance(ALICE, "eth")
     total = f"withdrawn/{'ab' * 20}"

@@ -112,17 +112,21 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("send", LEDGER, "usd", BOB, 5)), expect="NO:alpha:*")
 
 
-@CLIENT_LEGS.case("only a single client leg of the payer without dependencies is plain", "A58.4", has_geth=True)
+@CLIENT_LEGS.case("only a single client leg of the payer without dependencies is plain", "A58.4")
 def _(scenario: Scenario) -> None:
     plain = scenario.bundle(execute(), at=1)
     scenario.bundle(execute(signer=BOB), expect="BAD_DECIDE_WITHIN")
     scenario.bundle(execute(), deps=[plain], expect="BAD_DECIDE_WITHIN")
     scenario.bundle(execute(), execute(), expect="BAD_DECIDE_WITHIN")
     scenario.bundle(execute(), DECLARED_PUT, expect="BAD_DECIDE_WITHIN")
+    scenario.bundle(execute(), within=20, expect="PENDING")
+
+
+@CLIENT_LEGS.case("a client leg cannot join a plain wrapper", "A58.4", has_geth=True)
+def _(scenario: Scenario) -> None:
     geth_leg = make_plain_leg(pay(GETH), rollup=GETH)
     scenario.bundle(execute(), geth_leg, expect="MALFORMED")
     scenario.bundle(geth_leg, execute(), expect="MALFORMED")
-    scenario.bundle(execute(), within=20, expect="PENDING")
 
 
 @CLIENT_LEGS.case("a plain bundle waits for its ancestors, takes no verdict and ignores a suspension", "A58.4")

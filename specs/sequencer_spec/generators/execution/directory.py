@@ -206,7 +206,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance(restart=True)
 
 
-@DIRECTORY.case("a request that no node could serve is malformed", "A51.1")
+@DIRECTORY.case("a request that no node could serve is malformed", "A51.1", registration=CLOSED)
 def _(scenario: Scenario) -> None:
     min_gas = 4_000_000
     refuse = partial(register, scenario, "new", expect="MALFORMED")
@@ -286,7 +286,9 @@ def _(scenario: Scenario) -> None:
     register(scenario, "two", vm="data", expect="NO:system:DIRECTORY_FULL@*")
 
 
-@DIRECTORY.case("a certificate under a replaced key fails from the next epoch on", "A50.1 A52.3", registration=CLOSED)
+@DIRECTORY.case(
+    "a certificate under a replaced key fails from the next epoch on", "A50.1 A50.3 A52.3", registration=CLOSED
+)
 def _(scenario: Scenario) -> None:
     with_key_b = {0: 1}
     with_key_c = {0: 2}

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import astuple, replace
 from fnmatch import fnmatchcase
 from itertools import groupby
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.access import read_access
@@ -438,11 +438,14 @@ class Scenario:
         return self.add(item, f"{rollup.name} executors {', '.join(names)}: {text}", expect)
 
 
+_Build: TypeAlias = Callable[[Scenario], object]
+
+
 class _CaseDefinition(NamedTuple):
     name: str
     rules: str
     options: dict[str, Any]
-    build: Callable[[Scenario], object]
+    build: _Build
 
 
 class Suite:
@@ -457,9 +460,14 @@ class Suite:
         self._options = options
         self._cases: list[_CaseDefinition] = []
 
-    def case(self, name: str, rules: str, **options: Any) -> Callable[[Callable[[Scenario], object]], None]:
-        """Return a decorator that registers the function which builds the case."""
-        return lambda build: self._cases.append(_CaseDefinition(name, rules, self._options | options, build))
+    def case(self, name: str, rules: str, **options: Any) -> Callable[[_Build], _Build]:
+        """Return a decorator that registers the function which builds the case. Several cases can share a function."""
+
+        def register(build: _Build) -> _Build:
+            self._cases.append(_CaseDefinition(name, rules, self._options | options, build))
+            return build
+
+        return register
 
     def list_cases(self) -> Iterator[Case]:
         """Build the cases."""

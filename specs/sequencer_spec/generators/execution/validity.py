@@ -11,7 +11,18 @@ from typing import Any
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.security.execution import make_true_assertion
 from sequencer_spec.execution.state import ChainState
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, EPSILON, GAMMA, ZETA, balance
+from sequencer_spec.generators.execution.network import (
+    ALICE,
+    ALPHA,
+    BOB,
+    CAROL,
+    DELTA,
+    EPSILON,
+    GAMMA,
+    ZETA,
+    balance,
+    change_rollup,
+)
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, ref
 from sequencer_spec.generators.execution.security.network import FAULTY, make_secured_genesis, upload
 from sequencer_spec.generators.inbox import deposit
@@ -55,13 +66,22 @@ def _add_segment(scenario: Scenario, *legs: Leg) -> None:
     scenario.advance(2)
 
 
-def _add_deposits(scenario: Scenario, rollup: RollupId, count: int) -> None:
-    """Add that many steps, in blocks of up to 64 deposits."""
-    for start in range(0, count, 64):
-        with scenario.inbox_range():
-            for _ in range(min(64, count - start)):
-                scenario.entry(deposit(rollup, BOB, 1), "deposit")
-        scenario.advance()
+def _make_busy_genesis() -> Genesis:
+    """Return a genesis with enough gas and funds for `_add_deliveries`."""
+    genesis = change_rollup(make_validity_genesis(), ALPHA, {balance(ALICE): 2_000})
+    for rollup in (DELTA, EPSILON):
+        genesis = change_rollup(genesis, rollup, gas_per_second=50_000_000)
+    return genesis
+
+
+def _add_deliveries(scenario: Scenario, rollup: RollupId, count: int) -> None:
+    """Add that many steps. A bundle has up to five sends (W4), and the gas budget refills after every ten bundles."""
+    sends = [op("send", rollup, "usd", BOB, 1)] * count
+    for start in range(0, count, 5):
+        if start % 50 == 0:
+            scenario.advance(interval_ms=4_000)
+        scenario.bundle(leg(ALPHA, *sends[start : start + 5]))
+    scenario.advance()
 
 
 def prove(chain: ChainState, *rollups: RollupId, is_from_genesis: bool = False) -> ValidityProof:
@@ -319,10 +339,10 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(PAY, within=0)
 
 
-@VALIDITY.case("1,024 steps that are not final admit only escapes", "Z8.2", has_l1=True, executes=None)
+@VALIDITY.case("1,024 steps that are not final admit only escapes", "Z8.2", make=_make_busy_genesis, executes=None)
 def _(scenario: Scenario) -> None:
     # The delivery and the payment below bring the steps to 1,024.
-    _add_deposits(scenario, DELTA, count=1_022)
+    _add_deliveries(scenario, DELTA, count=1_022)
     send = leg(ALPHA, op("send", DELTA, "usd", BOB, 6))
     scenario.bundle(send)
     scenario.advance()
@@ -341,9 +361,11 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {1: [1] * 5}
 
 
-@VALIDITY.case("a secured rollup's transfer waits while 512 steps are not final", "Z8.3", has_l1=True, executes=None)
+@VALIDITY.case(
+    "a secured rollup's transfer waits while 512 steps are not final", "Z8.3", make=_make_busy_genesis, executes=None
+)
 def _(scenario: Scenario) -> None:
-    _add_deposits(scenario, EPSILON, count=511)
+    _add_deliveries(scenario, EPSILON, count=511)
     _add_segment(scenario, SEND, SEND)
     _submit(scenario, prove(scenario.state), final_segments={DELTA: 1})
     scenario.advance(2)

@@ -48,6 +48,8 @@ ONE = 8
 TWO = 9
 REMOTE = 10
 GETH = 11
+PARTNER = GETH
+"""A second external rollup, which is the geth rollup or an EVM rollup in its place."""
 RELEASE_GAS = 50_000
 RELEASE_COST = RELEASE_GAS * MIN_BASE_FEE
 DECLARED_PUT = leg(ALPHA, op("set", "kv/a", 1), access={"kv/a": WRITE})
@@ -288,6 +290,13 @@ def _refuse(scenario: Scenario, legs: Sequence[Leg], reason: str = "INVALID_WRAP
     scenario.no(bundle, REMOTE, reason)
 
 
+def _make_partner_genesis() -> Genesis:
+    """Return a genesis in which `PARTNER` is an external EVM rollup, so that it needs no execution client."""
+    genesis = make_ethereum_genesis()
+    partner = _make_external_rollup(PARTNER, "partner", vm="evm", state=dict(genesis.get_rollup(REMOTE).state))
+    return replace(genesis, rollups=(*genesis.rollups, partner))
+
+
 WRAPPERS = Suite(make_ethereum_genesis, executes=REMOTE)
 
 
@@ -312,14 +321,16 @@ def _(scenario: Scenario) -> None:
 
 
 @WRAPPERS.case(
-    "the leg of a bundle does not run in an opaque wrapper, and its bundle still commits", "A36.9", has_geth=True
+    "the leg of a bundle does not run in an opaque wrapper, and its bundle still commits",
+    "A36.9",
+    make=_make_partner_genesis,
 )
 def _(scenario: Scenario) -> None:
-    legs = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH))
+    legs = bind_legs(scenario.genesis, pay(REMOTE), pay(PARTNER))
     scenario.bundle(replace(legs[0], conditions=()))
     scenario.advance()
     bundle = _add_legs(scenario, legs)
-    scenario.yes(bundle, GETH)
+    scenario.yes(bundle, PARTNER)
     scenario.yes(bundle, REMOTE)
 
 
@@ -407,30 +418,36 @@ def _(scenario: Scenario) -> None:
     _refuse(scenario, [_declare_gas(unpaid_sender, 100_000), remote_receiver], "UNTAKEN_MESSAGE@legs[0]")
 
 
-@WRAPPERS.case("every node checks the form of an opaque wrapper that needs verdicts", "A36.2", has_geth=True)
+@WRAPPERS.case("every node checks the form of an opaque wrapper with a leg on geth", "A36.2", has_geth=True)
+@WRAPPERS.case(
+    "every node checks the form of an opaque wrapper that needs verdicts", "A36.2", make=_make_partner_genesis
+)
 def _(scenario: Scenario) -> None:
-    remote, geth = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH))
+    remote, partner = bind_legs(scenario.genesis, pay(REMOTE), pay(PARTNER))
     for malformed in (
-        replace(geth, signer=BOB),
-        replace(geth, access=()),
-        replace(geth, conditions=()),
+        replace(partner, signer=BOB),
+        replace(partner, access=()),
+        replace(partner, conditions=()),
         # At 4 gas per byte, the leg's 50,000 gas covers an entry of 12,500 bytes.
-        replace(geth, entries=(bytes(12_501),)),
+        replace(partner, entries=(bytes(12_501),)),
     ):
         _add_legs(scenario, [remote, malformed], expect="MALFORMED")
-    _refuse(scenario, [remote, replace(geth, entries=(bytes(12_500),))])
+    _refuse(scenario, [remote, replace(partner, entries=(bytes(12_500),))])
 
 
-@WRAPPERS.case("an invalid wrapper gets NO, and the bundle whose leg it has still commits", "A36.11", has_geth=True)
+@WRAPPERS.case("an invalid wrapper with a leg on geth gets NO", "A36.11", has_geth=True)
+@WRAPPERS.case(
+    "an invalid wrapper gets NO, and the bundle whose leg it has still commits", "A36.11", make=_make_partner_genesis
+)
 def _(scenario: Scenario) -> None:
-    remote, geth = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH))
+    remote, partner = bind_legs(scenario.genesis, pay(REMOTE), pay(PARTNER))
     _refuse(scenario, [remote])
-    _refuse(scenario, [geth, remote])
-    _refuse(scenario, [remote, replace(geth, entries=(*geth.entries, b"junk"))])
-    _refuse(scenario, [DECLARED_PUT, remote, geth], "INVALID_WRAPPER@legs[1]")
+    _refuse(scenario, [partner, remote])
+    _refuse(scenario, [remote, replace(partner, entries=(*partner.entries, b"junk"))])
+    _refuse(scenario, [DECLARED_PUT, remote, partner], "INVALID_WRAPPER@legs[1]")
     _refuse(scenario, bind_legs(scenario.genesis, pay(REMOTE, max_fee=1, priority_fee=1)))
-    bundle = _add_legs(scenario, [remote, geth])
-    scenario.yes(bundle, GETH)
+    bundle = _add_legs(scenario, [remote, partner])
+    scenario.yes(bundle, PARTNER)
     scenario.yes(bundle, REMOTE)
 
 
@@ -443,7 +460,9 @@ def _(scenario: Scenario) -> None:
     wrap(scenario, pay(GETH), expect="SUSPENDED:geth")
 
 
-@WRAPPERS.case("declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5", has_geth=True)
+@WRAPPERS.case(
+    "declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5", make=_make_partner_genesis
+)
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(REMOTE, gas=7_000_000), deps=[fill(1)], expect="DEP:*")
     # The budget started at 2^23 gas, of which an eighth is reserved: 2^23 - 2^20 - 7,000,000 remains.
@@ -451,7 +470,7 @@ def _(scenario: Scenario) -> None:
     publish(scenario, pay(REMOTE, gas=remaining_gas + 1), expect="GAS_FULL")
     publish(scenario, pay(REMOTE, gas=remaining_gas))
     publish(scenario, pay(REMOTE, nonce=1), expect="GAS_FULL")
-    wrap(scenario, pay(GETH), pay(REMOTE, nonce=1), expect="GAS_FULL")
+    wrap(scenario, pay(PARTNER), pay(REMOTE, nonce=1), expect="GAS_FULL")
     scenario.advance()
     publish(scenario, pay(REMOTE, nonce=1))
 
@@ -490,19 +509,21 @@ def _(scenario: Scenario) -> None:
 
 
 @WRAPPERS.case(
-    "a committed wrapper is one block, and its transactions cannot commit again", "A47.1 A47.2", has_geth=True
+    "a committed wrapper is one block, and its transactions cannot commit again",
+    "A47.1 A47.2",
+    make=_make_partner_genesis,
 )
 def _(scenario: Scenario) -> None:
-    legs = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH), pay(REMOTE, nonce=1))
+    legs = bind_legs(scenario.genesis, pay(REMOTE), pay(PARTNER), pay(REMOTE, nonce=1))
     original = _add_legs(scenario, legs)
     replay = _add_legs(scenario, legs, expect="NO:remote:NONCE@legs[0]")
     scenario.advance(restart=True)
-    scenario.yes(original, GETH)
+    scenario.yes(original, PARTNER)
     scenario.yes(original, REMOTE)
     scenario.no(replay, REMOTE, "NONCE@legs[0]")
 
 
-@WRAPPERS.case("the failures of a leg on an external EVM rollup", "A47.1", has_geth=True)
+@WRAPPERS.case("the failures of a leg on an external EVM rollup", "A47.1", make=_make_partner_genesis)
 def _(scenario: Scenario) -> None:
     transactions_by_code = {
         "NOT_EOA": pay(REMOTE, nonce=5, sender="carol"),
@@ -512,7 +533,7 @@ def _(scenario: Scenario) -> None:
         "HALT": replace(_revert(REMOTE), gas=30_000),
     }
     for code, transaction in transactions_by_code.items():
-        _refuse(scenario, bind_legs(scenario.genesis, pay(GETH), transaction), f"{code}@legs[1]")
+        _refuse(scenario, bind_legs(scenario.genesis, pay(PARTNER), transaction), f"{code}@legs[1]")
     scenario.advance(2)
     expired = bind_legs(scenario.genesis, pay(REMOTE), until=2)
     _refuse(scenario, expired, "OUTSIDE_TIMES@legs[0].conditions[0]")

@@ -15,10 +15,10 @@ from typing import Any
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.encrypted_bundles import encrypt_message, get_recipients, make_outer
 from sequencer_spec.generators.execution.scenario import leg, op, put
-from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.obligations import GRACE_MS
 from sequencer_spec.generators.replication.network import ME, Network
 from sequencer_spec.generators.replication.rollups import OPTIMISTIC, OWN, make_external
@@ -157,10 +157,10 @@ def _make_joint_payment(network: Network, *, nonce: int) -> bytes:
     return encode((EvmBundle.KIND, terms, [transaction.raw for transaction in transactions]))
 
 
-def _make_deposits(network: Network, rollup: int) -> bytes:
-    """Return the inbox item that gives Alice and Bob 1,000 ether each on an EVM rollup."""
-    entries = [deposit(rollup, make_transaction(sender).sender, gwei=10**12) for sender in ("alice", "bob")]
-    return network.make_inbox_item(entries)
+def _fund(rollup: Rollup) -> Rollup:
+    """Return an EVM rollup on which Alice and Bob start with 1,000 ether each."""
+    keys = sorted(f"a/{make_transaction(sender).sender.hex()}" for sender in ("alice", "bob"))
+    return replace(rollup, state=tuple((key, Account(balance=10**21).to_bytes()) for key in keys))
 
 
 def _add_predecessors(suite: Suite) -> None:
@@ -260,9 +260,7 @@ def _add_resent_transactions(suite: Suite) -> None:
     """Add cases for the nonces of Ethereum transactions."""
 
     def start_funded() -> Scenario:
-        scenario = _start(Network(has_l1=True, rollups=[EVM], evm_gas_burst=300_000))
-        _order(scenario, _make_deposits(scenario.network, OWN))
-        return scenario
+        return _start(Network(rollups=[_fund(EVM)], evm_gas_burst=300_000))
 
     name = "An Ethereum bundle is batched after the predecessors of all its legs"
     scenario = suite.case(name, "I13.2", start_funded())
@@ -461,9 +459,9 @@ def _add_new_gaps(suite: Suite) -> None:
 
     name = "Transactions stay within the bound on gaps when a replacement removes their predecessor"
     evm = replace(EVM, id=OWN + 1, name="other")
-    network = Network(has_l1=True, rollups=[DATA, evm])
+    network = Network(rollups=[DATA, _fund(evm)])
     scenario = suite.case(name, "I11.1", start_follower(network, "exceeded responses", without_gossip=True))
-    _sync(scenario, _make_deposits(network, evm.id))
+    _sync(scenario)
     _fill_with_gaps(scenario, count=13, wait=0)
     # The gas covers the calldata floor of 21,000 + 10 * 60,000 (EIP-7623).
     successor = _make_payment("bob", nonce=1, data=bytes(60_000), gas=700_000)

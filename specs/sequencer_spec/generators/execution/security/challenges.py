@@ -319,3 +319,19 @@ def _(scenario: Scenario) -> None:
     upload(scenario, invalid, payer=BOB)
     scenario.advance(2)
     expect_progress(scenario, frauds=1, slashed=FAULTY)
+
+
+@CHALLENGES.case("an announced challenge is rewarded although its copy arrives first", "W16.1 W16.2", is_negative=True)
+def _(scenario: Scenario) -> None:
+    challenge = make_challenge(scenario, steal(scenario))
+    announcement = Announcement(hash_tagged(Tag.UPLOAD, CAROL, encode(challenge)))
+    upload(scenario, announcement, payer=CAROL)
+    upload(scenario, challenge, payer=BOB)
+    # The digest has its place already, so repeating the announcement does not move it behind the copy.
+    upload(scenario, announcement)
+    scenario.advance(restart=True)
+    expect_progress(scenario, frauds=0)
+    upload(scenario, challenge, payer=CAROL)
+    scenario.advance(2)
+    expect_progress(scenario, frauds=1, slashed=FAULTY)
+    assert scenario.state.fee_balances[BOB] < 10**9 < scenario.state.fee_balances[CAROL]

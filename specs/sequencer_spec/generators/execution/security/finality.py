@@ -110,13 +110,16 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {7: [THEFT.amount]}
 
 
+@FINALITY.case("without an L1, transfers that cannot be true are dropped", "W7.4", is_negative=True)
 @FINALITY.case("unchallenged transfers that cannot be true are dropped", "W7.4", is_negative=True, has_l1=True)
 def _(scenario: Scenario) -> None:
     small = replace(THEFT, amount=1)
     withdrawal = replace(THEFT, destination=_TO_L1, asset="eth", amount=10**6)
-    with scenario.inbox_range():
-        scenario.entry(deposit(DELTA, ALICE, 10**6), "deposit to alice on delta")
-    results = [Applied(_FALSE_ROOT, small)]  # The step of the deposit has no send.
+    results = []
+    if scenario.genesis.l1 is not None:
+        with scenario.inbox_range():
+            scenario.entry(deposit(DELTA, ALICE, 10**6), "deposit to alice on delta")
+        results.append(Applied(_FALSE_ROOT, small))  # The step of the deposit has no send.
     for transfer in (
         replace(THEFT, amount=1_001),  # It exceeds the reserve.
         replace(small, source=BETA),

@@ -42,7 +42,6 @@ from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.types.attestation import Assertion, HeartbeatAttestation
 from sequencer_spec.types.bundle import MAX_OPERATIONS_PER_LEG
-from sequencer_spec.types.inbox import MAX_RANGE_ENTRIES
 from sequencer_spec.types.steps import MAX_SEGMENT_STEPS, Void
 from sequencer_spec.types.uploads import AccountAssertion
 
@@ -137,9 +136,8 @@ def _(scenario: Scenario) -> None:
         send_part(scenario, size=1, offset=0, part=b"\xc1", expect="UPLOAD_MALFORMED")
 
 
-@STEPS.case(
-    "each bundle takes gas for its work and its size, and only small escapes use the reserve", "W4.1 W4.2", has_l1=True
-)
+@STEPS.case("a forced escape is admitted although the reserve is used up", "W4.1 W4.2", has_l1=True)
+@STEPS.case("each bundle takes gas for its work and its size, and only small escapes use the reserve", "W4.1 W4.2")
 def _(scenario: Scenario) -> None:
     # The budget is 8,000,000 gas, of which an eighth is the reserve. Four operations are a unit of work, which takes
     # 32,000 gas, so the first two bundles take almost 7,000,000.
@@ -159,27 +157,41 @@ def _(scenario: Scenario) -> None:
     # The reserve is used up as well.
     escape(scenario, PAY, expect="GAS_FULL")
     escape(scenario, put(ZETA))
-    with scenario.inbox_range():
-        escape(scenario, PAY, expect="PENDING")
+    if scenario.genesis.l1 is not None:
+        with scenario.inbox_range():
+            escape(scenario, PAY, expect="PENDING")
     scenario.advance()
     escape(scenario, PAY, expect="PENDING")
 
 
-@STEPS.case(
-    "a segment grows until its predecessor is asserted, and closes at 256 steps", "W6.2 W6.3 W11.3", has_l1=True
-)
+def _send_to_delta(scenario: Scenario, count: int, expect: str = "COMMIT") -> None:
+    """Add one bundle with that many sends from alpha."""
+    sends = [op("send", DELTA, "usd", BOB, 1)] * count
+    legs = [
+        leg(ALPHA, *sends[start : start + MAX_OPERATIONS_PER_LEG]) for start in range(0, count, MAX_OPERATIONS_PER_LEG)
+    ]
+    scenario.bundle(*legs, expect=expect)
+
+
+@STEPS.case("a bundle has at most 250 sends to an optimistic rollup", "W4.3")
+def _(scenario: Scenario) -> None:
+    # This escape leaves too little gas for the bundle that passes the stateless checks.
+    escape(scenario, PAY)
+    _send_to_delta(scenario, count=251, expect="OVERSIZE")
+    _send_to_delta(scenario, count=250, expect="GAS_FULL")
+
+
+@STEPS.case("a segment grows until its predecessor is asserted, and closes at 256 steps", "W6.2 W6.3 W11.3")
 def _(scenario: Scenario) -> None:
     escape(scenario, PAY)
     scenario.advance()
-    for _ in range(MAX_SEGMENT_STEPS // MAX_RANGE_ENTRIES):
+    for _ in range(4):
         scenario.advance()
-        with scenario.inbox_range():
-            for _ in range(MAX_RANGE_ENTRIES):
-                scenario.entry(deposit(DELTA, BOB, 1), "deposit")
+        _send_to_delta(scenario, count=MAX_SEGMENT_STEPS // 4)
     escape(scenario, PAY)
+    scenario.advance()
     assert get_progress(scenario).closed == 2
     assert len(get_progress(scenario).segments) == 3
-    scenario.advance()
     add_assertion(scenario, get_truth(scenario, segment=0))
     add_assertion(scenario, get_truth(scenario, segment=1))
     scenario.advance(4)
