@@ -142,9 +142,10 @@ async def test_A12_false_certified_verdict_commits_and_freezes_the_honest_execut
         await read(homes, "gamma-0", "gamma", "kv/false")
     assert error.value.data["executors"] == []
     async with homes.client("gamma-0") as client:
-        evidence = (await client.call("seq_getEvidence", {}))[-1]
-        certificate = (await client.get_evidence())[-1]
-    assert (evidence["bundle_id"], evidence["executors"]) == (bundle_id, list(behaviours))
+        listed = await client.call("seq_getEvidence", {})  # These executors certify false roots too.
+        index = [evidence.get("bundle_id") for evidence in listed].index(bundle_id)
+        certificate = (await client.get_evidence())[index]
+    assert listed[index]["executors"] == list(behaviours)
     assert isinstance(certificate, VerifiedCertificate)
     assert certificate.executors == tuple(behaviours)
 

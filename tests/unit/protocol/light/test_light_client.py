@@ -27,7 +27,7 @@ from sequencer.protocol.light import (
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.light_client import EPOCH_MS, PERIOD_MS, START_MS, History
 
-HISTORY = History(START_MS)
+HISTORY = History(START_MS, has_open_staking=True)
 GENESIS = Genesis.from_bytes(encode(HISTORY.genesis))
 CHANGES = [decode(encode(change), EpochChange, "change") for change in HISTORY.changes]
 NOW_MS = START_MS + 4 * EPOCH_MS
@@ -55,7 +55,7 @@ def test_E9_expired_client_asks_for_a_starting_point_and_continues_from_it() -> 
 
 
 def test_E10_starting_point_does_not_vouch_for_the_genesis_of_another_network() -> None:
-    forged = Genesis.from_bytes(encode(History(START_MS + 1).genesis))
+    forged = Genesis.from_bytes(encode(History(START_MS + 1, has_open_staking=True).genesis))
     light = LightClient(forged, verify_ed25519, TrustedEpoch(0, CHANGES[0].commitment.digest))
     with pytest.raises(VerificationError) as raised:
         light.apply(CHANGES[0], NOW_MS)
