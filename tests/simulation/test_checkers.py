@@ -23,7 +23,7 @@ from sequencer.protocol.host.peer_messages import Have, HaveEntry, Hello
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import compute_item_id
-from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.outcome import ItemResult, Reason, Rejection, Status
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Tip
 from sequencer.protocol.signing import encode_signers
@@ -44,6 +44,7 @@ from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, Votin
 from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from tests.support.core.checkers import CheckerHarness, make_batch
+from tests.support.core.execution import EngineHarness
 
 pytestmark = pytest.mark.release
 
@@ -388,6 +389,21 @@ def test_O5_accepted_item_that_is_not_in_an_own_durable_batch_is_reported() -> N
     harness.observers.on_response(harness.nodes[0], accepted)
     assert harness.rules == []
     harness.observers.on_response(harness.nodes[1], accepted)
+    assert harness.rules == ["O5"]
+
+
+def test_O5_accepted_item_that_is_in_no_batch_is_reported_unless_its_block_is_durable() -> None:
+    harness = CheckerHarness()
+    checker = SubmissionChecker(harness.history, 4, {}, lambda _: Rejection(Reason.MALFORMED, "item"))
+    forced = ItemResult(index=0, item_id=A, status=Status.COMMIT, reason="", fee=0)
+    block = replace(EngineHarness().execute(), results=(forced,))
+    checker.on_executed(harness.nodes[0], block)
+    harness.nodes[0].store.durable.add(FinalizedBlock(block.header, None, ()))
+
+    accepted = RespondToSubmission(1, (SubmissionResult(SubmissionStatus.ACCEPTED, A),))
+    checker.on_response(harness.nodes[0], accepted)
+    assert harness.rules == []
+    checker.on_response(harness.nodes[1], accepted)
     assert harness.rules == ["O5"]
 
 

@@ -16,7 +16,8 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason
 from sequencer.protocol.pricing import MIN_PRICE
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height
+from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.node import Observer
 
@@ -48,6 +49,11 @@ class SubmissionChecker(Observer):
         self._funded = frozenset(payer for payer, _ in history.genesis.fee_balances)
         self._batched: list[set[Digest]] = [set() for _ in range(validators)]
         """Per validator: the ids of the items in its own durable batches."""
+        self._executed: dict[Height, set[Digest]] = {}
+        """The ids of each block's items. Forced items (B8) and plaintexts (H8) are in none of its batches."""
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        self._executed[block.header.height] = {result.item_id for result in block.results}
 
     def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
         if (
@@ -94,6 +100,8 @@ class SubmissionChecker(Observer):
 
     def _is_final(self, node: SimulatedNode, item_id: Digest) -> bool:
         """Return whether one of the validator's durable blocks contains the item."""
+        if any(item_id in self._executed.get(height, ()) for height in node.store.durable.blocks):
+            return True
         blocks = reversed(list(node.store.durable.blocks.values()))
         return any(item_id in self._list_ids(batch) for block in blocks for batch in block.batches)
 
