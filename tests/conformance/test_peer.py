@@ -70,11 +70,11 @@ def test_this_node_passes_with_the_command_in_the_guide(terminal: Terminal) -> N
     ],
 )
 def test_mutant_fails_its_rule_and_passes_another(run: Run, mutant: str, rule: str, evidence: str) -> None:
-    report = run([sys.executable, "-c", MUTATED_NODE, mutant], "--rule", rule, "--rule", "O7", "--timeout", "60")
+    report = run([sys.executable, "-c", MUTATED_NODE, mutant], "--rule", rule, "--rule", "O5d", "--timeout", "60")
     (failure,) = report["failures"]
     assert rule in failure["rules"]
     assert all(text in failure["message"] for text in (evidence, "val1 -> node: ", "node -> val1: "))
-    assert report["rules"]["O7"]["passed"] == 1
+    assert report["rules"]["O5d"]["passed"] == 1
 
 
 @needs_node
