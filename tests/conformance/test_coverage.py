@@ -19,6 +19,7 @@ COMBINATIONS: dict[str, list[str]] = {
         *("A50.2", "A51.3"),
         *("A53.1", "A53.2", "A53.3", "A53.4", "A53.5", "A53.6", "A53.7", "A53.8", "A53.9"),
     ],
+    Extension.UPGRADES: ["U5.1", "U5.2", "U5.3"],  # A recovery hands over the contract on the L1.
     Extension.ENCRYPTION: [
         "H4.4",  # An encrypted bundle cannot be forced through the L1.
         *("H5.3", "H5.4"),  # These concern the markers of Ethereum transactions.
