@@ -516,6 +516,9 @@ def _run(
     is_devnet = bool(ready) and get_chosen_url(url) is None
     genesis_file = genesis_file or (Path(ready["genesis"]) if is_devnet else None)
     l1_url = l1_url or (ready.get("l1") or {}).get("rpc")
+    genesis = read_genesis(genesis_file) if genesis_file else None
+    if genesis is not None and genesis.l1 is None:
+        raise CommandError("this network has no L1; start one that has with `sequencer devnet --l1 anvil`")
     if l1_url is None:
         raise CommandError("pass --l1 URL, or start a network with `sequencer devnet --l1 anvil`")
 
@@ -525,7 +528,6 @@ def _run(
         raise CommandError(f"--l1: {error}") from None
     urls = list_urls(url)
     start = TrustedEpoch.parse(trust) if trust else None
-    genesis = read_genesis(genesis_file) if genesis_file else None
 
     async def fetch_genesis() -> Genesis:
         async with Client(urls) as client:

@@ -31,6 +31,12 @@ def test_N3_core_network_refuses_an_operation_of_an_extension() -> None:
         assert client.pay(alice, bytes(range(32)), 1).status is Status.COMMIT
 
 
+def test_deposit_on_a_core_network_says_that_there_is_no_l1() -> None:
+    with Devnet(1, profile="core", time="virtual", seed=1) as devnet:
+        result = run_cli(devnet, "bridge", "deposit", "alpha", "1ether", "--to", "alice")
+        assert "this network has no L1" in result.stderr
+
+
 @pytest.mark.parametrize(
     ("command", "node", "extension"),
     [("stake set-keys", "val0", "staking"), ("rollup set-executor gamma", "gamma-0", "directory")],
