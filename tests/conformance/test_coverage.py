@@ -38,8 +38,6 @@ COMBINATIONS: dict[str, list[str]] = {
     ],
 }
 """The requirements of each extension that apply only together with another extension."""
-TESTED_ONLY_ON_GETH: dict[str, list[str]] = {Extension.EXECUTION_CLIENTS: ["A38.2", "A38.3", "A38.5", "A38.6"]}
-"""These also apply to client rollups, but the scripted client of `executor_steps` runs only Ethereum transactions."""
 
 
 def test_every_requirement_is_covered_and_every_cited_id_exists() -> None:
@@ -49,8 +47,7 @@ def test_every_requirement_is_covered_and_every_cited_id_exists() -> None:
 @pytest.mark.parametrize("scope", [CORE, *Extension])
 def test_requirement_with_a_binding_case_has_one_that_needs_no_further_extension(scope: str) -> None:
     with_vector = COVERAGE.vectors.keys() & COVERAGE.list_in_scope(scope)
-    exceptions = {*COMBINATIONS.get(scope, ()), *TESTED_ONLY_ON_GETH.get(scope, ())}
-    assert with_vector - COVERAGE.tested_alone == exceptions
+    assert with_vector - COVERAGE.tested_alone == set(COMBINATIONS.get(scope, ()))
 
 
 def test_coverage_table_is_current() -> None:

@@ -1,4 +1,4 @@
-"""Build, simulate and audit the blocks of a geth rollup (A38), on the simple client that `executor_steps` defines."""
+"""Build, simulate and audit a rollup's blocks (A38), on the simple client that `executor_steps` defines."""
 
 from __future__ import annotations
 
@@ -7,28 +7,34 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any
 
+from sequencer_spec.client_records import BlockRecord, compute_block_hash, describe_bundle
 from sequencer_spec.encoding import decode
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.execution.client_blocks import Block, Cursor, Item
 from sequencer_spec.execution.layout import pack_u64
 from sequencer_spec.execution.state import ChainState
+from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import judge_entries
 from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.genesis import VMS_WITH_CLIENTS
+from sequencer_spec.types.genesis import CLIENT_VM, VMS_WITH_CLIENTS, Genesis
 from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.outcome import NO_FAILURE, FailureReason, Status
 from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.wrappers import list_transactions
+
+FAILING_TRANSACTION = b"fail"
 
 
 @dataclass
 class Chain:
     """What the client stores, which outlasts a restart of the node (A37)."""
 
+    is_client_rollup: bool
+    hashes: list[Digest]
+    """The hash that executors certify for each block, from block 0 on."""
     is_responding: bool = True
     is_open: bool = True
     """False from an error until the client responds again (A37)."""
-    hashes: list[Digest] = field(default_factory=lambda: [sha256().digest()])
     transactions: list[Transaction] = field(default_factory=list)
     has_false_yes: bool = False
     """Whether a committed bundle has failed in the last block."""
@@ -39,8 +45,15 @@ class Chain:
         return len(self.hashes) - 1
 
 
+def create_chain(genesis: Genesis, rollup: RollupId) -> Chain:
+    """Return the chain of a rollup's client before its first block (A38, A58)."""
+    if any(listed.id == rollup and listed.vm == CLIENT_VM for listed in genesis.rollups):
+        return Chain(is_client_rollup=True, hashes=[ZERO_DIGEST])
+    return Chain(is_client_rollup=False, hashes=[sha256().digest()])
+
+
 class Client:
-    """The sealed blocks of a rollup. It has none unless the rollup runs on geth (A38)."""
+    """The sealed blocks of a rollup. It has none unless the rollup has an execution client (A38)."""
 
     def __init__(self, rollup: RollupId, chain: Chain) -> None:
         """Start to drive a client, which may already have committed blocks (A37)."""
@@ -96,6 +109,17 @@ class Client:
             if failure:
                 chain.has_false_yes = True
 
+        if chain.is_client_rollup:
+            record = BlockRecord(
+                parent=chain.hashes[chain.head],
+                number=chain.head + 1,
+                time_ms=block.timestamp,
+                bundles=tuple(describe_bundle(bundle, self.rollup) for bundle in bundles),
+                client_hash=ZERO_DIGEST,
+            )
+            chain.hashes.append(compute_block_hash(record))
+            return
+
         header = chain.hashes[chain.head] + pack_u64(block.timestamp) + block.extra_data
         contents = b"".join(transaction.raw for transaction in chain.transactions[first_transaction:])
         chain.hashes.append(sha256(header + contents).digest())
@@ -124,6 +148,17 @@ class Client:
         return not any(key.startswith(("client/item/", "client/block/")) for key in state.base.get(self.rollup, ()))
 
     def _run(self, state: ChainState, bundle: Bundle, earlier: list[Transaction]) -> FailureReason:
+        """Run a bundle after the `earlier` transactions, and return why the client gives NO, if it does (A38)."""
+        if not self.chain.is_client_rollup:
+            return self._run_wrapper(state, bundle, earlier)
+
+        described = describe_bundle(bundle, self.rollup)
+        for leg in described.legs:
+            if FAILING_TRANSACTION in leg.transactions and not described.is_plain:
+                return f"REVERT@legs[{leg.position}]"
+        return NO_FAILURE
+
+    def _run_wrapper(self, state: ChainState, bundle: Bundle, earlier: list[Transaction]) -> FailureReason:
         """Append a wrapper's admitted transactions to `earlier`, and return why the client gives NO, if it does (A38).
 
         In this simple client, a transaction reverts if it repeats the calldata of an earlier one.

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sequencer_spec.attestation.attester import Attester, Seat
-from sequencer_spec.attestation.client import Chain, Client
+from sequencer_spec.attestation.client import Client, create_chain
 from sequencer_spec.attestation.pool import Pool
 from sequencer_spec.evidence import Equivocation, InvalidBatch, SignedDigest
 from sequencer_spec.execution.decryption import Decryption
@@ -189,7 +189,7 @@ class Node:
         self.has_alarm = False
         self.is_observer = settings.is_observer
         self.logged_epoch = 0
-        self.client_chain = Chain()
+        self.client_chain = create_chain(genesis, settings.seat.rollup if settings.seat else 0)
         self.clear_store()
         self.clear_memory()
 

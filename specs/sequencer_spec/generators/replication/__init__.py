@@ -6,6 +6,7 @@ from sequencer_spec.generators.case import Case, Handler
 from sequencer_spec.generators.replication import (
     bounds,
     catch_up,
+    client_rollups,
     downloads,
     evidence,
     executors,
@@ -45,6 +46,6 @@ HANDLERS = [
     _make_handler("member_steps", DESCRIPTION, members, evidence, restarts, outcomes),
     _make_handler("relay_steps", DESCRIPTION, relays),
     _make_handler("submission_steps", DESCRIPTION + SUBMISSION_DESCRIPTION, submissions),
-    _make_handler("executor_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, executors, watchers, geth),
+    _make_handler("executor_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, executors, watchers, geth, client_rollups),
     _make_handler("flood_steps", DESCRIPTION + EXECUTOR_DESCRIPTION + FLOOD_DESCRIPTION, bounds),
 ]

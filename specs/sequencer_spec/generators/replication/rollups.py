@@ -140,7 +140,8 @@ class RollupScenario(Scenario):
         )
         self._sequences[payer] += 1
         if within:
-            bundle = replace(bundle, legs=tuple(part if part.gas else self._declare(bundle, part) for part in legs))
+            declared = [part if part.gas or part.client_gas else self._declare(bundle, part) for part in legs]
+            bundle = replace(bundle, legs=tuple(declared))
         self._items.append(sign_bundle(bundle).item_bytes)
         return bundle.id
 

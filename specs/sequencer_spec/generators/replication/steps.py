@@ -143,10 +143,11 @@ EXECUTOR_DESCRIPTION = """
     - {client}: [execution-clients] this step controls a scripted client.
     From now on the execution client is `ready`, is `slow` and holds its response back, or has `failed` with
     an error and then responds to nothing. It starts ready, and keeps its blocks when the node restarts.
-    The client runs no code. Accounts start with the nonce 0 and have any balance that they need, and the base fee is 1
-    gwei. A transaction reverts if it has data, and an earlier one in the chain had the same. A block's hash is the
-    SHA-256 of its parent's hash, its timestamp as a u64, its extra data and its raw transactions. That of block 0 is
-    the SHA-256 of no bytes.
+    The client runs no code. On a client rollup, a leg fails with REVERT if one of its transactions is the four bytes
+    "fail", and the client's hash of every block is 32 zeros. On a geth rollup, accounts start with the nonce 0 and have
+    any balance that they need, and the base fee is 1 gwei. A transaction there reverts if it has data, and an earlier
+    one in the chain had the same. A block's hash is the SHA-256 of its parent's hash, its timestamp as a u64, its extra
+    data and its raw transactions. That of block 0 is the SHA-256 of no bytes.
     Results have further fields, which are omitted if they are empty:
     - `published`: the distinct gossiped entries whose first word is in `observe`, sorted. A list gives "list HEIGHT
     GROUP REVISION HASH" with the hash of its signature, and for each of its verdicts "verdict BUNDLE YES HASH" or the
