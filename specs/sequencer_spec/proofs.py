@@ -99,7 +99,7 @@ class CertifiedChain:
 
 
 @dataclass(frozen=True)
-class Position:
+class PositionProof:
     """The paths from a leaf to its namespace's root, and from the namespace entry to the batch root ("Inclusion")."""
 
     namespace: RollupId
@@ -115,7 +115,7 @@ class Position:
 
 
 EnvelopeKind: TypeAlias = Annotated[int, Range(0, 10)]
-Legs: TypeAlias = Annotated[tuple[tuple[Digest, Position], ...], Range(0, MAX_LEGS)]
+Legs: TypeAlias = Annotated[tuple[tuple[Digest, PositionProof], ...], Range(0, MAX_LEGS)]
 
 
 @dataclass(frozen=True)
@@ -126,7 +126,7 @@ class InclusionProof:
     chain: CertifiedChain
     kind: EnvelopeKind
     item_id: Digest
-    envelope: Position
+    envelope: PositionProof
     legs: Legs
 
     def verify(self, genesis: Genesis) -> None:
@@ -151,7 +151,7 @@ class Receipt:
     kind: EnvelopeKind
     outcome: OutcomeLeaf
     outcome_path: MerklePath
-    envelope: Position | None
+    envelope: PositionProof | None
     legs: Legs
 
     @property

@@ -69,7 +69,7 @@ class WitnessNodes:
         self.failure: InvalidWitnessError | WitnessLimitError | None = None
         """The first failure, which every later load repeats. Check it, because a VM may catch the exception."""
         self._source = source
-        # A hostile tree can repeat a subtree. Each position counts, so that the limit also bounds the work.
+        # A hostile tree can repeat a subtree. Each path counts, so that the limit also bounds the work.
         self._nodes: dict[tuple[bytes, Digest], _Node] = {}
 
     def load(self, path: bytes, digest: Digest) -> _Node:

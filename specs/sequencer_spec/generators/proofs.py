@@ -47,7 +47,7 @@ from sequencer_spec.proofs import (
     InclusionProof,
     KeyProof,
     ListProof,
-    Position,
+    PositionProof,
     Receipt,
     StateProof,
     verify_file,
@@ -216,9 +216,9 @@ def _prove_entry(namespace: int, leaves: Leaves = LEAVES) -> EntryProof:
     return EntryProof(*entry, _build_path(entries, entry))
 
 
-def _locate(namespace: int, leaf: object, leaves: Leaves = LEAVES) -> Position:
+def _locate(namespace: int, leaf: object, leaves: Leaves = LEAVES) -> PositionProof:
     path = MerklePath.build(leaves[namespace], leaves[namespace].index(encode(leaf)))
-    return Position(namespace, path, _prove_entry(namespace, leaves).path)
+    return PositionProof(namespace, path, _prove_entry(namespace, leaves).path)
 
 
 def _certify_leaves(leaves: Leaves) -> CertifiedChain:

@@ -91,8 +91,8 @@ class RouterHarness:
             lambda: genesis,
             directory=PeerDirectory(homes[0]),
             membership=Membership(NETWORK.genesis.committee, 0 if is_validator else None, VALIDATORS),
-            is_item_wanted=lambda item: item not in (b"unwanted", b"overdue"),
-            is_item_overdue=lambda item: item == b"overdue",
+            is_item_wanted=lambda item: item not in (b"unwanted", b"neglected"),
+            is_item_neglected=lambda item: item == b"neglected",
             is_worth_gossiping=lambda checked: self.is_worth_gossiping,
             find_paid_work=lambda attestation: None if attestation == VOTES[0].attestation else 9,
             followers=self.followers,
@@ -292,14 +292,14 @@ async def test_gossip_is_accepted_and_delivered_only_if_it_has_a_wanted_valid_bu
     nursery.cancel_scope.cancel()
 
 
-async def test_O7_retransmission_of_an_overdue_item_is_forwarded_to_everybody_without_being_decoded(
+async def test_O7_retransmission_of_a_neglected_item_is_forwarded_to_everybody_without_being_decoded(
     nursery: trio.Nursery, genesis: Genesis
 ) -> None:
     harness = RouterHarness(genesis)
     await harness.start(nursery)
-    arrival = GossipArrived("peer", encode((HEADER_WITH_RECIPIENTS, b"unwanted", b"overdue")))
+    arrival = GossipArrived("peer", encode((HEADER_WITH_RECIPIENTS, b"unwanted", b"neglected")))
     assert await harness.router.on_gossip(arrival) == Validation(ValidationResult.ACCEPT)
-    assert harness.event_queue.pop() == ItemsGossiped((b"overdue",))
+    assert harness.event_queue.pop() == ItemsGossiped((b"neglected",))
     nursery.cancel_scope.cancel()
 
 

@@ -65,7 +65,9 @@ class SimulatedGossip:
         if not is_in_mesh and not is_followed:
             return False  # The node assumes that its validators are connected to each other.
         if isinstance(event, ItemsGossiped) and not node.directory.knows(origin):
-            return any(node.replica.wants_gossiped_item(item) or node.replica.is_overdue(item) for item in event.items)
+            return any(
+                node.replica.wants_gossiped_item(item) or node.replica.is_neglected(item) for item in event.items
+            )
         return True
 
 

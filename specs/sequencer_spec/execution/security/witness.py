@@ -20,7 +20,7 @@ PREIMAGE_OVERHEAD_BYTES = 3
 CHILDREN_PER_BRANCH = 16
 TAG_BYTES = 8
 
-Position: TypeAlias = tuple[int, ...]
+NodePath: TypeAlias = tuple[int, ...]
 Node: TypeAlias = list[Digest] | State
 """The digests of a branch's children, or the entries of a bucket."""
 
@@ -43,7 +43,7 @@ class PartialTree:
         self.loaded: list[bytes] = []
         """The preimages of the loaded nodes, which are a witness of the step so far."""
         self._preimages = {sha256(preimage).digest(): preimage for preimage in preimages}
-        self._nodes: dict[tuple[Position, Digest], Node] = {}
+        self._nodes: dict[tuple[NodePath, Digest], Node] = {}
 
     @classmethod
     def from_state(cls, state: State) -> PartialTree:
@@ -60,12 +60,12 @@ class PartialTree:
 
     def get(self, key: str) -> StateValue:
         """Load the nodes on a key's path, and return its value, or 0 if it is absent (W9)."""
-        position: Position = ()
-        node = self._load(position, self.root)
+        path: NodePath = ()
+        node = self._load(path, self.root)
         while isinstance(node, list):
-            digit = get_digit(key, len(position))
-            position = (*position, digit)
-            node = self._load(position, node[digit])
+            digit = get_digit(key, len(path))
+            path = (*path, digit)
+            node = self._load(path, node[digit])
         return node.get(key, 0)
 
     def update(self, writes: Writes) -> None:
@@ -73,28 +73,28 @@ class PartialTree:
         if writes:
             self.root = self._update((), self.root, writes)
 
-    def _load(self, position: Position, digest: Digest) -> Node:
-        """Return a node, which is checked and added to the step's load when it is first needed at a position (W9)."""
+    def _load(self, path: NodePath, digest: Digest) -> Node:
+        """Return a node, which is checked and added to the step's load when it is first needed at a path (W9)."""
         if digest == ZERO_DIGEST:
             return {}
 
-        if (position, digest) not in self._nodes:
+        if (path, digest) not in self._nodes:
             require(digest in self._preimages, "the witness has every node that the step loads")
-            self._nodes[position, digest] = _parse(position, self._preimages[digest])
+            self._nodes[path, digest] = _parse(path, self._preimages[digest])
             self.loaded.append(self._preimages[digest])
             if measure_nodes(self.loaded) > MAX_LOAD:
                 raise LoadError
-        return self._nodes[position, digest]
+        return self._nodes[path, digest]
 
-    def _update(self, position: Position, digest: Digest, writes: Writes) -> Digest:
+    def _update(self, path: NodePath, digest: Digest, writes: Writes) -> Digest:
         """Apply the writes of a step's update below one node, and return that node's new digest (W9)."""
-        node = self._load(position, digest)
-        depth = len(position)
+        node = self._load(path, digest)
+        depth = len(path)
 
         if isinstance(node, dict):
             entries = {key: value for key, value in (node | writes).items() if value}
             if len(entries) <= MAX_BUCKET_ENTRIES or depth == MAX_DEPTH:
-                return self._create(position, entries)
+                return self._create(path, entries)
             # The bucket overflows, so all its entries are written to a new branch.
             children = [ZERO_DIGEST] * CHILDREN_PER_BRANCH
             writes = entries
@@ -104,20 +104,20 @@ class PartialTree:
         changed = sorted({get_digit(key, depth) for key in writes})
         for digit in changed:
             child_writes = {key: value for key, value in writes.items() if get_digit(key, depth) == digit}
-            children[digit] = self._update((*position, digit), children[digit], child_writes)
+            children[digit] = self._update((*path, digit), children[digit], child_writes)
 
         has_deletion = not all(writes.values())
         occupied_children = CHILDREN_PER_BRANCH - children.count(ZERO_DIGEST)
         if has_deletion and occupied_children <= MAX_BUCKET_ENTRIES:
-            return self._create(position, self._examine(position, children, changed))
-        return self._create(position, children)
+            return self._create(path, self._examine(path, children, changed))
+        return self._create(path, children)
 
-    def _examine(self, position: Position, children: list[Digest], changed: list[int]) -> Node:
+    def _examine(self, path: NodePath, children: list[Digest], changed: list[int]) -> Node:
         """Examine a branch's children after a deletion. Return the bucket that it becomes, or else the branch (W9)."""
         unchanged = [digit for digit in range(CHILDREN_PER_BRANCH) if digit not in changed]
         entries: State = {}
         for digit in changed + unchanged:
-            child = self._load((*position, digit), children[digit])
+            child = self._load((*path, digit), children[digit])
             if isinstance(child, list):
                 return children
 
@@ -126,18 +126,18 @@ class PartialTree:
                 return children
         return entries
 
-    def _create(self, position: Position, node: Node) -> Digest:
+    def _create(self, path: NodePath, node: Node) -> Digest:
         """Record a node that the step has created and therefore never loads, and return its digest (W9)."""
         digest = hash_tagged(Tag.STATE_NODE, *node) if isinstance(node, list) else compute_state_root(node, MAX_DEPTH)
-        self._nodes[position, digest] = node
+        self._nodes[path, digest] = node
         return digest
 
 
-def _parse(position: Position, preimage: bytes) -> Node:
-    """Decode a preimage of a witness, or raise `InvalidError` if the node is malformed at this position (W9)."""
+def _parse(path: NodePath, preimage: bytes) -> Node:
+    """Decode a preimage of a witness, or raise `InvalidError` if the node is malformed at this path (W9)."""
     tag = preimage[:TAG_BYTES]
     body = preimage[TAG_BYTES:]
-    if tag == Tag.STATE_NODE and len(body) == CHILDREN_PER_BRANCH * DIGEST_BYTES and len(position) < MAX_DEPTH:
+    if tag == Tag.STATE_NODE and len(body) == CHILDREN_PER_BRANCH * DIGEST_BYTES and len(path) < MAX_DEPTH:
         return split_into_chunks(body, DIGEST_BYTES)
     if tag != Tag.STATE_BUCKET:
         raise InvalidError("a node is a branch or a bucket")
@@ -145,5 +145,5 @@ def _parse(position: Position, preimage: bytes) -> Node:
     entries = decode(body, Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(1, MAX_BUCKET_ENTRIES)])
     require(is_ascending(key for key, _ in entries), "the keys of a bucket are strictly ascending")
     for key, _ in entries:
-        require(all(get_digit(key, depth) == digit for depth, digit in enumerate(position)), "a key is on its path")
+        require(all(get_digit(key, depth) == digit for depth, digit in enumerate(path)), "a key is on its path")
     return dict(entries)

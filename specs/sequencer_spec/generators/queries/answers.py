@@ -40,7 +40,7 @@ from sequencer_spec.proofs import (
     InclusionProof,
     KeyProof,
     ListProof,
-    Position,
+    PositionProof,
     Receipt,
     StateProof,
 )
@@ -136,10 +136,10 @@ class _Answers:
         leaves = list_leaves(items)
         counts = Counter({namespace: len(leaves) for namespace, leaves in list_leaves(items[:index]).items()})
 
-        def locate_next(namespace: RollupId) -> Position:
+        def locate_next(namespace: RollupId) -> PositionProof:
             path = MerklePath.build(leaves[namespace], counts[namespace])
             counts[namespace] += 1
-            return Position(namespace, path, _prove_entries(leaves)[namespace].path)
+            return PositionProof(namespace, path, _prove_entries(leaves)[namespace].path)
 
         legs = tuple((digest, locate_next(rollup)) for rollup, digest in list_legs(checked))
         return InclusionProof(

@@ -250,29 +250,29 @@ def test_O7_validator_gossips_a_left_out_transaction_that_a_client_submitted_aft
     assert run_empty_blocks(pool, 3 * GOSSIP_MS) == [GOSSIP_MS, 2 * GOSSIP_MS]
 
 
-def test_O7_constantly_repeated_transaction_is_overdue_at_growing_intervals() -> None:
+def test_O7_constantly_repeated_transaction_is_neglected_at_growing_intervals() -> None:
     pool = MempoolHarness()
     bundle = make_bundle()
-    overdue_seconds = []
+    neglected_seconds = []
     for second in range(22):
         pool.advance_to(1_000 * second)
         pool.execute()
-        if pool.mempool.is_overdue(bundle.item_bytes):
-            overdue_seconds.append(second)
+        if pool.mempool.is_neglected(bundle.item_bytes):
+            neglected_seconds.append(second)
         pool.gossip(bundle)
-    assert overdue_seconds == [2, 4, 6, 9, 14, 21]
+    assert neglected_seconds == [2, 4, 6, 9, 14, 21]
 
 
-def test_O7_transaction_is_not_overdue_behind_a_gap_or_during_a_stall() -> None:
+def test_O7_transaction_is_not_neglected_behind_a_gap_or_during_a_stall() -> None:
     pool = MempoolHarness()
     ready = make_bundle(0)
     gapped = make_bundle(2)
     pool.gossip(ready, gapped)
     pool.advance_to(5 * GOSSIP_MS)
-    assert not pool.mempool.is_overdue(ready.item_bytes)
+    assert not pool.mempool.is_neglected(ready.item_bytes)
     pool.execute()
-    assert pool.mempool.is_overdue(ready.item_bytes)
-    assert not pool.mempool.is_overdue(gapped.item_bytes)
+    assert pool.mempool.is_neglected(ready.item_bytes)
+    assert not pool.mempool.is_neglected(gapped.item_bytes)
 
 
 def test_transaction_received_by_gossip_is_not_gossiped_again() -> None:
