@@ -136,6 +136,16 @@ def _add_predicted_aborts(suite: Suite) -> None:
     scenario.gossip(scenario.predict(first, OTHER))
     scenario.expect_verdicts(yes=[third])
 
+    name = "After a restart, an executor still uses the gossiped verdicts on earlier bundles"
+    scenario = suite.case(name, "A14b.1 A14d.1", RollupScenario("verdict"))
+    first = scenario.add_bundle(_spend(OWN), fail(OTHER))
+    second = scenario.add_bundle(_spend(OWN))
+    scenario.deliver_block()
+    scenario.restart()
+    scenario.expect_verdicts(yes=[first], no=[second])
+    scenario.gossip(scenario.predict(first, OTHER))
+    scenario.expect_verdicts(yes=[second])
+
     name = "An aborted ancestor gets no verdict, and stays in later assumptions"
     scenario = suite.case(name, "A9e.2 A14d.1", RollupScenario("verdict"))
     first = scenario.add_bundle(_spend(OWN, 1))
