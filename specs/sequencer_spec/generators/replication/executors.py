@@ -252,6 +252,13 @@ def _add_verdict_groups(suite: Suite) -> None:
     scenario.deliver_block()
     scenario.expect_published(["list 1 0 0", "list 1 3 0"])
 
+    name = "An executor forgets the verdict groups whose bundles are decided"
+    scenario = suite.case(name, "I11.1 A14f", RollupScenario("exceeded", max_pending_items_per_rollup=2))
+    for _ in range(8):
+        bundle = scenario.add_bundle(put(OWN))
+        scenario.deliver_block()
+        scenario.deliver_block(scenario.predict(bundle))
+
 
 def _add_revisions(suite: Suite) -> None:
     """Add cases for the numbering of a list's revisions, and for their limit."""
