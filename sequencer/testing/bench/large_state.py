@@ -125,10 +125,15 @@ class LargeNetwork:
         await self.call(node, "eth_sendRawTransaction", f"0x{signed.raw.hex()}")
 
     async def wait_for_sent(self, node: NodeProcess) -> None:
-        """Wait until the node has executed all accepted transactions."""
+        """Wait until the node has caught up and has executed all accepted transactions."""
         address = f"0x{self._sender.address.hex()}"
         nonce = self._sender.nonces[self.rollup.chain_id]
-        while int(await self.call(node, "eth_getTransactionCount", address, "latest"), 16) < nonce:
+        while True:
+            # A node refuses reads during its initial sync.
+            if not await self.call(node, "eth_syncing"):
+                count = await self.call(node, "eth_getTransactionCount", address, "latest")
+                if int(count, 16) >= nonce:
+                    return
             require_running([node])
             await trio.sleep(0.05)
 
