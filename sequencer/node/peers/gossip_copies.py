@@ -9,7 +9,9 @@ the entries that it has *withheld* from some validators, and forwards the next m
 
 from __future__ import annotations
 
-from collections import OrderedDict, defaultdict
+from collections import defaultdict
+
+from cachetools import FIFOCache
 
 from p2p.network import Validation, ValidationResult
 from p2p.protocols import TopicName
@@ -25,7 +27,8 @@ class CopyFilter:
     """Selects the peers that need no copy of a valid gossip message."""
 
     def __init__(self) -> None:
-        self._withheld: defaultdict[TopicName, OrderedDict[int, None]] = defaultdict(OrderedDict)
+        max_entries = get_limit("withheld_entries", MAX_WITHHELD_ENTRIES)
+        self._withheld: defaultdict[TopicName, FIFOCache[int, None]] = defaultdict(lambda: FIFOCache(max_entries))
         """The hashes of the withheld entries. Python's hash of bytes is keyed, so no peer can construct collisions."""
         self._executors: set[str] = set()
 
@@ -58,8 +61,6 @@ class CopyFilter:
             return Validation(result)
         if is_accepted:
             withheld.update(dict.fromkeys(map(hash, message.entries)))
-            for _ in range(len(withheld) - get_limit("withheld_entries", MAX_WITHHELD_ENTRIES)):
-                withheld.popitem(last=False)
         omitted = {committee.validators[index].open for index in recipients}
         # An executor could only relay a transaction, which is needless once a quorum has it.
         if topic == "items" and committee.is_quorum(recipients):

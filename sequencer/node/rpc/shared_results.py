@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar, cast
 
 import trio
+from cachetools import LRUCache
 
 from sequencer.node.http.cpu_budget import hold_worker_thread, without_cpu_waits
 
@@ -35,9 +35,8 @@ class SharedResults:
     """Keeps the most recently used results. A key must be small, and must always stand for the same result."""
 
     def __init__(self, max_bytes: int = MAX_BYTES) -> None:
-        self._max_bytes = max_bytes
-        self._results: OrderedDict[Hashable, _Result] = OrderedDict()
-        self._bytes = 0
+        min_size = max_bytes / MAX_RESULTS
+        self._results: LRUCache[Hashable, _Result] = LRUCache(max_bytes, lambda result: max(result.size, min_size))
         self._running: dict[Hashable, _Computation] = {}
 
     async def compute(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int]) -> _T:
@@ -66,8 +65,6 @@ class SharedResults:
                 raise computation.error
             if computation.result is not None:
                 return computation.result
-        if key in self._results:
-            self._results.move_to_end(key)
         return self._results.get(key)
 
     async def _run(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int] | None) -> _T:
@@ -84,14 +81,7 @@ class SharedResults:
             computation.ended.set()
         computation.result = _Result(value, 0)
         if value is not None and measure is not None:
-            self._keep(key, _Result(value, measure(value)))
+            size = measure(value)
+            if size <= self._results.maxsize:
+                self._results[key] = _Result(value, size)
         return value
-
-    def _keep(self, key: Hashable, result: _Result) -> None:
-        if result.size > self._max_bytes:
-            return
-        self._results[key] = result
-        self._bytes += result.size
-        while len(self._results) > MAX_RESULTS or self._bytes > self._max_bytes:
-            _, oldest = self._results.popitem(last=False)
-            self._bytes -= oldest.size

@@ -5,9 +5,10 @@ Notarizations and finalizations are not broadcast, so a validator that missed vo
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Mapping
 from itertools import islice
+
+from cachetools import FIFOCache
 
 from sequencer.ordering.consensus.view_record import ViewRecord
 from sequencer.protocol.chain.vote import Certificate, VoteKind
@@ -25,7 +26,7 @@ class PeerTracker:
 
     def __init__(self) -> None:
         self._peer_views: dict[ValidatorIndex, View] = {}
-        self._responded_ms: OrderedDict[tuple[ValidatorIndex, View], int] = OrderedDict()
+        self._responded_ms: FIFOCache[tuple[ValidatorIndex, View], int] = FIFOCache(MAX_TRACKED_RESPONSES)
         self._requested_ms: dict[ValidatorIndex, int] = {}
 
     @property
@@ -71,9 +72,6 @@ class PeerTracker:
         if last_ms is not None and now_ms - last_ms < retry_ms:
             return False
         self._responded_ms[(peer, view)] = now_ms
-        self._responded_ms.move_to_end((peer, view))
-        if len(self._responded_ms) > MAX_TRACKED_RESPONSES:
-            self._responded_ms.popitem(last=False)
         return True
 
 

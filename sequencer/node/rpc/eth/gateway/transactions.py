@@ -12,6 +12,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count, islice, takewhile
 
+from cachetools import FIFOCache
+
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.eth.chain import make_error, require
@@ -114,7 +116,7 @@ class TransactionPool:
 
     def __init__(self) -> None:
         self.entries: dict[Digest, PooledTransaction] = {}
-        self.dropped: dict[Digest, BundleStatus] = {}
+        self.dropped: FIFOCache[Digest, BundleStatus] = FIFOCache(MAX_RECENT_HASHES)
         """The latest transactions that the pool has given up on."""
         self._queues: dict[bytes, _Queue] = {}
         self._overtaking_gas = 0
@@ -278,8 +280,6 @@ class TransactionPool:
             del self._queues[transaction.sender]
         if status is not None:
             self.dropped[transaction.hash] = status
-            if len(self.dropped) > MAX_RECENT_HASHES:
-                del self.dropped[next(iter(self.dropped))]
 
 
 def _check_replacement(entry: PooledTransaction, new: Transaction) -> None:
