@@ -73,7 +73,13 @@ def test_single_fault_fires_without_a_violation(kind: str) -> None:
 @pytest.mark.release
 def test_fault_does_not_fire_if_it_is_unreached_or_affects_only_a_faulty_validator() -> None:
     unreached = SimulatedFault(
-        "power_cut_at_step", 0, HEAL_US - 2 * SECOND, HEAL_US - SECOND, (1,), (), len(CRASH_POINTS) * 10_000
+        "power_cut_at_step",
+        0,
+        HEAL_US - 2 * SECOND,
+        HEAL_US - SECOND,
+        (1,),
+        magnitude=10_000,
+        crash_point=CrashPoint.WRITING,
     )
     assert "power_cut_at_step" not in run_seed(1, SimulationOptions(plan=(unreached,))).fired
     simulation = Simulation(1, SimulationOptions(plan=(SINGLE["pause"],)))
@@ -81,10 +87,12 @@ def test_fault_does_not_fire_if_it_is_unreached_or_affects_only_a_faulty_validat
     assert "pause" not in simulation.run().fired
 
 
-@pytest.mark.parametrize("point", range(len(CRASH_POINTS)), ids=[point.value for point in CRASH_POINTS])
-def test_D1_crash_at_each_crash_point_causes_no_violation(point: int) -> None:
+@pytest.mark.parametrize("point", CRASH_POINTS, ids=[point.value for point in CRASH_POINTS])
+def test_D1_crash_at_each_crash_point_causes_no_violation(point: CrashPoint) -> None:
     plan = tuple(
-        SimulatedFault("power_cut_at_step", node, (3 + 4 * node) * SECOND, (5 + 4 * node) * SECOND, (node,), (), point)
+        SimulatedFault(
+            "power_cut_at_step", node, (3 + 4 * node) * SECOND, (5 + 4 * node) * SECOND, (node,), crash_point=point
+        )
         for node in range(4)
     )
     result = run_seed(2, SimulationOptions(plan=plan))
@@ -135,11 +143,10 @@ def test_crash_during_a_broadcast_delivers_it_to_only_some_peers() -> None:
     simulation.advance(SECOND)
     node = simulation.nodes[0]
     have = Have((), (0,) * 4)
-    point = CRASH_POINTS.index(CrashPoint.SENDING)
     sizes = set[int]()
     recipients = tuple[int, ...]()
     for number in range(20):
-        fault = SimulatedFault("power_cut_at_step", number, SECOND, 2 * SECOND, (0,), (), point)
+        fault = SimulatedFault("power_cut_at_step", number, SECOND, 2 * SECOND, (0,), crash_point=CrashPoint.SENDING)
         CATALOGUE[fault.kind].inject(fault, simulation.injector._make_context(fault))
         assert node.scheduled_crash is not None
         recipients = node.scheduled_crash.recipients

@@ -97,6 +97,7 @@ def test_replay_file_round_trips(tmp_path: Path) -> None:
         ({"plan": [SimulatedFault("power_cut", 0, 2, 1, (3,))]}, "end_us"),
         ({"plan": [SimulatedFault("power_cut", 0, 1, HEAL_US, (3,))]}, "end_us"),
         ({"plan": [SimulatedFault("duplicate", 0, 1, 2, (3,))]}, "targets"),
+        ({"plan": [SimulatedFault("power_cut_at_step", 0, 1, 2, (3,))]}, "crash_point"),
         ({"behaviours": ["unknown"]}, "behaviours"),
         ({"speed": 9}, "speed"),
     ],

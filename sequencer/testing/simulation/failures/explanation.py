@@ -120,6 +120,10 @@ class _Explanation:
         for fault in self._simulation.plan:
             sides = [[node for node in side if node in names] for side in (fault.nodes, fault.targets) if side]
             label = f"{fault.kind} {' | '.join(','.join(names[node] for node in side) for side in sides)}"
+            if fault.crash_point is not None:
+                label += f" at {fault.crash_point.value}"
+            if fault.boundary_write is not None:
+                label += f" of {fault.boundary_write.value}"
             action = (CATALOGUE[fault.kind].inject.__doc__ or "").partition("\n")[0]
             if "`magnitude`" in action:
                 label += f": {action.replace('`magnitude`', f'{fault.magnitude:,}')}"

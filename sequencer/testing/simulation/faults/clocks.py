@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultKind, PlanContext, SimulatedFault
 
 MAX_SKEW_MS = 150
 """The largest offset for a reliable validator. It keeps such validators within the allowed clock drift."""
@@ -16,13 +16,17 @@ RATES = (700, 1_400)
 """The rates of a slow and a fast monotonic clock, in thousandths."""
 
 
-def _draw_skew(context: PlanContext) -> FaultFields:
+def _draw_skew(context: PlanContext) -> SimulatedFault:
     """Draw a small offset for any validator, or an excessive one for a validator with unreliable hardware."""
     span = context.draw_span(500, 8_000)
     if context.unreliable and context.rng.random() < 0.5:
         offset_ms = context.rng.choice((context.drift_ms, 2 * context.drift_ms, 10_000, 60_000))
-        return (*span, context.draw_unreliable(), (), context.rng.choice((-1, 1)) * offset_ms)
-    return (*span, (context.draw_node(),), (), context.rng.choice((-1, 1)) * context.rng.randint(50, MAX_SKEW_MS))
+        return context.make_fault(
+            span, nodes=context.draw_unreliable(), magnitude=context.rng.choice((-1, 1)) * offset_ms
+        )
+    return context.make_fault(
+        span, nodes=(context.draw_node(),), magnitude=context.rng.choice((-1, 1)) * context.rng.randint(50, MAX_SKEW_MS)
+    )
 
 
 def _inject_skew(fault: SimulatedFault, context: FaultContext) -> None:
@@ -43,8 +47,9 @@ def _inject_jump(fault: SimulatedFault, context: FaultContext) -> None:
         context.scheduler.call_at(fault.end_us, clock.set_shift, 0, partial(context.record_fired, node))
 
 
-def _draw_drift(context: PlanContext) -> FaultFields:
-    return (*context.draw_span(1_000, 12_000), context.draw_group(), (), context.rng.choice(RATES))
+def _draw_drift(context: PlanContext) -> SimulatedFault:
+    span = context.draw_span(1_000, 12_000)
+    return context.make_fault(span, nodes=context.draw_group(), magnitude=context.rng.choice(RATES))
 
 
 def _inject_drift(fault: SimulatedFault, context: FaultContext) -> None:

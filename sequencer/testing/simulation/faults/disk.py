@@ -8,15 +8,16 @@ from __future__ import annotations
 
 from functools import partial
 
-from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.node import SlowSync
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
 
 
-def _draw_stall_writes(context: PlanContext) -> FaultFields:
+def _draw_stall_writes(context: PlanContext) -> SimulatedFault:
     max_delay_us = context.rng.randint(100, 2_000) * MILLISECOND
-    return (*context.draw_span(300, 6_000), context.draw_group(), (), max_delay_us)
+    span = context.draw_span(300, 6_000)
+    return context.make_fault(span, nodes=context.draw_group(), magnitude=max_delay_us)
 
 
 def _inject_stall_writes(fault: SimulatedFault, context: FaultContext) -> None:
@@ -27,8 +28,9 @@ def _inject_stall_writes(fault: SimulatedFault, context: FaultContext) -> None:
         context.scheduler.call_at(fault.end_us, context.nodes[node].slow_syncs.remove, slow)
 
 
-def _draw_disk_errors(context: PlanContext) -> FaultFields:
-    return (*context.draw_span(500, 5_000), (context.draw_node(),), (), 0)
+def _draw_disk_errors(context: PlanContext) -> SimulatedFault:
+    span = context.draw_span(500, 5_000)
+    return context.make_fault(span, nodes=(context.draw_node(),))
 
 
 def _inject_disk_errors(fault: SimulatedFault, context: FaultContext) -> None:
@@ -47,8 +49,9 @@ def _free_space(context: FaultContext, node: int) -> None:
     context.nodes[node].on_disk_full = None
 
 
-def _draw_corruption(context: PlanContext) -> FaultFields:
-    return (*context.draw_span(300, 3_000), context.draw_unreliable(), (), 0)
+def _draw_corruption(context: PlanContext) -> SimulatedFault:
+    span = context.draw_span(300, 3_000)
+    return context.make_fault(span, nodes=context.draw_unreliable())
 
 
 def _inject_lost_fsync(fault: SimulatedFault, context: FaultContext) -> None:

@@ -7,22 +7,29 @@ from __future__ import annotations
 
 import random
 
-from sequencer.testing.simulation.faults.fault import FaultFields, FaultKind, PlanContext, SimulatedFault
+from sequencer.testing.simulation.faults.fault import FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.faults.network import inject_delay, inject_partition
 from sequencer.testing.simulation.faults.process import inject_crash, inject_pause
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
 
 
-def _draw_group(context: PlanContext) -> FaultFields:
+def _draw_group(context: PlanContext) -> SimulatedFault:
     group = tuple(index for index in context.executors if context.rng.random() < 0.5)
-    return (*context.draw_span(500, 12_000), group, (), 0)
+    span = context.draw_span(500, 12_000)
+    return context.make_fault(span, nodes=group)
 
 
-def _draw_delay(context: PlanContext) -> FaultFields:
+def _draw_delay(context: PlanContext) -> SimulatedFault:
     """Draw a delay of the blocks that validators send to a group of executors."""
-    start_us, end_us, group, _, _ = _draw_group(context)
+    fault = _draw_group(context)
+    group = fault.nodes
     sources = tuple(range(context.validators)) if group else ()
-    return start_us, end_us, sources, group, context.rng.randint(500, 5_000) * MILLISECOND
+    return context.make_fault(
+        (fault.start_us, fault.end_us),
+        nodes=sources,
+        targets=group,
+        magnitude=context.rng.randint(500, 5_000) * MILLISECOND,
+    )
 
 
 def plan_outage(rng: random.Random, executors: tuple[int, ...]) -> SimulatedFault:

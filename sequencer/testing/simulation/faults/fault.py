@@ -12,13 +12,12 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from msgspec import Struct
 
 from sequencer.protocol.codec import U32
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.simulation.runtime.crash_points import Survival
+from sequencer.testing.simulation.runtime.crash_points import BoundaryWrite, CrashPoint, Survival
 from sequencer.testing.simulation.runtime.network import Partition, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
@@ -29,7 +28,7 @@ ANY_PAIR_SHARE = 0.2
 """The probability that a faulty connection is drawn from all validators rather than only the correct ones."""
 
 
-class SimulatedFault(Struct, frozen=True, forbid_unknown_fields=True):
+class SimulatedFault(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """One planned fault. Times are in microseconds of virtual time."""
 
     kind: str
@@ -43,16 +42,17 @@ class SimulatedFault(Struct, frozen=True, forbid_unknown_fields=True):
     """The other side of the affected connections."""
     magnitude: int = 0
     """A parameter whose meaning depends on the kind, such as a delay or a clock offset."""
-
-
-FaultFields: TypeAlias = tuple[int, int, tuple[int, ...], tuple[int, ...], int]
-"""The randomly drawn fields of a `SimulatedFault`: (start_us, end_us, nodes, targets, magnitude)."""
+    crash_point: CrashPoint | None = None
+    """The step of a write at which the nodes crash, if the kind waits for one."""
+    boundary_write: BoundaryWrite | None = None
+    """The write that the crash interrupts, if the kind waits for the end of an epoch."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlanContext:
     """The random stream and the facts about the network from which a kind draws its faults."""
 
+    kind: str
     rng: random.Random
     validators: int
     correct: tuple[int, ...]
@@ -63,6 +63,32 @@ class PlanContext:
     """The clock drift that the protocol allows."""
     executors: tuple[int, ...] = ()
     """The node indices of the executors, if the run has external rollups."""
+    number: int = 0
+    """The number of the fault that is being drawn."""
+
+    def make_fault(
+        self,
+        span: tuple[int, int],
+        *,
+        nodes: tuple[int, ...],
+        targets: tuple[int, ...] = (),
+        magnitude: int = 0,
+        crash_point: CrashPoint | None = None,
+        boundary_write: BoundaryWrite | None = None,
+    ) -> SimulatedFault:
+        """Return the fault that is being drawn. `span` is (start_us, end_us)."""
+        start_us, end_us = span
+        return SimulatedFault(
+            kind=self.kind,
+            number=self.number,
+            start_us=start_us,
+            end_us=end_us,
+            nodes=nodes,
+            targets=targets,
+            magnitude=magnitude,
+            crash_point=crash_point,
+            boundary_write=boundary_write,
+        )
 
     def draw_span(self, shortest_ms: int, longest_ms: int) -> tuple[int, int]:
         """Return (start_us, end_us) for a duration in the given range, truncated at `MAX_END_US`."""
@@ -122,7 +148,7 @@ class FaultKind:
     name: str
     counts: tuple[int, int]
     """The minimum and maximum number of faults in a run that enables this kind."""
-    draw: Callable[[PlanContext], FaultFields]
+    draw: Callable[[PlanContext], SimulatedFault]
     """Draws one fault. A result without nodes is discarded."""
     inject: Callable[[SimulatedFault, FaultContext], None]
     """Starts the fault and schedules its end. It is called at the fault's `start_us`."""
@@ -132,11 +158,16 @@ class FaultKind:
     """Whether the fault applies to executors. Only then does its context list them among the nodes."""
     needs_epochs: bool = False
     """Whether only the runs with short epochs can have it."""
+    required_fields: tuple[str, ...] = ()
+    """The fields of a fault that must not be None."""
 
     def verify(self, fault: SimulatedFault) -> None:
         """Raise `LocalError` if the fault, which may come from a replay file, cannot be injected."""
         if not fault.start_us <= fault.end_us < HEAL_US:
             raise LocalError(f"plan: {fault.kind} {fault.number}: end_us must be {fault.start_us}..{HEAL_US - 1}")
+        for name in self.required_fields:
+            if getattr(fault, name) is None:
+                raise LocalError(f"plan: {fault.kind} {fault.number}: {name} is missing; shrink the seed again")
         ends = (len(fault.nodes), len(fault.targets), len({*fault.nodes, *fault.targets}))
         if self.is_pairwise and ends != (1, 1, 2):
             raise LocalError(f"plan: {fault.kind} {fault.number}: nodes and targets must name one pair of validators")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import partial
 from itertools import product
 
-from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 
@@ -19,9 +19,9 @@ def _draw_start(context: PlanContext) -> int:
     return max(context.draw_span(0, 0)[0], context.draw_span(0, 0)[0])
 
 
-def _draw_crash(context: PlanContext) -> FaultFields:
+def _draw_crash(context: PlanContext) -> SimulatedFault:
     start_us = _draw_start(context)
-    return start_us, start_us, (context.draw_node(),), (), 0
+    return context.make_fault((start_us, start_us), nodes=(context.draw_node(),))
 
 
 def _inject_crash(fault: SimulatedFault, context: FaultContext) -> None:
@@ -31,15 +31,15 @@ def _inject_crash(fault: SimulatedFault, context: FaultContext) -> None:
         context.record_fired(node)
 
 
-def _draw_link_loss(context: PlanContext, *, of_executor: bool) -> FaultFields:
+def _draw_link_loss(context: PlanContext, *, of_executor: bool) -> SimulatedFault:
     """Draw a node, and between one and all of the validators as those that it cannot reach."""
     if of_executor and not context.executors:
-        return 0, 0, (), (), 0
+        return context.make_fault((0, 0), nodes=())
     node = context.rng.choice(context.executors) if of_executor else context.draw_node()
     others = [other for other in range(context.validators) if other != node]
     targets = context.rng.sample(others, context.rng.randint(1, len(others)))
     start_us = _draw_start(context)
-    return start_us, start_us, (node,), tuple(sorted(targets)), 0
+    return context.make_fault((start_us, start_us), nodes=(node,), targets=tuple(sorted(targets)))
 
 
 def _inject_link_loss(fault: SimulatedFault, context: FaultContext) -> None:

@@ -6,7 +6,7 @@ A simulated node uses no CPU time. It measures no load and keeps the full pace, 
 from __future__ import annotations
 
 from sequencer.protocol.host.events import LoadMeasured
-from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
 
 INTERVAL_US = 250 * MILLISECOND
@@ -14,8 +14,9 @@ RECOVERY_MEASUREMENTS = 5
 """This many measurements of a full load restore the full pace."""
 
 
-def _draw_spare_cpu(context: PlanContext) -> FaultFields:
-    return (*context.draw_span(2_000, 10_000), context.draw_group(), (), context.rng.choice((0, 60)))
+def _draw_spare_cpu(context: PlanContext) -> SimulatedFault:
+    span = context.draw_span(2_000, 10_000)
+    return context.make_fault(span, nodes=context.draw_group(), magnitude=context.rng.choice((0, 60)))
 
 
 def _inject_spare_cpu(fault: SimulatedFault, context: FaultContext) -> None:

@@ -12,7 +12,6 @@ from sequencer.protocol.host.peer_messages import StreamKind
 from sequencer.testing.simulation.faults.fault import (
     MAX_END_US,
     FaultContext,
-    FaultFields,
     FaultKind,
     PlanContext,
     SimulatedFault,
@@ -31,13 +30,14 @@ def _impair(fault: SimulatedFault, context: FaultContext, impairment: Impairment
                 context.scheduler.call_at(fault.end_us, impairments.remove, impairment)
 
 
-def _draw_delay(context: PlanContext) -> FaultFields:
+def _draw_delay(context: PlanContext) -> SimulatedFault:
     """Draw one link, all links from a node, or all links to a node."""
     all_nodes = tuple(range(context.validators))
     nodes, targets = context.rng.choice(((None, None), (None, all_nodes), (all_nodes, None)))
     one, other = context.draw_pair()
     max_delay_us = context.rng.randint(200, 4_000) * MILLISECOND
-    return (*context.draw_span(300, 6_000), nodes or (one,), targets or (other,), max_delay_us)
+    span = context.draw_span(300, 6_000)
+    return context.make_fault(span, nodes=nodes or (one,), targets=targets or (other,), magnitude=max_delay_us)
 
 
 def inject_delay(fault: SimulatedFault, context: FaultContext) -> None:
@@ -45,22 +45,28 @@ def inject_delay(fault: SimulatedFault, context: FaultContext) -> None:
     _impair(fault, context, Impairment(context.rng, context.record_fired, fault.magnitude))
 
 
-def _draw_one_way_slow(context: PlanContext) -> FaultFields:
+def _draw_one_way_slow(context: PlanContext) -> SimulatedFault:
     one, other = context.draw_pair()
-    return (*context.draw_span(2_000, 12_000), (one,), (other,), context.rng.randint(500, 3_000) * MILLISECOND)
+    span = context.draw_span(2_000, 12_000)
+    return context.make_fault(
+        span, nodes=(one,), targets=(other,), magnitude=context.rng.randint(500, 3_000) * MILLISECOND
+    )
 
 
-def _draw_gst(context: PlanContext) -> FaultFields:
+def _draw_gst(context: PlanContext) -> SimulatedFault:
     """Draw a delay on all links that lasts from the start until a random global stabilization time (GST)."""
     all_nodes = tuple(range(context.validators))
     end_us = context.rng.randint(4 * SECOND, MAX_END_US // 2)
-    return 0, end_us, all_nodes, all_nodes, context.rng.randint(300, 3_000) * MILLISECOND
+    return context.make_fault(
+        (0, end_us), nodes=all_nodes, targets=all_nodes, magnitude=context.rng.randint(300, 3_000) * MILLISECOND
+    )
 
 
-def _draw_reorder(context: PlanContext) -> FaultFields:
+def _draw_reorder(context: PlanContext) -> SimulatedFault:
     one, other = context.draw_pair()
     max_delay_us = context.rng.randint(300, 2_000) * MILLISECOND
-    return (*context.draw_span(3_000, 10_000), (one, other), (one, other), max_delay_us)
+    span = context.draw_span(3_000, 10_000)
+    return context.make_fault(span, nodes=(one, other), targets=(one, other), magnitude=max_delay_us)
 
 
 def _inject_reorder(fault: SimulatedFault, context: FaultContext) -> None:
@@ -73,9 +79,10 @@ def _inject_reorder(fault: SimulatedFault, context: FaultContext) -> None:
     )
 
 
-def _draw_asymmetric(context: PlanContext) -> FaultFields:
+def _draw_asymmetric(context: PlanContext) -> SimulatedFault:
     one, other = context.draw_pair()
-    return (*context.draw_span(2_000, 8_000), (one,), (other,), 0)
+    span = context.draw_span(2_000, 8_000)
+    return context.make_fault(span, nodes=(one,), targets=(other,))
 
 
 def _inject_asymmetric(fault: SimulatedFault, context: FaultContext) -> None:
@@ -86,10 +93,10 @@ def _inject_asymmetric(fault: SimulatedFault, context: FaultContext) -> None:
         context.scheduler.call_at(fault.end_us - 1, context.network.break_connection, left, right, context.record_fired)
 
 
-def _draw_loss(context: PlanContext) -> FaultFields:
+def _draw_loss(context: PlanContext) -> SimulatedFault:
     start_us, _ = context.draw_span(300, 300)
     one, other = context.draw_pair()
-    return start_us, start_us, (one,), (other,), 0
+    return context.make_fault((start_us, start_us), nodes=(one,), targets=(other,))
 
 
 def _inject_loss(fault: SimulatedFault, context: FaultContext) -> None:
@@ -98,9 +105,10 @@ def _inject_loss(fault: SimulatedFault, context: FaultContext) -> None:
     context.network.break_connection(left, right, context.record_fired)
 
 
-def _draw_duplicate(context: PlanContext) -> FaultFields:
+def _draw_duplicate(context: PlanContext) -> SimulatedFault:
     one, other = context.draw_pair()
-    return (*context.draw_span(2_000, 5_000), (one,), (other,), 0)
+    span = context.draw_span(2_000, 5_000)
+    return context.make_fault(span, nodes=(one,), targets=(other,))
 
 
 def _inject_duplicate(fault: SimulatedFault, context: FaultContext) -> None:
@@ -119,13 +127,15 @@ def _disconnect(context: FaultContext, pairs: Iterable[tuple[int, int]], end_us:
     context.scheduler.call_at(end_us, context.network.heal, partition)
 
 
-def _draw_partition(context: PlanContext) -> FaultFields:
+def _draw_partition(context: PlanContext) -> SimulatedFault:
     group = context.rng.sample(range(context.validators), context.validators // 2)
-    return (*context.draw_span(500, 6_000), tuple(sorted(group)), (), 0)
+    span = context.draw_span(500, 6_000)
+    return context.make_fault(span, nodes=tuple(sorted(group)))
 
 
-def _draw_isolation(context: PlanContext) -> FaultFields:
-    return (*context.draw_span(500, 8_000), (context.draw_node(),), (), 0)
+def _draw_isolation(context: PlanContext) -> SimulatedFault:
+    span = context.draw_span(500, 8_000)
+    return context.make_fault(span, nodes=(context.draw_node(),))
 
 
 def inject_partition(fault: SimulatedFault, context: FaultContext) -> None:
@@ -134,11 +144,12 @@ def inject_partition(fault: SimulatedFault, context: FaultContext) -> None:
     _disconnect(context, product(fault.nodes, others), fault.end_us)
 
 
-def _draw_bridge(context: PlanContext) -> FaultFields:
+def _draw_bridge(context: PlanContext) -> SimulatedFault:
     """Draw two groups to separate, leaving one node connected to both."""
     order = context.rng.sample(range(context.validators), context.validators)
     half = (context.validators - 1) // 2
-    return (*context.draw_span(1_000, 8_000), tuple(order[:half]), tuple(order[half:-1]), 0)
+    span = context.draw_span(1_000, 8_000)
+    return context.make_fault(span, nodes=tuple(order[:half]), targets=tuple(order[half:-1]))
 
 
 def _inject_partial_partition(fault: SimulatedFault, context: FaultContext) -> None:
@@ -146,11 +157,12 @@ def _inject_partial_partition(fault: SimulatedFault, context: FaultContext) -> N
     _disconnect(context, product(fault.nodes, fault.targets), fault.end_us)
 
 
-def _draw_eclipse(context: PlanContext) -> FaultFields:
+def _draw_eclipse(context: PlanContext) -> SimulatedFault:
     """Draw a node to separate from all its peers but one."""
     victim, peer = context.draw_pair()
     others = tuple(node for node in range(context.validators) if node not in (victim, peer))
-    return (*context.draw_span(1_000, 8_000), (victim,), others, 0)
+    span = context.draw_span(1_000, 8_000)
+    return context.make_fault(span, nodes=(victim,), targets=others)
 
 
 KINDS = (

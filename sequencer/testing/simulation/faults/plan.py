@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
+from dataclasses import replace
 
 from sequencer.testing.simulation.faults import boundary, clocks, disk, executors, lasting, load, network, process
 from sequencer.testing.simulation.faults.fault import FaultKind, PlanContext, SimulatedFault
@@ -44,13 +45,20 @@ def plan_faults(
     for name in kinds:
         rng = random.Random(f"{seed}/faults/{ALL_FAULTS.index(name)}")
         if rng.random() < (BOUNDARY_SHARE * has_epochs if CATALOGUE[name].needs_epochs else SWARM_SHARE):
-            context = PlanContext(rng, validators, correct, tuple(sorted(roles.unreliable)), drift_ms, followers)
+            context = PlanContext(
+                kind=name,
+                rng=rng,
+                validators=validators,
+                correct=correct,
+                unreliable=tuple(sorted(roles.unreliable)),
+                drift_ms=drift_ms,
+                executors=followers,
+            )
             plan.extend(_draw_kind(CATALOGUE[name], context))
     return tuple(sorted(plan, key=lambda fault: (fault.start_us, ALL_FAULTS.index(fault.kind), fault.number)))
 
 
 def _draw_kind(kind: FaultKind, context: PlanContext) -> list[SimulatedFault]:
-    faults = [
-        SimulatedFault(kind.name, number, *kind.draw(context)) for number in range(context.rng.randint(*kind.counts))
-    ]
+    count = context.rng.randint(*kind.counts)
+    faults = [kind.draw(replace(context, number=number)) for number in range(count)]
     return [fault for fault in faults if fault.nodes]

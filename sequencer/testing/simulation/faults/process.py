@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.runtime.crash_points import CRASH_POINTS, CrashPoint, ScheduledCrash, Survival
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
 
@@ -25,8 +25,9 @@ def _kill(context: FaultContext, fault: SimulatedFault, node: int, survival: Sur
         context.record_fired(node)
 
 
-def _draw_crash(context: PlanContext) -> FaultFields:
-    return (*context.draw_span(300, context.rng.choice((2_000, 8_000))), context.draw_group(), (), 0)
+def _draw_crash(context: PlanContext) -> SimulatedFault:
+    span = context.draw_span(300, context.rng.choice((2_000, 8_000)))
+    return context.make_fault(span, nodes=context.draw_group())
 
 
 def inject_crash(fault: SimulatedFault, context: FaultContext) -> None:
@@ -35,34 +36,38 @@ def inject_crash(fault: SimulatedFault, context: FaultContext) -> None:
         _kill(context, fault, node)
 
 
-def _draw_outage(context: PlanContext) -> FaultFields:
+def _draw_outage(context: PlanContext) -> SimulatedFault:
     """Draw a crash that lasts long enough for the other validators to prune the missed blocks."""
     start_us = context.rng.randint(1_000, 8_000) * MILLISECOND
     end_us = context.rng.randint(20_000, 29_000) * MILLISECOND
-    return start_us, end_us, (context.draw_node(),), (), 0
+    return context.make_fault((start_us, end_us), nodes=(context.draw_node(),))
 
 
-def _draw_crash_all(context: PlanContext) -> FaultFields:
-    return (*context.draw_span(100, 3_000), tuple(range(context.validators)), (), 0)
+def _draw_crash_all(context: PlanContext) -> SimulatedFault:
+    span = context.draw_span(100, 3_000)
+    return context.make_fault(span, nodes=tuple(range(context.validators)))
 
 
-def _draw_crash_point(context: PlanContext) -> FaultFields:
-    magnitude = context.rng.randrange(len(CRASH_POINTS)) + len(CRASH_POINTS) * context.rng.randint(0, MAX_SKIP)
-    return (*context.draw_span(300, 4_000), (context.draw_node(),), (), magnitude)
+def _draw_crash_point(context: PlanContext) -> SimulatedFault:
+    point = context.rng.choice(CRASH_POINTS)
+    skipped_passes = context.rng.randint(0, MAX_SKIP)
+    span = context.draw_span(300, 4_000)
+    return context.make_fault(span, nodes=(context.draw_node(),), magnitude=skipped_passes, crash_point=point)
 
 
 def _inject_crash_point(fault: SimulatedFault, context: FaultContext) -> None:
-    """Schedule a crash. `magnitude` encodes both the crash point and the number of passes to skip."""
-    skip, point = divmod(fault.magnitude, len(CRASH_POINTS))
+    """Crash the node at the crash point after it has passed that `magnitude` times."""
+    assert fault.crash_point is not None
     for node in fault.nodes:
         peers = [peer for peer in range(len(context.nodes)) if peer != node]
         recipients = tuple(context.rng.sample(peers, context.rng.randint(1, max(1, len(peers) - 1))))
         kill = partial(_kill, context, fault, node)
-        context.nodes[node].scheduled_crash = ScheduledCrash(CRASH_POINTS[point], skip, kill, recipients)
+        context.nodes[node].scheduled_crash = ScheduledCrash(fault.crash_point, fault.magnitude, kill, recipients)
 
 
-def _draw_in_sync(context: PlanContext) -> FaultFields:
-    return (*context.draw_span(300, 4_000), (context.draw_node(),), (), context.rng.randint(0, 3))
+def _draw_in_sync(context: PlanContext) -> SimulatedFault:
+    span = context.draw_span(300, 4_000)
+    return context.make_fault(span, nodes=(context.draw_node(),), magnitude=context.rng.randint(0, 3))
 
 
 def _inject_in_sync(survival: Survival, fault: SimulatedFault, context: FaultContext) -> None:
@@ -81,8 +86,9 @@ def _kill_in_sync(survival: Survival, context: FaultContext, fault: SimulatedFau
         context.record_fired(node)
 
 
-def _draw_pause(context: PlanContext) -> FaultFields:
-    return (*context.draw_span(200, context.rng.choice((1_500, 6_000))), context.draw_group(), (), 0)
+def _draw_pause(context: PlanContext) -> SimulatedFault:
+    span = context.draw_span(200, context.rng.choice((1_500, 6_000)))
+    return context.make_fault(span, nodes=context.draw_group())
 
 
 def inject_pause(fault: SimulatedFault, context: FaultContext) -> None:
@@ -96,7 +102,7 @@ KINDS = (
     FaultKind("power_cut", (1, 4), _draw_crash, inject_crash),
     FaultKind("power_cut_long", (1, 1), _draw_outage, inject_crash),
     FaultKind("power_cut_all", (1, 2), _draw_crash_all, inject_crash),
-    FaultKind("power_cut_at_step", (2, 6), _draw_crash_point, _inject_crash_point),
+    FaultKind("power_cut_at_step", (2, 6), _draw_crash_point, _inject_crash_point, required_fields=("crash_point",)),
     FaultKind("power_cut_in_sync", (1, 3), _draw_in_sync, partial(_inject_in_sync, Survival.NOTHING)),
     FaultKind("power_cut_torn_write", (1, 3), _draw_in_sync, partial(_inject_in_sync, Survival.TORN)),
     FaultKind("pause", (1, 4), _draw_pause, inject_pause),

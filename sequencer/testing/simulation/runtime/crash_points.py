@@ -6,7 +6,7 @@ import enum
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from sequencer.protocol.host.effects import Effect
+from sequencer.protocol.host.effects import Effect, PersistBlock, PersistEpoch, PersistEpochChange, PersistVote
 
 
 class CrashPoint(str, enum.Enum):
@@ -27,6 +27,32 @@ class CrashPoint(str, enum.Enum):
 
 
 CRASH_POINTS: tuple[CrashPoint, ...] = tuple(CrashPoint)
+
+
+class BoundaryWrite(str, enum.Enum):
+    """One of the writes with which a node ends an epoch and starts the next, in their order (E5b)."""
+
+    CLOSING_VOTE = "closing_vote"
+    CLOSING_BLOCK = "closing_block"
+    EPOCH_CHANGE = "epoch_change"
+    """The proof that the epoch has ended."""
+    NEW_VOTE_LOG = "new_vote_log"
+    FIRST_VOTE = "first_vote"
+    """The first record of the new vote log."""
+
+    def matches(self, effect: Effect) -> bool:
+        """Return whether an effect asks for this write."""
+        match self:
+            case BoundaryWrite.CLOSING_VOTE:
+                return isinstance(effect, PersistVote) and effect.header is not None and effect.header.is_closing
+            case BoundaryWrite.CLOSING_BLOCK:
+                return isinstance(effect, PersistBlock) and effect.block.header.is_closing
+            case BoundaryWrite.EPOCH_CHANGE:
+                return isinstance(effect, PersistEpochChange)
+            case BoundaryWrite.NEW_VOTE_LOG:
+                return isinstance(effect, PersistEpoch)
+            case BoundaryWrite.FIRST_VOTE:
+                return isinstance(effect, PersistVote) and effect.record.epoch > 0 and effect.record.number == 1
 
 
 class Survival(str, enum.Enum):
