@@ -21,9 +21,9 @@ from sequencer.testing.byzantine.executors import invert
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.checkers.liveness import run_until_nothing_is_owed
 from sequencer.testing.simulation.executors import cluster
+from sequencer.testing.simulation.executors.atomicity import ExecutorChecker
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_SCENARIOS
-from sequencer.testing.simulation.executors.checkers import ExecutorChecker
 from sequencer.testing.simulation.faults.fault import SimulatedFault
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions

@@ -15,15 +15,16 @@ from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP, REKEYED_ROL
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
 from sequencer.testing.simulation.client import SimulatedClient
+from sequencer.testing.simulation.executors.atomicity import ExecutorChecker
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_SCENARIOS
-from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
 from sequencer.testing.simulation.executors.node import (
     Executor,
     FaultyExecutor,
     connect_faulty_executors,
     make_executor,
 )
+from sequencer.testing.simulation.executors.recovery import RecoveryChecker
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SharedServices, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers

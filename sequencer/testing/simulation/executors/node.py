@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Sequence
-from typing import ClassVar
+from typing import ClassVar, TypeGuard
 
 from sequencer.protocol.chain.rollup_state import StateOffer
 from sequencer.protocol.errors import LocalError
@@ -182,3 +182,8 @@ def connect_faulty_executors(nodes: Sequence[SimulatedNode]) -> None:
     for node in nodes:
         if isinstance(node, FaultyExecutor):
             node.peers = {peer.index: peer for peer in nodes if peer is not node}
+
+
+def is_honest_executor(node: SimulatedNode) -> TypeGuard[Executor]:
+    """Return whether a node is an executor without a behaviour. The faulty ones are instances of subclasses."""
+    return type(node) is Executor

@@ -16,7 +16,7 @@ from sequencer.testing.ledger import INITIAL_BALANCE, PAYMENT_GAS
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.executors.ledger import SimulatedLedger
-from sequencer.testing.simulation.executors.node import Executor
+from sequencer.testing.simulation.executors.node import Executor, is_honest_executor
 from sequencer.testing.simulation.ledgers.allocation import LEDGER_ROLLUPS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
@@ -70,7 +70,7 @@ class LedgerChecker(Observer):
         self._ledgers = {
             node: node.client
             for node in executors
-            if type(node) is Executor and isinstance(node.client, SimulatedLedger)
+            if is_honest_executor(node) and isinstance(node.client, SimulatedLedger)
         }
         forgers = Counter(node.identity.rollup for node in executors if node.forges)
         seats = history.genesis.item_rules.executor_sets

@@ -20,7 +20,7 @@ from sequencer.testing.invariants import sum_fees
 from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import OwedProgress
-from sequencer.testing.simulation.executors.node import Executor
+from sequencer.testing.simulation.executors.node import Executor, is_honest_executor
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE
 from sequencer.testing.simulation.optimistic.challenges import find_lie, list_open_assertions
 from sequencer.testing.simulation.reference import ReferenceInterpreter
@@ -40,7 +40,7 @@ class FinalityChecker(SecuredChecker):
     ) -> None:
         super().__init__(history, check, reference, (OPTIMISTIC_ROLLUP,))
         own = [node for node in executors if node.identity.rollup == OPTIMISTIC_ROLLUP]
-        self._watchers = [node for node in own if type(node) is Executor]
+        self._watchers = [node for node in own if is_honest_executor(node)]
         self._honest: Collection[Address] = [node.identity.watcher.public_key for node in own if not node.forges]
         self._fee_total = sum_fees(reference.system_state)
         self._secured = reference.secured[OPTIMISTIC_ROLLUP]
