@@ -160,3 +160,17 @@ async def test_validator_without_mesh_connections_lacks_a_quorum_and_says_why() 
         monitor.get_problems()["no_quorum"]
         == "only 2 of 4 validators are reachable; cannot connect to val2, val3: timed out"
     )
+
+
+async def test_node_that_has_installed_a_snapshot_leaves_its_initial_sync_only_once(
+    nursery: trio.Nursery, autojump_clock: MockClock
+) -> None:
+    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
+    monitor = HealthMonitor(GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, state.executed_height), Mock())
+    nursery.start_soon(monitor.run)
+    vars(state).update(dict.fromkeys(HEIGHTS, 240))
+    assert monitor.is_in_initial_sync()
+
+    await trio.sleep(1)
+    state.is_behind = True
+    assert not monitor.is_in_initial_sync()
