@@ -28,6 +28,10 @@ START_SECONDS = 30.0
 """For this long after the node has started, a call waits for a geth that is not listening yet."""
 WAIT_SECONDS = 8.0
 """How long a call waits for a block to be sealed and imported."""
+_LOOKUPS = frozenset(
+    {"eth_blockNumber", "eth_getBalance", "eth_getCode", "eth_getStorageAt", "eth_getTransactionCount"}
+)
+"""These calls read one value. A slow answer shows that the machine is busy, which is not the caller's fault."""
 _INDEXING = "transaction indexing is in progress"
 _MISSING_STATE = ("historical state", "missing trie node")
 _ARCHIVE_REMEDY = (
@@ -72,7 +76,7 @@ class GethPort:
     async def read_head_number(self) -> int | None:
         """Return the number of geth's head even if it lacks blocks, or None if geth does not respond."""
         with trio.move_on_after(CATCH_UP_SECONDS), suppress(UnreachableError, ResponseError):
-            async with hold_external_slot(self._slots, call_count=1):
+            async with self._slots:
                 return int(await self._geth.call("eth_blockNumber", []), 16)
         return None
 
@@ -86,8 +90,9 @@ class GethPort:
         seconds = CATCH_UP_SECONDS if self._reads.client.has_failed else WAIT_SECONDS
         deadline = trio.current_time() + seconds if self._reads.sealed_number else self.choose_deadline()
         committed_number = await self._reads.wait_until_current(deadline)
+        is_lookup = all(method in _LOOKUPS for method, _ in calls)
         with convert_errors():
-            async with hold_external_slot(self._slots, call_count=len(calls)):
+            async with self._slots if is_lookup else hold_external_slot(self._slots, call_count=len(calls)):
                 head_number, outcomes = await self._geth.read(calls)
             if head_number < committed_number:
                 raise self._reads.make_behind_error()
