@@ -125,6 +125,8 @@ def _compare_active(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_
     yield "the active bundles by group", dict(pacer.active), dict(Counter(groups))
     by_rollup = Counter((rollup, is_deferred) for rollups, is_deferred in groups for rollup in rollups)
     yield "the active bundles by rollup", pacer.active_by_rollup, by_rollup
+    groups_by_rollup = Counter((rollup, is_deferred) for rollups, is_deferred in set(groups) for rollup in rollups)
+    yield "the active groups by rollup", pacer.groups_by_rollup, groups_by_rollup
 
 
 def _compare_sizes(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_Comparison]:
