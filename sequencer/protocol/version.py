@@ -7,7 +7,7 @@ from sequencer.protocol.errors import DecodeError
 
 PROTOCOL_VERSION = 21
 """It rises with every change to a rule or an encoding. A node runs only a genesis of this version."""
-OLDEST_PREDECESSOR_VERSION = 19
+OLDEST_PREDECESSOR_VERSION = 20
 """The earliest version whose networks this program can continue."""
 
 
@@ -22,8 +22,10 @@ class ProtocolVersionError(DecodeError):
         needed = "17 or earlier" if version is None else version
         problem = f"the network uses protocol version {needed}, but this program has version {PROTOCOL_VERSION}"
         remedy = "use a release that has the network's version"
-        if version == 18:
-            remedy = "upgrade the network through release 0.4.0, and until then use release 0.3.0"
+        if version is not None and version < OLDEST_PREDECESSOR_VERSION:
+            remedy = (
+                "upgrade the network one release at a time through release 0.5.0, and until then use its own release"
+            )
         super().__init__("genesis.protocol_version", f"{problem}; {remedy}")
         self.version = version
 

@@ -62,7 +62,8 @@ def test_U4_recorded_network_continues_with_its_balances_and_its_waiting_bundle(
 
 
 def test_K4_stake_that_was_unbonding_under_0_4_0_is_released_after_its_epochs(continue_node: ContinueNode) -> None:
-    node = continue_node(DIRECTORY / "0.4.0/unbonding", "val0")
+    """This network began with release 0.4.0, and release 0.5.0 recorded it after upgrading it."""
+    node = continue_node(DIRECTORY / "0.5.0/unbonding", "val0")
     engine = node.engine
     account = engine.amended_genesis.committee.validators[0].account
     record = engine.get_system_value(make_stake_key(account))
@@ -80,8 +81,8 @@ def test_K4_stake_that_was_unbonding_under_0_4_0_is_released_after_its_epochs(co
 
 @needs_engine
 def test_U4_rollups_that_registered_under_an_earlier_release_keep_working(continue_node: ContinueNode) -> None:
-    """This network began with release 0.3.0, and release 0.4.0 recorded it after upgrading it."""
-    node = continue_node(DIRECTORY / "0.4.0/registered", "val0")
+    """This network began with release 0.3.0, and release 0.5.0 recorded it after upgrading it."""
+    node = continue_node(DIRECTORY / "0.5.0/registered", "val0")
     genesis = node.engine.amended_genesis
     ledger, notes, team = (genesis.get_rollup_by_name(name) for name in ("ledger", "notes", "team"))
     roots = node.engine.get_committed_entry(ledger.id)

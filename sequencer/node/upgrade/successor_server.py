@@ -13,7 +13,6 @@ from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.host.peer_messages import GetEpochChanges
 from sequencer.protocol.host.upgrade_messages import (
-    FIRST_PROTOCOL_VERSION,
     GENESIS_CHUNK_BYTES,
     GetSuccessor,
     SuccessorChunk,
@@ -38,11 +37,7 @@ class SuccessorServer:
         self._network = network
         self._store = store
         self._history = history
-        self._successors = {
-            earlier.hash: later
-            for later, earlier in pairwise(history)
-            if later.is_upgrade and earlier.protocol_version >= FIRST_PROTOCOL_VERSION
-        }
+        self._successors = {earlier.hash: later for later, earlier in pairwise(history) if later.is_upgrade}
         self._files: dict[Digest, bytes] = {}
         """The encodings of the successors that a peer has needed."""
         self._peers: dict[str, Digest] = {}

@@ -16,8 +16,6 @@ from sequencer.protocol.codec import U32, WireStruct, decode, encode
 from sequencer.protocol.host.peer_messages import MAX_EPOCH_CHANGES_PER_RESPONSE
 from sequencer.protocol.primitives import Digest, Epoch, Height
 
-FIRST_PROTOCOL_VERSION = 19
-"""A peer of an earlier protocol version would ban the sender of these messages."""
 GENESIS_CHUNK_BYTES = 256 << 10
 
 

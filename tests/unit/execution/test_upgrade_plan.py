@@ -171,10 +171,10 @@ def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_conti
     assert upgrade(ExecutionEngine(earlier)).amended_genesis.network_id == earlier.hash != GENESIS.hash
 
 
-def test_genesis_of_release_0_3_0_is_refused_and_names_the_release_that_can_continue_it() -> None:
-    data = replace(GENESIS, protocol_version=18).to_bytes()
+def test_genesis_of_release_0_4_0_is_refused_and_names_the_release_that_can_continue_it() -> None:
+    data = replace(GENESIS, protocol_version=19).to_bytes()
     for read in (Genesis.from_bytes, Genesis.from_predecessor_bytes):
-        with pytest.raises(ProtocolVersionError, match=r"through release 0\.4\.0"):
+        with pytest.raises(ProtocolVersionError, match=r"through release 0\.5\.0"):
             read(data)
 
 

@@ -183,11 +183,6 @@ def test_origin_that_lacks_four_validators_lists_no_recipients() -> None:
     assert Recipients.select(committee, {"a"}) is None
 
 
-def test_timestamp_of_version_0_4_0_is_not_mistaken_for_recipients() -> None:
-    nanoseconds = 2_000_000_000 * 10**9
-    assert decode_gossip_message(encode((nanoseconds.to_bytes(8, "big"), b"vote"))).recipients is None
-
-
 def test_A50_message_of_another_directory_is_not_checked() -> None:
     digest = bytes(range(32))
     assert decode_gossip_message(encode((TIME + digest[:6], b"item")), digest) == ((b"item",), None)
