@@ -67,33 +67,32 @@ nav:
       - guarantees.md
       - installation.md
   - Guides:
-      - Applications:
-          - guides/cross-chain-calls.md
+      - Three uses:
           - guides/bundles.md
-          - guides/evm.md
-          - guides/wallets.md
-          - guides/migration.md
-          - guides/encrypted-bundles.md
-          - examples/README.md
+          - guides/conformance.md
+          - guides/fault-injection.md
+      - Further tasks:
           - guides/accounts.md
-          - guides/bridge.md
           - guides/light-client.md
           - clients/typescript/README.md
-      - Rollups:
-          - guides/custom-vm.md
           - guides/external-executors.md
+          - guides/data-rollups.md
+          - examples/README.md
+          - operations.md
+          - guides/monitoring.md
+          - guides/benchmarking.md
+      - Extensions:
+          - guides/evm.md
+          - guides/migration.md
+          - guides/cross-chain-calls.md
+          - guides/wallets.md
+          - guides/encrypted-bundles.md
+          - guides/bridge.md
+          - guides/custom-vm.md
           - guides/your-chain.md
           - guides/secured-rollups.md
-          - guides/data-rollups.md
-      - Testing:
-          - guides/fault-injection.md
-          - guides/conformance.md
-          - guides/benchmarking.md
-      - Running nodes:
-          - operations.md
           - guides/staking.md
           - guides/upgrades.md
-          - guides/monitoring.md
       - guides/*.md
   - Reference:
       - reference/cli.md
