@@ -88,7 +88,7 @@ def test_A39_skipped_transaction_is_wrapped_three_times_and_then_reported() -> N
     for attempt in range(MAX_ATTEMPTS):
         assert take(pool, True, attempt * SKIP_SECONDS) == [0]
         pool.update(signed.sender, 0, 1, (attempt + 1) * SKIP_SECONDS)
-    assert (pool.entries, pool.dropped) == ({}, {signed.hash: BundleStatus.INADMISSIBLE})
+    assert (pool.entries, dict(pool.dropped)) == ({}, {signed.hash: BundleStatus.INADMISSIBLE})
 
 
 def test_A39_only_an_unwrapped_transaction_can_be_replaced() -> None:
