@@ -36,7 +36,7 @@ def _describe_breach(obligation: Obligation, results: list[Json]) -> str | None:
 
 
 def matches(pattern: Json, value: Json) -> bool:
-    """Return whether a JSON value matches a pattern, as docs/guides/conformance.md defines it."""
+    """Return whether a JSON value matches a pattern, as specs/vectors/README.md defines it."""
     match pattern:
         case "*":
             return True

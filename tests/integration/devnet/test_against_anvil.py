@@ -1,7 +1,7 @@
 """Send the same random controls, transactions and queries to a devnet and to anvil, and compare the answers.
 
-SEQUENCER_TEST_SEQUENCES sets the number of sequences and makes them differ between runs. The migration guide lists the
-differences that this test allows.
+SEQUENCER_TEST_SEQUENCES sets the number of sequences and makes them differ between runs. specs/node/eth-rpc.md lists
+the differences that this test allows.
 """
 
 from __future__ import annotations
