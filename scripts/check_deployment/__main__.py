@@ -5,7 +5,7 @@
     PATH=$PATH:DIR/bin uv run --all-groups python -m scripts.check_deployment --work SCRATCH [MODE...]
 
 It needs root on Debian 12 for x86-64, geth, Rust, 8 GB of memory and 15 GB of disk.
-"What has been checked" in docs/operations.md describes the modes.
+The README.md beside this file describes the modes.
 """
 
 from __future__ import annotations
