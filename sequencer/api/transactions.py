@@ -45,7 +45,7 @@ from sequencer.protocol.items.bundle import (
     Operation,
     OutputReference,
 )
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId, StateValue
 

@@ -76,7 +76,7 @@ class NodeCollector(Collector):
         if (archive := self.store.archive) is not None:
             description = "Height from which the archive has every state."
             yield GaugeMetricFamily("sequencer_archive_first_height", description, archive.heights.start)
-        if self.replica.engine.amended_genesis.l1 is not None:
+        if self.replica.engine.state.amended_genesis.l1 is not None:
             yield from self._collect_bridge()
         description = "Lowest block height that a connected follower has requested."
         yield _make_gauge("follower_lowest_requested_height", description, "peer", self.followers.lowest_requested)
@@ -87,12 +87,12 @@ class NodeCollector(Collector):
             ("anchored_height", "Height of the latest checkpoint in a finalized L1 block.", inbox.ANCHORED_HEIGHT_KEY),
             ("frozen", "1 if the L1 contract has been frozen.", inbox.BRIDGE_FROZEN_KEY),
         ):
-            value = int(self.replica.engine.get_system_value(key) or 0)
+            value = int(self.replica.engine.state.system.get(key) or 0)
             yield GaugeMetricFamily(f"sequencer_l1_{name}", description, value)
 
     def _collect_rollups(self) -> Iterator[Metric]:
         statuses = describe_rollups(
-            self.replica.engine.amended_genesis, self.replica.engine, self.replica.engine.height
+            self.replica.engine.state.amended_genesis, self.replica.engine.state, self.replica.engine.state.height
         )
         rollups = {status.name: status for status in statuses}
         resolved = {name: status.resolved_height for name, status in rollups.items()}
@@ -101,28 +101,28 @@ class NodeCollector(Collector):
         yield _make_gauge("resolved_height", "Height up to which the rollup's items are resolved.", "rollup", resolved)
         yield _make_gauge("suspended", "1 if the rollup is suspended.", "rollup", suspended)
         yield _make_gauge("frozen", "1 if a certified result contradicts this executor's own.", "rollup", frozen)
-        genesis = self.replica.engine.amended_genesis
+        genesis = self.replica.engine.state.amended_genesis
         registered = {rollup.name: genesis.get_first_height(rollup.id) > 0 for rollup in genesis.rollups}
         yield _make_gauge(
             "registered", "1 if the rollup has registered, or 0 if it is in the genesis.", "rollup", registered
         )
         final = {name: status.final_height for name, status in rollups.items()}
         yield _make_gauge("final_height", "Height up to which a secured rollup's steps are final.", "rollup", final)
-        clock = read_window_clock(self.replica.engine.get_system_value)
+        clock = read_window_clock(self.replica.engine.state.system.get)
         description = "1 if the price of uploads has stopped the challenge windows."
         yield GaugeMetricFamily("sequencer_window_clock_stopped", description, clock.is_stopped)
         description = "Block time that challenge windows have not counted, because of prices or halts."
         yield GaugeMetricFamily("sequencer_window_clock_delay_seconds", description, clock.delay_ms / 1_000)
-        usage = describe_state_usage(self.replica.engine)
+        usage = describe_state_usage(self.replica.engine.state)
         sizes, quotas = ({name: getattr(used, field) for name, used in usage.items()} for field in ("size", "quota"))
         yield _make_gauge("state_bytes", "Size of the state that counts towards the quota.", "namespace", sizes)
         yield _make_gauge("state_quota_bytes", "Size at which the state stops growing.", "namespace", quotas)
-        evm_rollups = [rollup for rollup in self.replica.engine.amended_genesis.rollups if rollup.is_embedded_evm]
-        base_fees = {rollup.name: self.replica.engine.get_base_fee(rollup.id) for rollup in evm_rollups}
+        evm_rollups = [rollup for rollup in self.replica.engine.state.amended_genesis.rollups if rollup.is_embedded_evm]
+        base_fees = {rollup.name: self.replica.engine.admission.get_base_fee(rollup.id) for rollup in evm_rollups}
         yield _make_gauge("base_fee_wei", "Base fee of the EVM rollup's next block.", "rollup", base_fees)
         description = "Multiple of the lowest fee, for each resource whose price is raised."
         family = GaugeMetricFamily("sequencer_price", description, labels=["namespace", "resource"])
-        for namespace, prices in self.replica.engine.describe_prices().items():
+        for namespace, prices in self.replica.engine.state.describe_prices().items():
             for resource, price in prices.items():
                 family.add_metric([namespace, resource], price)
         yield family

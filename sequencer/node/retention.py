@@ -42,13 +42,13 @@ class Retention(Collector):
     async def maintain(self) -> None:
         """Prune the store once, and measure the needed blocks that remain."""
         engine = self._replica.engine
-        genesis = engine.amended_genesis
-        retention_ms = compute_watcher_retention_ms(genesis, engine.get_system_value, engine.time_ms)
+        genesis = engine.state.amended_genesis
+        retention_ms = compute_watcher_retention_ms(genesis, engine.state.system.get, engine.state.time_ms)
         # A rollup that awaits its first roots has not changed, so its executors can start from any snapshot (A53).
         certified = {
-            rollup: engine.get_certified_height(rollup)
+            rollup: engine.state.system.get_certified_height(rollup)
             for rollup in genesis.item_rules.external_rollups
-            if not engine.awaits_first_roots(rollup)
+            if not engine.state.system.awaits_first_roots(rollup)
         }
         # A rollup that started under release 0.5.0 may have changed without roots. All blocks are then kept, but only
         # those since its start are measured.

@@ -52,7 +52,7 @@ class RollupHealth(Collector):
     def find_warnings(self) -> dict[str, str]:
         """Return a description of each warning by a code such as `executors_disagree:gamma`."""
         engine = self._replica.engine
-        genesis = engine.amended_genesis
+        genesis = engine.state.amended_genesis
         warnings = {}
         for rollup_id, height in self._replica.find_disagreements().items():
             name = genesis.get_rollup(rollup_id).name
@@ -60,10 +60,11 @@ class RollupHealth(Collector):
                 f"the executors of {name} signed different roots for height {height}, and have certified none since; "
                 "compare their versions and settings, and check that the rollup's execution is deterministic"
             )
-        for rollup in map(genesis.get_rollup, sorted(engine.local_rollups)):
+        for rollup in map(genesis.get_rollup, sorted(engine.state.latest.local_rollups)):
             if rollup.is_external and self._are_roots_overdue(rollup.id):
+                height = engine.state.system.get_certified_height(rollup.id)
                 warnings[f"roots_overdue:{rollup.name}"] = (
-                    f"{rollup.name} has no certified roots above height {engine.get_certified_height(rollup.id)}; too "
+                    f"{rollup.name} has no certified roots above height {height}; too "
                     "few of its executors can sign, or they disagree, which a validator's /health would report"
                 )
             if danger := describe_even_seats(len(rollup.executors)):
@@ -72,16 +73,16 @@ class RollupHealth(Collector):
 
     def _are_roots_overdue(self, rollup: RollupId) -> bool:
         engine = self._replica.engine
-        certified_height = engine.get_certified_height(rollup)
+        certified_height = engine.state.system.get_certified_height(rollup)
         if rollup not in self._deadlines or self._deadlines[rollup].certified_height != certified_height:
-            self._deadlines[rollup] = RootsDeadline(certified_height, engine.time_ms)
-        return self._deadlines[rollup].observe(engine.height, engine.time_ms)
+            self._deadlines[rollup] = RootsDeadline(certified_height, engine.state.time_ms)
+        return self._deadlines[rollup].observe(engine.state.height, engine.state.time_ms)
 
     def collect(self) -> Iterator[Metric]:
         warnings = self.find_warnings()
         for code in ("executors_disagree", "roots_overdue"):
             family = GaugeMetricFamily(f"sequencer_{code}", f"1 if /health has the warning {code}.", labels=["rollup"])
-            for rollup in self._replica.engine.amended_genesis.rollups:
+            for rollup in self._replica.engine.state.amended_genesis.rollups:
                 if rollup.is_external:
                     family.add_metric([rollup.name], f"{code}:{rollup.name}" in warnings)
             yield family

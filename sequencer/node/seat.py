@@ -45,7 +45,7 @@ class SeatChecker:
         identity = self._replica.config.rollup_node
         if identity is None or self._is_in_past_epoch:
             return {}
-        seat = identity.find_seat(self._replica.engine.amended_genesis)
+        seat = identity.find_seat(self._replica.engine.state.amended_genesis)
         if seat is None or self._find_next_seat(identity) is not None:
             return {}
         problem = f"seat {seat.position} is about to get a key that this node lacks"
@@ -60,9 +60,9 @@ class SeatChecker:
         identity = self._replica.config.rollup_node
         if identity is None or not identity.executor_keys:
             return
-        if identity.find_seat(self._replica.engine.amended_genesis) is not None:
+        if identity.find_seat(self._replica.engine.state.amended_genesis) is not None:
             return
-        if self._replica.engine.height == 0 or self._replica.get_statistics().is_behind:
+        if self._replica.engine.state.height == 0 or self._replica.get_statistics().is_behind:
             return  # A block that the node lacks may give the key a seat, so its operator must not delete it.
         if (position := self._find_next_seat(identity)) is not None:
             remedy = f"it gets seat {position} in a later epoch, so keep that seat's executor running until then"
@@ -76,7 +76,7 @@ class SeatChecker:
     def _find_next_seat(self, identity: RollupNodeIdentity) -> int | None:
         """Return the position of the seat whose accepted or else newest key is one of this node's, if there is one."""
         assert self._rollup is not None
-        read = self._replica.engine.get_system_value
+        read = self._replica.engine.state.system.get
         own_keys = {key.public_key for key in identity.executor_keys}
         for position in range(len(self._rollup.executors)):
             _, accepted_key = read_offer(read, identity.rollup, position)
@@ -86,7 +86,7 @@ class SeatChecker:
 
     def _check_committees(self, own_keys: set[bytes]) -> Iterator[tuple[Problem, str]]:
         current = self._replica.committee
-        for committee in (current, self._replica.engine.committees.get_committee(current.epoch + 1)):
+        for committee in (current, self._replica.engine.state.committees.get_committee(current.epoch + 1)):
             for validator in committee.validators:
                 has_hosts = not self._hosts.isdisjoint((validator.votes, validator.data, validator.open))
                 if validator.public_key in own_keys or not (has_hosts or validator.name == self._name):
@@ -101,7 +101,7 @@ class SeatChecker:
                 return
 
     def _check_jailing(self, own_keys: set[bytes]) -> Iterator[tuple[Problem, str]]:
-        read = self._replica.engine.get_system_value
+        read = self._replica.engine.state.system.get
         for key in sorted(own_keys):
             record = ledger.read_key_record(read, ledger.make_record_key(KeyRole.CONSENSUS, key))
             if record is not None and read_service(read, record.account).is_jailed:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from sequencer.api.results.status import StateUsage
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.protocol.primitives import SYSTEM_NAME
 
 WARNING_PERCENT = 80
@@ -16,12 +16,12 @@ A state seldom reaches its quota exactly, because the write that would exceed it
 """
 
 
-def describe_state_usage(engine: ExecutionEngine) -> dict[str, StateUsage]:
+def describe_state_usage(state: ExecutedState) -> dict[str, StateUsage]:
     """Return the size and quota of the system state and of each embedded rollup, by name."""
-    names = {rollup.id: rollup.name for rollup in engine.amended_genesis.rollups}
+    names = {rollup.id: rollup.name for rollup in state.amended_genesis.rollups}
     return {
-        names.get(namespace, SYSTEM_NAME): StateUsage(engine.get_state_bytes(namespace), quota)
-        for namespace, quota in engine.amended_genesis.state_quotas.items()
+        names.get(namespace, SYSTEM_NAME): StateUsage(state.system.get_state_bytes(namespace), quota)
+        for namespace, quota in state.amended_genesis.state_quotas.items()
     }
 
 

@@ -15,11 +15,13 @@ from collections import deque
 from collections.abc import Callable, Container
 from dataclasses import dataclass, replace
 
+from sequencer.execution.engine.capture import capture_states
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import restore_engine, start_engine
 from sequencer.protocol.chain.batch import decode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState
-from sequencer.protocol.items.item import is_inbox_item
+from sequencer.protocol.items.inbox_checks import is_inbox_item
 from sequencer.protocol.primitives import Cut, Epoch, Tip, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.config import ReplicaConfig
@@ -54,21 +56,21 @@ def recover(
         StoreError: The snapshot is corrupt.
         InvariantViolation: `on_replayed` found that a result differs from one this validator signed.
     """
-    if restored is None or restored.header != recovery.snapshot_header:
+    if restored is None or restored.state.header != recovery.snapshot_header:
         restored = _restore_engine(config, recovery)
     engine = restored
-    engine.storage = recovery.storage
+    engine.state.storage = recovery.storage
     replayed: deque[ExecutedBlock] = deque(maxlen=MAX_REINDEXED_BLOCKS)
-    schedule = SnapshotSchedule(engine, config.snapshot_interval_heights, config.snapshot_limits)
+    schedule = SnapshotSchedule(engine.state, config.snapshot_interval_heights, config.snapshot_limits)
     if recovery.archive_states is not None:
-        recovery.archive_states(engine.capture_states())
+        recovery.archive_states(capture_states(engine.state))
     for block in recovery.blocks:
         executed = execute_block(config, engine, block, recovery.get_admitted_items(block.header))
         replayed.append(executed)
         schedule.record(block, executed)
         on_replayed(block, executed)
         if recovery.archive_states is not None:
-            recovery.archive_states(engine.capture_states())
+            recovery.archive_states(capture_states(engine.state))
     return StartupState(engine, tuple(replayed), schedule)
 
 
@@ -100,7 +102,7 @@ def execute_block(
     # An admitted INBOX item can hold forged forced items, and its entries shift the indices of all later items (B4).
     # Decrypted items shift the indices of all others (H8).
     are_indices_valid = not block.shares
-    rules = engine.amended_genesis.item_rules
+    rules = engine.state.amended_genesis.item_rules
     checked = []
     for index, item in enumerate(items):
         if is_inbox_item(item):
@@ -113,8 +115,8 @@ def execute_block(
 
 def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> ExecutionEngine:
     if recovery.snapshot is None or recovery.snapshot_header is None:
-        return ExecutionEngine(config.genesis, config.own_external_rollups, config.vms)
-    return ExecutionEngine.restore(
+        return start_engine(config.genesis, config.own_external_rollups, config.vms)
+    return restore_engine(
         genesis=config.genesis,
         snapshot=recovery.snapshot,
         header=recovery.snapshot_header,

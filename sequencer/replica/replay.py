@@ -45,8 +45,10 @@ class Replay:
         self.engine = recovered.engine
         self.blocks = recovered.replayed
         self.snapshot_schedule = recovered.snapshot_schedule
-        if not self.blocks and self.engine.height:
-            self.certifier.on_restored(self.engine.height, self.engine.commitment.digest, self.engine.header.is_closing)
+        if not self.blocks and self.engine.state.height:
+            self.certifier.on_restored(
+                self.engine.state.height, self.engine.state.commitment.digest, self.engine.state.header.is_closing
+            )
 
     def _on_replayed(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
         self.certifier.on_replayed(executed)
@@ -59,7 +61,7 @@ class Replay:
 
     def make_spam_window(self, committee: Committee, epoch_start: Height) -> SpamWindow:
         """Rebuild the per-lane spam statistics from the replayed blocks, since snapshots omit them (L9)."""
-        base = self.engine.height - len(self._classified)
+        base = self.engine.state.height - len(self._classified)
         spam = make_spam_window(base, self._genesis.parameters, committee.size, epoch_start)
         for items in self._classified:
             spam.on_executed(items)

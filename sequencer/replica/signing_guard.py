@@ -56,7 +56,7 @@ class SigningGuard:
         logged_view = max(self._vote_signer.highest_view, self._consensus.finalized_view)
         rollback = RollbackDetector(self._committee, self._index, logged_view)
         if previous is not None and previous._committee.epoch == self._committee.epoch:
-            previous.check_finalized(self._engine.header)  # The snapshot stands for the blocks that it skips.
+            previous.check_finalized(self._engine.state.header)  # The snapshot stands for the blocks that it skips.
             rollback = previous._vote_signer.rollback or rollback
         elif vote_log_epoch < self._committee.epoch:
             # The log has no record of this epoch, so nothing in a snapshot of it may be this validator's work.
@@ -67,7 +67,7 @@ class SigningGuard:
 
     def pause_if_stale(self, now: Instant) -> None:
         """At startup, withhold votes and proposals until a quorum has been heard if the store may be a backup (D3b)."""
-        is_stale = now.wall_ms - self._engine.header.time_ms > MAX_RESUME_AGE_MS
+        is_stale = now.wall_ms - self._engine.state.header.time_ms > MAX_RESUME_AGE_MS
         self._vote_signer.is_paused = is_stale and self._config.is_rollback_checked
         if self._vote_signer.rollback is not None:
             self._pause_until_confirmed(self._vote_signer.rollback)

@@ -10,9 +10,11 @@ from collections import deque
 from collections.abc import Mapping
 from dataclasses import replace
 
+from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot import iterate_omitted_states
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.snapshot import SnapshotManifest
 from sequencer.protocol.errors import StoreError
@@ -58,9 +60,9 @@ def verify_fetched(fetched: FetchedSnapshot, genesis: Genesis, storage: StateSto
 
 def get_inline_limit(engine: ExecutionEngine) -> int:
     """Return the size of the largest state that the engine's snapshots contain in full."""
-    if engine.storage is None:
+    if engine.state.storage is None:
         return MAX_INLINE_STATE_BYTES
-    return engine.storage.max_inline_bytes
+    return engine.state.storage.max_inline_bytes
 
 
 def restore_fetched(
@@ -77,9 +79,9 @@ def restore_fetched(
         StoreError: The snapshot does not match the certified commitment or is not canonically encoded.
     """
     verify_fetched(fetched, genesis, storage)
-    engine = ExecutionEngine.restore(genesis, fetched.data, fetched.manifest.header, vms=vms, storage=storage)
+    engine = restore_engine(genesis, fetched.data, fetched.manifest.header, vms=vms, storage=storage)
     # Accepting a non-canonical encoding would make the peers that offer the canonical one look faulty.
-    if engine.capture_snapshot().split(get_inline_limit(engine)).data != fetched.data:
+    if capture_snapshot(engine.state).split(get_inline_limit(engine)).data != fetched.data:
         raise StoreError(f"snapshot of height {fetched.manifest.height}: the encoding is not canonical")
     return engine
 
@@ -106,7 +108,7 @@ class SnapshotInstaller:
         """Return the effect that installs a verified snapshot, from which `engine` was restored."""
         self.engine = engine
         self.is_running = True
-        states = engine.capture_snapshot().find_large_states(get_inline_limit(engine))
+        states = capture_snapshot(engine.state).find_large_states(get_inline_limit(engine))
         return InstallSnapshot(manifest, snapshot, states)
 
     def begin_without_engine(self, effect: InstallSnapshot) -> InstallSnapshot:

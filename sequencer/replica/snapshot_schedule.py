@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import WriteMeter, capture_snapshot
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.results.executed import ExecutedBlock
 
@@ -35,14 +36,15 @@ class SnapshotLimits:
 class SnapshotSchedule:
     """Counts the items and bytes executed since the latest snapshot, to decide when the next one is due."""
 
-    def __init__(self, engine: ExecutionEngine, interval_heights: int, limits: SnapshotLimits) -> None:
+    def __init__(self, state: ExecutedState, interval_heights: int, limits: SnapshotLimits) -> None:
         self._interval_heights = interval_heights
         self._limits = limits
         self._items = 0
         self._bytes = 0
         self._target_items = 0
+        self._writes = WriteMeter()
         self._saved_writes = 0
-        self.reset(engine)
+        self.reset(state)
 
     def record(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
         """Count an executed or replayed block towards the next snapshot."""
@@ -50,20 +52,20 @@ class SnapshotSchedule:
         self._bytes += BLOCK_OVERHEAD_BYTES + ITEM_OVERHEAD_BYTES * len(executed.results)
         self._bytes += sum(len(batch.payload) for batch in block.batches)
 
-    def is_due(self, engine: ExecutionEngine) -> bool:
-        """Return whether the engine's current state should be saved."""
-        if self._items and engine.measure_writes() - self._saved_writes >= self._limits.max_unsaved_bytes:
+    def is_due(self, state: ExecutedState) -> bool:
+        """Return whether the current state should be saved."""
+        if self._items and self._writes.measure(state) - self._saved_writes >= self._limits.max_unsaved_bytes:
             return True
-        is_at_height = engine.height % self._interval_heights == 0
+        is_at_height = state.height % self._interval_heights == 0
         # A node that lacks the predecessor's last state can join a continuation only by state sync (U4).
-        is_at_height |= 0 < engine.amended_genesis.header.height == engine.height - 1
+        is_at_height |= 0 < state.amended_genesis.header.height == state.height - 1
         # mutant: no_snapshots
         return is_at_height or self._bytes >= self._limits.max_bytes or self._items >= self._target_items
 
-    def reset(self, engine: ExecutionEngine) -> None:
-        """Start counting towards the next snapshot from the engine's current state."""
+    def reset(self, state: ExecutedState) -> None:
+        """Start counting towards the next snapshot from the current state."""
         self._items = 0
         self._bytes = 0
-        self._saved_writes = engine.measure_writes()
-        amortized = engine.capture_snapshot().estimate_entry_count() // STATE_ENTRIES_PER_ITEM
+        self._saved_writes = self._writes.measure(state)
+        amortized = capture_snapshot(state).estimate_entry_count() // STATE_ENTRIES_PER_ITEM
         self._target_items = min(max(amortized, self._limits.min_items), self._limits.max_items)

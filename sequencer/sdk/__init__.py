@@ -54,9 +54,9 @@ from sequencer.protocol.items.bundle import (
     OutputReference,
     TimeWindow,
 )
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.client_legs import make_binding
 from sequencer.protocol.items.fees import compute_fee
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.light import (

@@ -53,9 +53,9 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.accusation import Offence, make_consensus_offence
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY, Bundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.client_legs import is_plain
 from sequencer.protocol.items.inbox import ANCHORED_HEIGHT_KEY, BRIDGE_FROZEN_KEY
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.light import (
     EvidenceSummary,
     FileVerifier,

@@ -18,9 +18,10 @@ from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, Bundle, BundleHeader
+from sequencer.protocol.items.client_item import ClientItem, SignedBundle
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
-from sequencer.protocol.items.item import ClientItem, SignedBundle, check_plaintext
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.plaintext_checks import check_plaintext
 from sequencer.protocol.light.client import LightClient
 from sequencer.protocol.light.committees import VerifiedCommittees, verify_committees
 from sequencer.protocol.parameters import MAX_ITEM_BYTES

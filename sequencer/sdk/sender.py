@@ -16,7 +16,7 @@ from sequencer.api import methods
 from sequencer.api.genesis_condition import add_genesis_condition
 from sequencer.api.stream import MAX_PIPELINED_REQUESTS, SUBMIT_PATH, SubmitResponse
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.items.client_item import ClientItem
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
 from sequencer.sdk.encryption import EncryptedItem

@@ -16,7 +16,7 @@ from sequencer.api.min_height import add_min_height
 from sequencer.api.results.submissions import ReceiptResponse
 from sequencer.api.transactions import RawTransaction
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import (
     LightClient,

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.items.bundle import AccessMode, Equals
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk import make_balance_key
 from sequencer.sdk.blocking import SyncClient

@@ -56,7 +56,9 @@ def run_log(seed: int) -> Counter[str]:
         random.shuffle(items)
         block = chain.run(*items)
         assert block.results == reference.apply(block.header, [chain.make_item(item) for item in items]), seed
-        assert {payer: chain.engine.get_fee_balance(payer) for payer in ACCOUNTS} == reference.fee_balances, seed
+        assert {
+            payer: chain.engine.state.system.get_fee_balance(payer) for payer in ACCOUNTS
+        } == reference.fee_balances, seed
         for rollup in (FEED, NEWS):
             publications = chain.verify(chain.prove(rollup), rollup)
             stream = [(rollup, each.signer, entry) for each in publications for entry in each.entries]

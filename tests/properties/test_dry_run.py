@@ -6,7 +6,8 @@ from itertools import pairwise
 
 import pytest
 
-from sequencer.protocol.items.item import CheckedItem, SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.testing.simulation.log_fuzzer.log import make_log
 from sequencer.vm.interface import LegFailure
@@ -25,14 +26,16 @@ def predict(harness: EngineHarness, checked: CheckedItem) -> Result | None:
     """Return the dry run's result, or None if the item is not a bundle."""
     if not isinstance(checked, SignedBundle):
         return None
-    check = harness.engine.dry_run(checked.bundle)
+    check = harness.engine.predictor.dry_run(checked.bundle)
     return check.status, check.reason, check.fee, check.failures
 
 
 def execute(harness: EngineHarness, item: tuple[bytes, CheckedItem]) -> Result:
     """Execute the item in its own block and return its result."""
     result = harness.execute_items([item], step_ms=1).results[0]
-    failures = harness.engine.get_failures(result.item_id) if result.status is Status.ABORT else ()
+    failures = (
+        harness.engine.state.items.explanations.get_failures(result.item_id) if result.status is Status.ABORT else ()
+    )
     return result.status, result.reason, result.fee, failures
 
 

@@ -106,8 +106,8 @@ def test_A25_node_that_is_restored_at_every_height_has_the_same_deadlines_and_fe
         bundles += new
         restored.restart()
         assert restored.run(*new, *verdicts).commitment == chain.run(*new, *verdicts).commitment
-        chain.engine.check_pending_table()
-        restored.engine.check_pending_table()
+        chain.engine.working.table.check_invariants()
+        restored.engine.working.table.check_invariants()
 
 
 @pytest.mark.release

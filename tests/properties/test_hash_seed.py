@@ -9,6 +9,7 @@ import sys
 from tests.support.repository import ROOT
 
 PROGRAM = """
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.testing.simulation.log_fuzzer.log import make_log
 from sequencer.testing.simulation.log_fuzzer.nodes import ExecutionNode
 from sequencer_spec.draws.logs.network import Feature
@@ -16,7 +17,7 @@ log = make_log(1, Feature.EXTERNAL)
 node = ExecutionNode(log.genesis, ())
 for block in log.blocks:
     node.execute(block.header, block.items)
-print(node.engine.commitment.digest.hex(), hash(node.engine.take_snapshot()))
+print(node.engine.state.commitment.digest.hex(), hash(take_snapshot(node.engine.state)))
 """
 
 

@@ -20,7 +20,8 @@ from sequencer.protocol.items.bundle import (
     OutputReference,
     TimeWindow,
 )
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.primitives import RollupId, StateValue
 from sequencer.testing.divergence import read_execution
 from sequencer.testing.simulation.reference import ReferenceInterpreter

@@ -77,7 +77,7 @@ class ContinuedNode:
 
     def run_block(self, *items: bytes, is_closing: bool = False) -> ExecutedBlock:
         """Execute a block one second after the latest one."""
-        parent = self.engine.header.get_base(lanes=1)
+        parent = self.engine.state.header.get_base(lanes=1)
         header = BlockHeader(
             epoch=parent.epoch,
             view=parent.view + 1,
@@ -88,14 +88,14 @@ class ContinuedNode:
             flags=FLAG_CLOSING if is_closing else 0,
             cut=parent.cut,
         )
-        rules = self.engine.amended_genesis.item_rules
+        rules = self.engine.state.amended_genesis.item_rules
         self.engine.begin(header, [(item, check_item(item, rules, verify_ed25519)) for item in items])
         return self.engine.complete()
 
     def run_transfer(self) -> ExecutedBlock:
         """Execute a block in which bob sends his first transaction, a transfer on beta."""
         bob = self.accounts["bob"]
-        builder = BundleBuilder(self.engine.amended_genesis).add_leg(
+        builder = BundleBuilder(self.engine.state.amended_genesis).add_leg(
             "beta", bob, [operation("transfer", "gold", bytes(32), 1)]
         )
         bundle = replace(builder.build(bob, 0, 0), valid_until=2**48)

@@ -11,6 +11,7 @@ import pytest
 
 from sequencer import __version__
 from sequencer.api.mnemonic import derive_key
+from sequencer.execution.engine.startup import copy_engine
 from sequencer.execution.staking.ledger import make_stake_key, read_stake
 from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.protocol.ethereum.state import read_account
@@ -43,11 +44,14 @@ def test_U4_recorded_network_continues_with_its_balances_and_its_waiting_bundle(
     release: Path, continue_node: ContinueNode
 ) -> None:
     validator, executor = (continue_node(release, name) for name in NODES)
-    genesis = validator.engine.amended_genesis
+    genesis = validator.engine.state.amended_genesis
     assert genesis.network_id == validator.predecessor.hash != genesis.hash
-    alpha = executor.engine.get_state(genesis.get_rollup_by_name("alpha").id)
+    alpha = executor.engine.state.latest.get_state(genesis.get_rollup_by_name("alpha").id)
     assert alpha.get(make_balance_key("gold", executor.accounts["bob"].address)) == USER_BALANCE + AMOUNT
-    assert read_account(validator.engine.get_state(genesis.get_rollup_by_name("chain").id), PAYEE).balance == AMOUNT
+    assert (
+        read_account(validator.engine.state.latest.get_state(genesis.get_rollup_by_name("chain").id), PAYEE).balance
+        == AMOUNT
+    )
 
     block = validator.run_transfer()
     assert [result.status for result in block.results] == [Status.COMMIT]
@@ -56,7 +60,7 @@ def test_U4_recorded_network_continues_with_its_balances_and_its_waiting_bundle(
         expected = (release / "next_commitment").read_text().strip()
         assert block.commitment.digest.hex() == expected, "a rule has changed, so raise PROTOCOL_VERSION"
 
-    (waiting,) = validator.engine.pending
+    (waiting,) = validator.engine.state.latest.pending
     decisions = [decision for _ in range(256) for decision in validator.run_block().decisions]
     assert [(decision.item_id, decision.status) for decision in decisions] == [(waiting.id, Status.ABORT)]
 
@@ -65,27 +69,28 @@ def test_K4_stake_that_was_unbonding_under_0_4_0_is_released_after_its_epochs(co
     """This network began with release 0.4.0, and release 0.5.0 recorded it after upgrading it."""
     node = continue_node(DIRECTORY / "0.5.0/unbonding", "val0")
     engine = node.engine
-    account = engine.amended_genesis.committee.validators[0].account
-    record = engine.get_system_value(make_stake_key(account))
+    account = engine.state.amended_genesis.committee.validators[0].account
+    record = engine.state.system.get(make_stake_key(account))
     assert isinstance(record, bytes)
     assert any(record[24:32]), "0.4.0 had recorded the time from which the period ran"
-    stake = read_stake(engine.get_system_value, account)
-    balance = engine.get_fee_balance(account)
+    stake = read_stake(engine.state.system.get, account)
+    balance = engine.state.system.get_fee_balance(account)
 
-    for _ in range(engine.header.epoch, stake.end_epoch + engine.amended_genesis.parameters.unbonding_epochs):
-        assert read_stake(engine.get_system_value, account).unbonding == AMOUNT
+    release_epoch = stake.end_epoch + engine.state.amended_genesis.parameters.unbonding_epochs
+    for _ in range(engine.state.header.epoch, release_epoch):
+        assert read_stake(engine.state.system.get, account).unbonding == AMOUNT
         node.run_block(is_closing=True)
-    assert read_stake(engine.get_system_value, account).unbonding == 0
-    assert engine.get_fee_balance(account) == balance + AMOUNT
+    assert read_stake(engine.state.system.get, account).unbonding == 0
+    assert engine.state.system.get_fee_balance(account) == balance + AMOUNT
 
 
 @needs_engine
 def test_U4_rollups_that_registered_under_an_earlier_release_keep_working(continue_node: ContinueNode) -> None:
     """This network began with release 0.3.0, and release 0.5.0 recorded it after upgrading it."""
     node = continue_node(DIRECTORY / "0.5.0/registered", "val0")
-    genesis = node.engine.amended_genesis
+    genesis = node.engine.state.amended_genesis
     ledger, notes, team = (genesis.get_rollup_by_name(name) for name in ("ledger", "notes", "team"))
-    roots = node.engine.get_committed_entry(ledger.id)
+    roots = node.engine.state.latest.get_committed_entry(ledger.id)
     payment = Transaction(
         chain_id=team.chain_id, sender=get_address(derive_key(0)), to=PAYEE, value=1, gas=10**5, max_fee_per_gas=10**10
     )
@@ -93,12 +98,12 @@ def test_U4_rollups_that_registered_under_an_earlier_release_keep_working(contin
     block = node.run_block(encode_evm_item([sign_transaction(payment, derive_key(0)).raw]))
     assert [result.status for result in block.results] == [Status.COMMIT]
     assert roots in block.exec_entries
-    assert node.engine.get_system_value(f"reserve/{ledger.id}/gold") == AMOUNT
-    assert (notes.state_quota, node.engine.get_state_value(notes.id, "kv/71")) == (1 << 30, bytes(1_000))
-    system = dict(node.engine.get_state(SYSTEM_NAMESPACE).iterate_entries())
+    assert node.engine.state.system.get(f"reserve/{ledger.id}/gold") == AMOUNT
+    assert (notes.state_quota, node.engine.state.latest.get_state(notes.id).get("kv/71")) == (1 << 30, bytes(1_000))
+    system = dict(node.engine.state.latest.get_state(SYSTEM_NAMESPACE).iterate_entries())
     assert (system["rollup_places"], system["rollup_budgets"], system["rollup_quotas"]) == (22, 1, 2 << 30)
 
-    restarted = node.engine.copy()
+    restarted = copy_engine(node.engine)
     expected = node.run_block().commitment
-    restarted.begin(node.engine.header, [])
+    restarted.begin(node.engine.state.header, [])
     assert restarted.complete().commitment == expected

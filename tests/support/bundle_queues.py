@@ -201,7 +201,7 @@ class QueueTrial:
             answers = zip(self._requests.pop(effect.request), effect.submissions, strict=True)
             self._refused += [item for item, answer in answers if answer.rejection]
         elif isinstance(effect, effects.StoreExecution) and node.index == 0:
-            self.most_pending = max(self.most_pending, len(node.replica.engine.pending))
+            self.most_pending = max(self.most_pending, len(node.replica.engine.state.latest.pending))
             for decision in effect.block.decisions:
                 self._record(decision)
 

@@ -60,7 +60,9 @@ class Client:
         )
         client = ExecutionClient(self.adapter, store, self.sources, self.log)
         self.perform = client.perform
-        self.port = GethPort(geth, ClientReads(rollup, client, lambda: Mock(local_rollups=()), AsyncMock()))
+        self.port = GethPort(
+            geth, ClientReads(rollup, client, lambda: Mock(latest=Mock(local_rollups=())), AsyncMock())
+        )
 
     def get_payload(self, number: int) -> Payload:
         """Return the payload of a block that must be in the store."""

@@ -15,7 +15,8 @@ from msgspec.structs import replace
 from sequencer.api.keys import read_key
 from sequencer.cli.main import main
 from sequencer.execution.continuation.export import VerifiedExport
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
+from sequencer.execution.engine.startup import restore_engine, start_engine
 from sequencer.node.genesis.network import make_validator_keys
 from sequencer.node.genesis.recovery import assemble_recovery
 from sequencer.node.home.member import describe_validator
@@ -35,8 +36,9 @@ from sequencer.protocol.items.attestation import (
     make_executor_certificate,
 )
 from sequencer.protocol.items.bundle import AccessSet, Argument, Bundle, Leg, Operation
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import encode_evm_item
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.wrapper import compute_extra, make_legs
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -93,14 +95,14 @@ class InitNetwork:
         funds = [f"--alloc=0x{address.hex()}" for address in (HONEST, ATTACKER, OTHER) if has_ether]
         genesis, self.keys, self.l1_key = run_init(*funds, *options)
         self._executes = frozenset(executes)
-        self.engine = ExecutionEngine(genesis, self._executes)
+        self.engine = start_engine(genesis, self._executes)
         self.block: ExecutedBlock
         """The latest executed block."""
         self._unordered = Counter[tuple[Address, int]]()
 
     @property
     def genesis(self) -> Genesis:
-        return self.engine.amended_genesis
+        return self.engine.state.amended_genesis
 
     def get_seats(self, rollup: RollupId) -> list[Ed25519Signer]:
         """Return the keys of a rollup's executors, in the order of their seats."""
@@ -109,7 +111,7 @@ class InitNetwork:
     def bundle(self, payer: Ed25519Signer, *legs: Leg, nonce_key: int = 0, **changes: Any) -> SignedBundle:
         """Sign the payer's next bundle for the next block, at the price that the SDK suggests."""
         key = payer.public_key, nonce_key
-        sequence = self.engine.get_sequence(*key) + self._unordered[key]
+        sequence = self.engine.admission.get_sequence(*key) + self._unordered[key]
         self._unordered[key] += 1
         bundle = Bundle(
             network_id=self.genesis.network_id,
@@ -122,16 +124,16 @@ class InitNetwork:
             deps=(),
             legs=legs,
         )
-        bundle = replace(with_suggested_price(bundle, self.genesis, self.engine.describe_prices()), **changes)
+        bundle = replace(with_suggested_price(bundle, self.genesis, self.engine.state.describe_prices()), **changes)
         return SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
 
     def transaction(self, rollup: RollupId, sender: bytes, **changes: Any) -> Transaction:
         """Return an unsigned call. On an embedded rollup, it has the sender's nonce and the suggested fees."""
         fields: dict[str, Any] = {"gas": 100_000, "to": OTHER, "max_fee_per_gas": 10 * GWEI}
         if self.genesis.get_rollup(rollup).is_embedded_evm:
-            base_fee = self.engine.get_base_fee(rollup)
+            base_fee = self.engine.admission.get_base_fee(rollup)
             tip = suggest_tip(base_fee)
-            nonce = read_account(self.engine.get_state(rollup), sender).nonce
+            nonce = read_account(self.engine.state.latest.get_state(rollup), sender).nonce
             fields |= {"nonce": nonce, "max_fee_per_gas": base_fee + tip, "max_priority_fee_per_gas": tip}
         return Transaction(chain_id=self.genesis.get_rollup(rollup).chain_id, sender=sender, **fields | changes)
 
@@ -160,16 +162,16 @@ class InitNetwork:
     def upgrade(self, *parameters: str) -> None:
         """Continue the network as `sequencer init --export` does, with these NAME=VALUE parameters."""
         last = self.engine
-        original = last.amended_genesis.original
-        export = VerifiedExport(original, last.commitment, (), original.committee, last.capture_snapshot())
+        original = last.state.amended_genesis.original
+        export = VerifiedExport(original, last.state.commitment, (), original.committee, capture_snapshot(last.state))
         genesis = make_recovery(export, parameters)
-        self.engine = ExecutionEngine.restore(genesis, last.take_snapshot(), genesis.header, self._executes)
+        self.engine = restore_engine(genesis, take_snapshot(last.state), genesis.header, self._executes)
 
     def run(self, *items: SignedBundle | Transaction | bytes, step_ms: int = 150, closes: bool = False) -> list[str]:
         """Execute one block, and return the reason or else the status of each item."""
-        last = self.engine.header
+        last = self.engine.state.header
         epoch = last.epoch + 1 if last.is_closing else last.epoch
-        base = last.get_base(self.engine.committees.get_committee(epoch).size)
+        base = last.get_base(self.engine.state.committees.get_committee(epoch).size)
         header = BlockHeader(
             epoch=base.epoch,
             view=base.view + 1,

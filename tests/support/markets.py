@@ -11,7 +11,8 @@ from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, Operation
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address

@@ -12,7 +12,7 @@ from sequencer.node.logs import EVENT_LOG_FILE
 from sequencer.node.store.vote_log import read_records
 from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from tests.support.homes import Homes

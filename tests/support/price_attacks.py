@@ -18,7 +18,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Argument, Bundle, Leg, Operation, OutputReference
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.security.window_clock import ESCALATION_MS, read_window_clock
@@ -69,17 +69,17 @@ class Network(InitNetwork):
 
     def get_multiple(self, namespace: int, resource: Resource) -> float:
         """Return a price as a multiple of the lowest one."""
-        return self.engine.meters.get_price(namespace, resource) / MIN_PRICE
+        return self.engine.state.meters.get_price(namespace, resource) / MIN_PRICE
 
     def get_funds(self) -> int:
         """Return the attacker's fee units, including its deposits, plus its gwei."""
         held = sum(
             item.deposit
-            for item in self.engine.pending
+            for item in self.engine.state.latest.pending
             if item.bundle and item.bundle.payer == self.attacker.public_key
         )
-        ether = read_account(self.engine.get_state(EVM_A), ATTACKER).balance
-        return self.engine.get_fee_balance(self.attacker.public_key) + held + ether // 10**9
+        ether = read_account(self.engine.state.latest.get_state(EVM_A), ATTACKER).balance
+        return self.engine.state.system.get_fee_balance(self.attacker.public_key) + held + ether // 10**9
 
     def pay(self, rollup: int, to: bytes = b"") -> SignedBundle:
         """Return the user's transfer of one gold, by default to the attacker."""
@@ -103,7 +103,11 @@ class Network(InitNetwork):
 
     def refuse(self, min_age_ms: int) -> Items:
         """Return the verdicts with which the attacker's executor ends its bundles of this age."""
-        old = (item.bundle for item in self.engine.pending if self.engine.time_ms - item.time_ms >= min_age_ms)
+        old = (
+            item.bundle
+            for item in self.engine.state.latest.pending
+            if self.engine.state.time_ms - item.time_ms >= min_age_ms
+        )
         return [self._refuse(bundle) for bundle in old if bundle and bundle.decide_within]
 
     def refuse_due(self) -> Items:
@@ -112,17 +116,17 @@ class Network(InitNetwork):
 
     def list_waiting(self) -> list[Bundle]:
         """Return the bundles that wait for a verdict, oldest first."""
-        return [item.bundle for item in self.engine.pending if item.bundle and item.bundle.decide_within]
+        return [item.bundle for item in self.engine.state.latest.pending if item.bundle and item.bundle.decide_within]
 
     def count_missing(self, goal: int) -> int:
         """Return how many bundles the attacker sends to keep `goal` waiting. At a raised price, it tries only one."""
         own = [bundle for bundle in self.list_waiting() if bundle.payer == self.attacker.public_key]
         missing = goal - sum(not self._is_due(bundle) for bundle in own)
-        return min(missing, 1) if self.engine.describe_prices() else missing
+        return min(missing, 1) if self.engine.state.describe_prices() else missing
 
     def _is_due(self, bundle: Bundle) -> bool:
-        deadline = self.engine.get_deadline(bundle.id)
-        return deadline is not None and deadline <= self.engine.height + 1
+        deadline = self.engine.state.items.get_deadline(bundle.id)
+        return deadline is not None and deadline <= self.engine.state.height + 1
 
     def _refuse(self, bundle: Bundle) -> bytes:
         verdict = BundleVerdict(ATTESTED, bundle.id, Verdict.NO, "REVERT@legs[1]", (), compute_assumption((), ()))
@@ -209,7 +213,7 @@ def grow_called_chain(net: Network) -> Items:
 def fill_slots(net: Network) -> Items:
     """Keep almost as many bundles waiting on alpha as one partner may have."""
     verdicts = net.refuse_due()
-    free = net.share - 2 - len(net.engine.pending) + len(verdicts)
+    free = net.share - 2 - len(net.engine.state.latest.pending) + len(verdicts)
     attacks = [
         net.attack(*net.hold(net.attacker, f"kv/{next(net.names).hex()}"), decide_within=256) for _ in range(free)
     ]
@@ -220,7 +224,7 @@ def hold_key(net: Network) -> Items:
     """Keep the user's balance held by a bundle that waits for a verdict."""
     key = make_balance_key("gold", net.user.public_key)
     verdicts = net.refuse_due()
-    is_free = bool(verdicts) or not net.engine.pending
+    is_free = bool(verdicts) or not net.engine.state.latest.pending
     leg = Leg(ALPHA, net.attacker.public_key, (), (), ((key, AccessMode.WRITE),))
     attacks = [net.attack(leg, net.hold(net.attacker, key)[1], decide_within=256)] if is_free else []
     return [*verdicts, *attacks, net.pay(ALPHA)]
@@ -233,7 +237,7 @@ def restart_uploads(net: Network) -> Items:
         return Leg(0, payer.public_key, (), (Operation("upload", (640 << 10, 0)),), None, (bytes(60 << 10),))
 
     # The meter counts less and less while the price stops the window clock (W11), so the attacker has to send more.
-    parts = 9 * (ESCALATION_MS + read_window_clock(net.engine.get_system_value).stopped_ms) // ESCALATION_MS
+    parts = 9 * (ESCALATION_MS + read_window_clock(net.engine.state.system.get).stopped_ms) // ESCALATION_MS
     return [*(net.attack(make_part(net.attacker)) for _ in range(parts)), net.bundle(net.user, make_part(net.user))]
 
 

@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer.execution.continuation.export import VerifiedExport
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest, make_executor_key
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.codec import encode
@@ -20,7 +21,7 @@ from sequencer.protocol.items.attestation import (
     compute_attestation_signing_bytes,
 )
 from sequencer.protocol.items.bundle import Argument
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from tests.support.init_network import HONEST, InitNetwork, make_leg, make_recovery
 
 ALPHA = 1
@@ -62,21 +63,21 @@ class OpenNetwork(InitNetwork):
         """Certify a registered rollup's standard state, with a bond if it needs one, so that it takes items."""
         if self.genesis.get_rollup(rollup).is_secured:
             assert self.run(self.call("bond", self.genesis.parameters.executor_bond)) == ["COMMIT"]
-        entry = self.engine.get_committed_entry(rollup)
-        height = self.engine.height
+        entry = self.engine.state.latest.get_committed_entry(rollup)
+        height = self.engine.state.height
         roots = RootAttestation(rollup, height, height, entry.state_root, entry.receipt_root)
         assert self.run(self.certify(roots, get_seat(rollup))) == ["COMMIT"]
 
     def upgrade(self, *parameters: str) -> None:
         """Continue from the snapshot without external states, as a validator exports it."""
         old = self.engine
-        snapshot = replace(self.engine.capture_snapshot(), external_states=())
+        snapshot = replace(capture_snapshot(self.engine.state), external_states=())
         export = VerifiedExport(
-            old.amended_genesis.original, old.commitment, (), old.amended_genesis.committee, snapshot
+            old.state.amended_genesis.original, old.state.commitment, (), old.state.amended_genesis.committee, snapshot
         )
         genesis = make_recovery(export, parameters)
-        executes = old.local_rollups - old.amended_genesis.item_rules.embedded_rollups
-        self.engine = ExecutionEngine.restore(genesis, old.take_snapshot(), genesis.header, executes)
+        executes = old.state.latest.local_rollups - old.state.amended_genesis.item_rules.embedded_rollups
+        self.engine = restore_engine(genesis, take_snapshot(old.state), genesis.header, executes)
         self.run()
 
     def send_gold(self, destination: int, to: bytes) -> SignedBundle:

@@ -39,7 +39,8 @@ from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import EXECUTE
-from sequencer.protocol.items.item import SignedBundle, check_item, compute_item_id
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item, compute_item_id
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.attempts import may_have_been_processed

@@ -25,7 +25,8 @@ from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.attestation import BundleVerdict, LegOutput, Verdict
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.wrapper import find_defect
 from sequencer.protocol.primitives import RollupId
@@ -58,13 +59,13 @@ class DryRunResult:
 
 
 class DryRunner(Protocol):
-    """The part of the execution engine that `dry_run_item` needs."""
+    """The part of the engine's `Predictor` that `dry_run_item` needs."""
 
     def dry_run(self, bundle: Bundle, yes_verdicts: YesVerdicts) -> DryRunResult: ...
 
 
 def dry_run_item(
-    engine: DryRunner,
+    runner: DryRunner,
     item: bytes,
     rules: ItemRules,
     verifier: Verifier | None,
@@ -77,7 +78,7 @@ def dry_run_item(
     checked = check_item(item, rules, verifier or _accept_any_signature)
     if isinstance(checked, SignedBundle):
         defect = find_defect(checked.bundle, rules)
-        return _reject(defect) if defect else engine.dry_run(checked.bundle, yes_verdicts)
+        return _reject(defect) if defect else runner.dry_run(checked.bundle, yes_verdicts)
     if not isinstance(checked, Rejection):
         detail = "must be a bundle; for Ethereum transactions use seq_simulateRawBundle"
         checked = Rejection(Reason.UNKNOWN_KIND, "item.kind", detail)

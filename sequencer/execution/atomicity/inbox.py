@@ -18,7 +18,7 @@ from sequencer.protocol.ethereum.l1_messages import compute_message_slot
 from sequencer.protocol.items import inbox
 from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Freeze, ListedEntry
-from sequencer.protocol.items.item import CertifiedRange
+from sequencer.protocol.items.inbox_checks import CertifiedRange
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Digest, ReadState

@@ -9,7 +9,8 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.snapshot import SNAPSHOT_FORMAT, EngineSnapshot, read_snapshot, remove_external_states
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.protocol.chain.block import BlockHeader
@@ -96,21 +97,21 @@ class VerifiedExport:
 
 
 def make_export(
-    engine: ExecutionEngine,
+    executed: ExecutedState,
     certificate: CommitmentCertificate,
     epoch_changes: Sequence[EpochChange],
     *,
     keep_external_states: bool = False,
 ) -> Export:
-    """Export the engine's latest block, which `certificate` must certify.
+    """Export the latest executed block, which `certificate` must certify.
 
     With `keep_external_states`, an executor's export also holds the state of its own rollup.
     """
-    snapshot = engine.capture_snapshot()
+    snapshot = capture_snapshot(executed)
     if not keep_external_states:
         snapshot = replace(snapshot, external_states=())
     data = snapshot.split(MAX_INLINE_STATE_BYTES).data
-    return Export(split_chunks(epoch_changes), engine.header, engine.commitment, certificate, data)
+    return Export(split_chunks(epoch_changes), executed.header, executed.commitment, certificate, data)
 
 
 def verify_export(

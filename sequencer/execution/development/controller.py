@@ -21,8 +21,10 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.control import Control, Trigger
-from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBundle
+from sequencer.protocol.items.inbox_checks import CertifiedRange
+from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal

@@ -30,16 +30,11 @@ from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.merkle import RootBuilder, compute_root
 from sequencer.protocol.items.accusation import Accusation
 from sequencer.protocol.items.attestation import ExecutorCertificate
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ListedEntry
-from sequencer.protocol.items.item import (
-    KINDS_WITH_LEGS,
-    CertifiedRange,
-    CheckedItem,
-    SignedBundle,
-    get_item_kind,
-    peek_client_item_id,
-)
+from sequencer.protocol.items.inbox_checks import CertifiedRange
+from sequencer.protocol.items.item import KINDS_WITH_LEGS, CheckedItem, get_item_kind, peek_client_item_id
 from sequencer.protocol.items.leaves import (
     ExecutionEntry,
     encode_envelope_leaf,

@@ -25,6 +25,7 @@ from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.pvss import SHARE_BYTES, Ciphertext
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import ClientItem
 from sequencer.protocol.items.encrypted_bundle import (
     MAX_ENCRYPTED_PER_BLOCK,
     compute_label,
@@ -32,8 +33,8 @@ from sequencer.protocol.items.encrypted_bundle import (
     get_declared_gas,
     unpad,
 )
-from sequencer.protocol.items.item import ClientItem, check_plaintext
 from sequencer.protocol.items.outcome import ItemResult, Reason, Rejection, Status
+from sequencer.protocol.items.plaintext_checks import check_plaintext
 from sequencer.protocol.pricing import Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, ValidatorIndex
 from sequencer.protocol.share_allocation import ShareAllocation, ValidatorShares, allocate_shares

@@ -51,7 +51,7 @@ class ExplanationTable:
         """Return the items that the bundle waited for, or an empty tuple if none are stored."""
         return self._waits.get(bundle_id, ())
 
-    def get(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
+    def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
         """Return the bundle's failures sorted by rollup, or an empty tuple if none are stored."""
         return self._failures.get(bundle_id, ())
 

@@ -49,7 +49,7 @@ class StateVersion:
     resolved_heights: Mapping[RollupId, Height]
     """For each rollup with an undecided item, the height before the oldest one."""
     local_entries: Mapping[RollupId, ExecutionEntry]
-    """The roots that this node computed for the external rollups that it executes (A11b)."""
+    """The roots that this node computed for the external rollups that it executes (A11b). A restore omits them."""
 
     @cached_property
     def system(self) -> StateTree:
@@ -62,6 +62,11 @@ class StateVersion:
         if self.pending_by_id:
             return tuple(sorted(self.pending_by_id.values(), key=attrgetter("position")))
         return ()
+
+    @property
+    def local_rollups(self) -> frozenset[RollupId]:
+        """The rollups whose state this node has."""
+        return frozenset(self.states) - {SYSTEM_NAMESPACE}
 
     def get_resolved_height(self, namespace: RollupId) -> Height:
         """Return the greatest height up to which all items of the rollup are decided (A11b)."""
@@ -144,6 +149,13 @@ class VersionHistory:
             raise HeightNotRetainedError(f"height {height} is outside the retained range {oldest}..{newest}")
         return self._versions[height - oldest]
 
+    def find_state(self, rollup: RollupId, height: Height) -> StateTree | None:
+        """Return a rollup's state after a height, or None if this node does not hold it."""
+        try:
+            return self.get(height).states.get(rollup)
+        except HeightNotRetainedError:
+            return None
+
     def iterate_back(self, max_height: Height) -> Iterator[StateVersion]:
         """Yield the retained versions up to `max_height`, latest first."""
         return (version for version in reversed(self._versions) if version.header.height <= max_height)
@@ -171,7 +183,7 @@ class VersionHistory:
             raise LocalError(str(error)) from None
         version = self.get(height)
         entry = version.get_committed_entry(namespace)
-        tree = prove(self._find_state(version, entry), key)
+        tree = prove(self._find_committed_state(version, entry), key)
         path = MerklePath.build(tuple(other.to_bytes() for other in version.entries), version.entries.index(entry))
         return KeyProof(
             namespace=namespace,
@@ -183,7 +195,7 @@ class VersionHistory:
             entry_path=path,
         ).to_bytes()
 
-    def _find_state(self, version: StateVersion, entry: ExecutionEntry) -> StateTree:
+    def _find_committed_state(self, version: StateVersion, entry: ExecutionEntry) -> StateTree:
         """Find the state with the entry's root. Certification lags, so an external rollup's may be older (A11b)."""
         if version.get_state(entry.namespace).root == entry.state_root:
             return version.get_state(entry.namespace)

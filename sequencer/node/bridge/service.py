@@ -95,7 +95,7 @@ class BridgeService:
         return await trio.to_thread.run_sync(self._store.reader.epoch_changes.get, epoch)
 
     def _observe(self) -> Anchoring:
-        read = self._replica.engine.get_system_value
+        read = self._replica.engine.state.system.get
         return Anchoring(
             self._replica.committee.epoch, int(read(ANCHORED_EPOCHS_KEY) or 0), bool(read(BRIDGE_FROZEN_KEY))
         )

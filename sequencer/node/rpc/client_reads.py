@@ -43,9 +43,9 @@ class ClientReads:
     def sealed_number(self) -> int:
         """The number of the last block that the client must have. It is 0 if the rollup is frozen or has not begun."""
         state = self._get_executed_state()
-        if self.rollup.id not in state.local_rollups or state.is_frozen(self.rollup.id):
+        if self.rollup.id not in state.latest.local_rollups or state.is_frozen(self.rollup.id):
             return 0
-        return read_cursor(state.get_state(self.rollup.id)).sealed
+        return read_cursor(state.latest.get_state(self.rollup.id)).sealed
 
     async def wait_until_current(self, deadline: float) -> int:
         """Return the number of the client's head once it has all blocks that are sealed now, or raise `RpcError`."""
@@ -58,7 +58,7 @@ class ClientReads:
         update_count = 0
         while True:
             state = self._get_executed_state()
-            has_undecided = state.get_resolved_height(self.rollup.id) < state.height
+            has_undecided = state.latest.get_resolved_height(self.rollup.id) < state.height
             lag_blocks = self.sealed_number - (self.client.head_number or 0)
             if has_undecided or lag_blocks * self.client.commit_seconds > MAX_LAG_SECONDS:
                 return

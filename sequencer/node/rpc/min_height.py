@@ -64,7 +64,7 @@ async def wait_for_covering_block(backend: RpcBackend, rollup: RollupId) -> int:
     """Return the number of a client's block that includes all commits up to the minimum height, once there is one."""
     update_count = 0
     while True:
-        state = backend.get_executed_state(rollup).get_state(rollup)
+        state = backend.get_executed_state(rollup).latest.get_state(rollup)
         if (number := find_covering_block(state, get_min_height())) is not None:
             return number
         update_count = await backend.wait_for_update(update_count)

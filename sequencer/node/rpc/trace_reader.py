@@ -26,16 +26,11 @@ from sequencer.protocol.ethereum.transaction import (
 )
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.control import check_mined_item
 from sequencer.protocol.items.encrypted_bundle import compute_payer_marker
 from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS, EvmBundle, EvmItem, get_payer_markers
-from sequencer.protocol.items.item import (
-    CheckedItem,
-    ItemKind,
-    SignedBundle,
-    check_item,
-    check_mined_item,
-    peek_bundle_header,
-)
+from sequencer.protocol.items.item import CheckedItem, ItemKind, check_item, peek_bundle_header
 from sequencer.protocol.items.leaves import ExecutionEntry, decode_envelope_leaf
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
@@ -117,10 +112,10 @@ def add_in_memory_details(trace: BundleTrace, replica: Replica, node_name: str) 
         evm_bundle=held if isinstance(held, EvmBundle) else trace.evm_bundle,
         bundle=held.bundle if isinstance(held, SignedBundle) else trace.bundle,
         dropped=replica.get_dropped(trace.bundle_id) if held is None else None,
-        deadline=replica.engine.get_deadline(trace.bundle_id),
-        waits=replica.engine.get_waits(trace.bundle_id),
-        late_rollups=replica.engine.get_late_rollups(trace.bundle_id),
-        failures=replica.engine.get_failures(trace.bundle_id) or trace.failures,
+        deadline=replica.engine.state.items.get_deadline(trace.bundle_id),
+        waits=replica.engine.state.items.get_waits(trace.bundle_id),
+        late_rollups=replica.engine.state.items.explanations.get_late_rollups(trace.bundle_id),
+        failures=replica.engine.state.items.explanations.get_failures(trace.bundle_id) or trace.failures,
     )
 
 

@@ -8,8 +8,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from sequencer.execution.continuation.export import Export, VerifiedExport, make_export, verify_export
+from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot import EngineSnapshot
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.node.home.home import Home, HomeError
 from sequencer.node.home.replica_config import make_replica_config
 from sequencer.node.home.storage import open_store
@@ -78,13 +80,13 @@ def export_home(home: Home, path: Path, height: Height | None = None) -> tuple[C
             remedy = otherwise if certificate is None else f"the next lower one is {certificate.height}"
             raise HomeError(home.path, f"the node has no certified block at this height; {remedy}", "not_certified")
         engine = _replay(home, store, certificate.height)
-        if engine is None or engine.commitment.digest != certificate.digest:
+        if engine is None or engine.state.commitment.digest != certificate.digest:
             problem = f"the node has pruned or lost the data of height {certificate.height}"
             raise HomeError(home.path, f"{problem}; choose a later height or another node", "pruned")
-        changes = _list_changes(home, reader, engine.header)
-        states = engine.capture_snapshot().find_large_states(MAX_INLINE_STATE_BYTES)
-        write_export_file(path, make_export(engine, certificate, changes).to_bytes(), states)
-    return engine.commitment, TrustedEpoch(changes[-1].epoch, changes[-1].commitment.digest) if changes else None
+        changes = _list_changes(home, reader, engine.state.header)
+        states = capture_snapshot(engine.state).find_large_states(MAX_INLINE_STATE_BYTES)
+        write_export_file(path, make_export(engine.state, certificate, changes).to_bytes(), states)
+    return engine.state.commitment, TrustedEpoch(changes[-1].epoch, changes[-1].commitment.digest) if changes else None
 
 
 def export_at_halt(home: Home, store: NodeStore, engine: ExecutionEngine, alarm: str | None) -> None:
@@ -95,12 +97,12 @@ def export_at_halt(home: Home, store: NodeStore, engine: ExecutionEngine, alarm:
     """
     if alarm is not None:
         raise HomeError(home.path, f"the node has raised an alarm, and will not upgrade: {alarm}", "alarm")
-    check_nothing_is_final(store, engine.commitment)
-    changes = _list_changes(home, store.reader, engine.header)
-    if not changes or changes[-1].commitment != engine.commitment:
-        raise _make_missing_proof_error(home, engine.header.epoch)
-    export = Export(split_chunks(changes), engine.header, engine.commitment, changes[-1].certificate, b"")
-    _stage(home, EXPORT_FILE, export, engine.capture_snapshot())
+    check_nothing_is_final(store, engine.state.commitment)
+    changes = _list_changes(home, store.reader, engine.state.header)
+    if not changes or changes[-1].commitment != engine.state.commitment:
+        raise _make_missing_proof_error(home, engine.state.header.epoch)
+    export = Export(split_chunks(changes), engine.state.header, engine.state.commitment, changes[-1].certificate, b"")
+    _stage(home, EXPORT_FILE, export, capture_snapshot(engine.state))
 
 
 def check_nothing_is_final(store: NodeStore, halt: Commitment) -> None:
@@ -159,23 +161,23 @@ def _add_executor_state(
     top = _find_top(store)
     if top >= exported.height:
         engine = _replay(home, store, exported.height)
-        if engine is None or engine.commitment != exported:
+        if engine is None or engine.state.commitment != exported:
             remedy = "use a later export, or create a new home with `sequencer init --full-node --executes`"
             raise HomeError(
                 home.path, f"the node cannot reproduce the state of height {exported.height}; {remedy}", "pruned"
             )
-        return engine.capture_snapshot()
+        return capture_snapshot(engine.state)
     if (own := _replay(home, store, top)) is not None:
         config = make_replica_config(home)
         data = snapshot.split(MAX_INLINE_STATE_BYTES).data
-        restored = ExecutionEngine.restore(home.genesis, data, header, frozenset(), config.vms, states)
-        incomplete = IncompleteSnapshot(config, restored, own)
+        restored = restore_engine(home.genesis, data, header, frozenset(), config.vms, states)
+        incomplete = IncompleteSnapshot(config, restored.state, own.state)
         if incomplete.requirement is None:
-            return incomplete.make_snapshot(None).with_head(own.capture_snapshot().external_states[0].head)
+            return incomplete.make_snapshot(None).with_head(capture_snapshot(own.state).external_states[0].head)
     certificate = _find_certificate(home, store, top)
     if certificate is not None and (engine := _replay(home, store, certificate.height)) is not None:
-        export = make_export(engine, certificate, _list_changes(home, store.reader, engine.header))
-        _stage(home, EXECUTOR_EXPORT_FILE, export, engine.capture_snapshot())
+        export = make_export(engine.state, certificate, _list_changes(home, store.reader, engine.state.header))
+        _stage(home, EXECUTOR_EXPORT_FILE, export, capture_snapshot(engine.state))
     return snapshot
 
 
@@ -230,7 +232,7 @@ def _replay(home: Home, store: NodeStore, height: Height) -> ExecutionEngine | N
         raise
     except StoreError:
         return None
-    return engine if engine.height == height else None
+    return engine if engine.state.height == height else None
 
 
 def _find_certificate(home: Home, store: NodeStore, max_height: Height) -> CommitmentCertificate | None:

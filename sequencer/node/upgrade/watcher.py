@@ -116,7 +116,7 @@ class UpgradeWatcher:
             await trio.sleep(LAST_EPOCH_POLL_SECONDS if is_near else POLL_SECONDS)
             self._read_plan()
             self._adopt_successor()
-            self.fetcher.on_height(replica.engine.height)
+            self.fetcher.on_height(replica.engine.state.height)
             if self.limit_trust(replica.config.trust) != replica.config.trust:
                 await save_transactions()
                 return  # A replica compares its stored history with the trusted epoch when it starts.
@@ -129,7 +129,7 @@ class UpgradeWatcher:
                 continue
             if replica.config.last_epoch != last_epoch:
                 continue  # The replica has not handled the change yet.
-            if replica.engine.header.epoch > last_epoch:
+            if replica.engine.state.header.epoch > last_epoch:
                 self._halt_error = f"the chain has continued after epoch {last_epoch}; choose a later last epoch"
             elif replica.committee.epoch > last_epoch:
                 # The news came late. A validator may still vote in the next epoch, so it exports only after a restart,
@@ -157,7 +157,7 @@ class UpgradeWatcher:
 
     def _is_stranded(self, replica: Replica, successor: Successor) -> bool:
         """Return whether the node has stopped short of the halt, because its peers have pruned its next block."""
-        height = replica.engine.height
+        height = replica.engine.state.height
         position = (height, self._store.reader.epoch_changes.end)
         if position != self._progress[0] or height >= successor.halt.height or not self.fetcher.is_pruned(height + 1):
             self._progress = (position, trio.current_time())
@@ -166,7 +166,7 @@ class UpgradeWatcher:
     async def _skip_to(self, successor: Successor, replica: Replica) -> bool:
         """Begin a switch without an export, after which the node needs state sync. Return whether it has begun."""
         home = self._home
-        has_own_state = home.rollup is not None and replica.engine.height > 0
+        has_own_state = home.rollup is not None and replica.engine.state.height > 0
         if has_own_state or home.config.storage.archive or replica.get_alarm() or successor.find_obstacle(home):
             remedy = "stop it, and pass another node's export of that upgrade to `sequencer node upgrade --export`"
             self._stranded_error = f"its peers have pruned the blocks that this node lacks; {remedy}"
@@ -203,8 +203,8 @@ class UpgradeWatcher:
 
     def _is_halt_stored(self, replica: Replica, stored_height: Height) -> bool:
         """Return whether the replica's last block and the proof of its epoch's end are both on disk."""
-        has_proof = self._store.reader.epoch_changes.end > replica.engine.header.epoch
-        return stored_height >= replica.engine.height and has_proof
+        has_proof = self._store.reader.epoch_changes.end > replica.engine.state.header.epoch
+        return stored_height >= replica.engine.state.height and has_proof
 
     async def _export(self, replica: Replica) -> bool:
         """Write the export unless it exists, and return whether this program can perform the switch."""
@@ -222,6 +222,6 @@ class UpgradeWatcher:
             except HomeError as error:
                 self._halt_error = str(error)
                 return False
-            self._log.info("upgrade_exported", height=replica.engine.height)
+            self._log.info("upgrade_exported", height=replica.engine.state.height)
         self._missing_release = missing_release
         return self._missing_release is None

@@ -6,8 +6,8 @@ from collections import Counter, deque
 from itertools import islice
 
 from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.client_item import ClientItem
 from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.item import ClientItem
 from sequencer.protocol.primitives import Digest, QueueKey, RollupId
 
 MAX_RECENT_HASHES = 4_096

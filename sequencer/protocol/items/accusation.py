@@ -13,7 +13,7 @@ from msgspec import Meta
 from sequencer.protocol.chain.evidence import SIGNATURE_KINDS, Equivocation, EvidenceKind
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.chain.l1 import L1Address, L1Signature
-from sequencer.protocol.codec import U64, WireStruct, encode
+from sequencer.protocol.codec import U64, WireStruct, decode, encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.display import readable
@@ -138,3 +138,14 @@ def make_l1_offence(one: SignedCheckpoint, other: SignedCheckpoint) -> L1Offence
     if first.checkpoint == second.checkpoint or first.checkpoint[:96] != second.checkpoint[:96]:
         raise LocalError("checkpoint: the checkpoints must differ, but have the same contract and epoch")
     return L1Offence(key, int.from_bytes(first.checkpoint[64:96]), first, second)
+
+
+class _AccusationItem(WireStruct, frozen=True, tag=ACCUSATION_KIND, tag_field="kind"):
+    body: Accusation
+    signatures: tuple[()]
+
+
+def check_accusation_item(item: bytes, rules: ItemRules, verifier: Verifier) -> Accusation | Rejection:
+    """Decode an accusation and verify its evidence. Raise `DecodeError` if it is malformed."""
+    accusation = decode(item, _AccusationItem, "item").body
+    return accusation.offence.check("item.body.offence", rules, verifier) or accusation

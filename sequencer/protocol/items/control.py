@@ -17,6 +17,7 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.chain_settings import MAX_CODE_LIMIT, BaseFee, EvmAddress, GasLimit
 from sequencer.protocol.items.bundle import CONTROL, Bundle, Leg, Operation
+from sequencer.protocol.items.evm_bundle import EvmBundle, check_evm_item
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 
@@ -201,3 +202,13 @@ def check_control_rules(control: Control | Fragment, rules: ItemRules) -> Reject
         detail = f"must set a gas limit of at most {rules.max_item_gas}; raise that with --param evm_max_item_gas=N"
         return Rejection(Reason.OVERSIZE, f"{path}.entries[0].gas_limit", detail)
     return None
+
+
+def check_mined_item(item: bytes, rules: ItemRules) -> EvmBundle | Rejection:
+    """Run the stateless checks of an item that a test control mines, which may be larger than others (A44)."""
+    if len(item) > MAX_MINED_ITEM_BYTES:
+        return Rejection(Reason.OVERSIZE, "item", f"has {len(item)} bytes, at most {MAX_MINED_ITEM_BYTES} are allowed")
+    try:
+        return check_evm_item(item, rules)
+    except DecodeError as error:
+        return Rejection(Reason.MALFORMED, error.path, error.reason)

@@ -12,8 +12,9 @@ from itertools import compress, islice
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import BatchVerifier, SignedMessage
 from sequencer.protocol.ethereum.signatures import SignedDigest, recover_addresses
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import ParsedEvmItem, check_parsed_item
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, begin_check, check_item
+from sequencer.protocol.items.item import CheckedItem, begin_check, check_item
 from sequencer.protocol.items.wrapper import find_defect
 
 

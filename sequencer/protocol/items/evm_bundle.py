@@ -297,12 +297,12 @@ class ParsedEvmItem(NamedTuple):
     """By the index of each transaction that needs a recovery."""
 
 
-def check_evm_item(item: bytes, rules: ItemRules) -> EvmBundle | Rejection:
+def check_evm_item(item: bytes, rules: ItemRules, payer_marker: Digest | None = None) -> EvmBundle | Rejection:
     """Decode an item, recover its senders and check its binding. Raise `DecodeError` if the framing is malformed."""
     parsed = parse_evm_item(item, rules)
     if isinstance(parsed, Rejection):
         return parsed
-    return check_parsed_item(parsed, rules)
+    return check_parsed_item(parsed, rules, payer_marker)
 
 
 def parse_evm_item(item: bytes, rules: ItemRules) -> ParsedEvmItem | Rejection:

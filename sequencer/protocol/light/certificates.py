@@ -13,7 +13,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.attestation import Attestation
-from sequencer.protocol.items.item import check_certificate
+from sequencer.protocol.items.certificate_checks import check_certificate
 from sequencer.protocol.light.chain import decode_file
 from sequencer.protocol.results.proofs import decode_certificate_file
 

@@ -15,7 +15,7 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import (
     RECENT_HASHES,
@@ -76,7 +76,7 @@ class _PlannedTrial(NamedTuple):
 class ExecutionSession:
     """Chooses the calls to the execution client of one rollup, and tracks the client's head."""
 
-    def __init__(self, engine: ExecutionEngine, rollup: RollupId) -> None:
+    def __init__(self, executed: ExecutedState, rollup: RollupId) -> None:
         self._rollup = rollup
         self._head: ClientHead | None = None
         """None until the client is open."""
@@ -101,27 +101,27 @@ class ExecutionSession:
         """The latest error, until the client has caught up and has answered a trial if one is due."""
         self.contradiction: str | None = None
         """Why the session has frozen the rollup."""
-        self.rebind(engine)
+        self.rebind(executed)
 
     def count_miscounted_gas(self) -> int:
         """Return by how much the running total of the held blocks' gas differs from those blocks."""
         return self._held_gas - sum(held.block.gas for held in self._held.values())
 
-    def rebind(self, engine: ExecutionEngine) -> None:
-        """Switch to the engine that was rebuilt after state sync (R2)."""
-        self._engine = engine
+    def rebind(self, executed: ExecutedState) -> None:
+        """Switch to the executed state that was rebuilt after state sync (R2)."""
+        self._executed = executed
         self._verdicts: VerdictCache = {}
         self._cursor = Cursor()
         self.on_executed()
 
     @property
     def _state(self) -> StateTree:
-        return self._engine.get_state(self._rollup)
+        return self._executed.latest.get_state(self._rollup)
 
     @property
     def _is_active(self) -> bool:
         """Whether the rollup has started and is not frozen."""
-        return self._rollup in self._engine.local_rollups and not self._engine.is_frozen(self._rollup)
+        return self._rollup in self._executed.latest.local_rollups and not self._executed.is_frozen(self._rollup)
 
     @property
     def cached_results(self) -> int:
@@ -169,7 +169,7 @@ class ExecutionSession:
     def on_executed(self) -> None:
         """Note the blocks that the log has sealed, and discard the verdicts on decided bundles."""
         self._missing: Digest | None = None
-        decided = [bundle_id for bundle_id in self._verdicts if self._engine.get_pending(bundle_id) is None]
+        decided = [bundle_id for bundle_id in self._verdicts if self._executed.items.get_pending(bundle_id) is None]
         for bundle_id in decided:
             del self._verdicts[bundle_id]
         if not self._is_active:
@@ -187,9 +187,9 @@ class ExecutionSession:
 
         It can differ from the cursor's, because roots that certify no further block leave the cursor as it is.
         """
-        if not self._engine.get_certified_height(self._rollup):
+        if not self._executed.system.get_certified_height(self._rollup):
             return
-        certified = self._cursor.certified, self._engine.get_committed_entry(self._rollup).receipt_root
+        certified = self._cursor.certified, self._executed.latest.get_committed_entry(self._rollup).receipt_root
         if not self._certified_hashes or self._certified_hashes[-1] != certified:
             self._certified_hashes.append(certified)
 
@@ -199,7 +199,7 @@ class ExecutionSession:
             return
         self._held[number] = _HeldBlock(block, self._state)
         self._held_gas += block.gas
-        max_gas = MAX_HELD_FULL_BLOCKS * get_block_capacity(self._engine.amended_genesis.get_rollup(self._rollup))
+        max_gas = MAX_HELD_FULL_BLOCKS * get_block_capacity(self._executed.amended_genesis.get_rollup(self._rollup))
         while len(self._held) > MAX_HELD_BLOCKS or self._held_gas > max_gas:
             self._release_oldest()
 
@@ -257,7 +257,7 @@ class ExecutionSession:
             self._trial_gas = 0
         for bundle, failure in zip(bundles, trial.results, strict=False):
             self._trial_gas += TRIAL_GROWTH * bundle.declared_gas[self._rollup]
-            if bundle.decide_within and self._engine.get_pending(bundle.id) is not None:
+            if bundle.decide_within and self._executed.items.get_pending(bundle.id) is not None:
                 verdicts = self._verdicts.setdefault(bundle.id, {})
                 verdicts[history] = None if failure is None else LegFailure(self._rollup, *failure)
                 if len(verdicts) > MAX_RESULTS_PER_BUNDLE:
@@ -289,7 +289,7 @@ class ExecutionSession:
     def _freeze(self, subject: Digest, offence: str, problem: str) -> None:
         remedy = "compare its version and genesis with those of the other executors"
         self.contradiction = f"the execution client contradicts the log: {problem} (A12); {remedy}"
-        self._engine.freeze(self._rollup, subject, offence)
+        self._executed.audits.freeze(self._rollup, subject, offence)
 
     def poll(self) -> ExecutionCall | None:
         """Return the next call to the client, if one is due and none is in flight."""
@@ -321,7 +321,7 @@ class ExecutionSession:
             if item.status is Status.ABORT:
                 continue
             if item.id not in self._bundles:
-                record = self._engine.get_pending(item.id)
+                record = self._executed.items.get_pending(item.id)
                 self._bundles[item.id] = record.bundle if record and record.bundle else read_bundle(state, number)
             yield item, self._bundles[item.id]
 

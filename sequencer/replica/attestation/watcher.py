@@ -9,7 +9,8 @@ of its own, because users could drain that of its gateway.
 
 from __future__ import annotations
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.executed_state import ExecutedState
+from sequencer.execution.engine.secured_queries import make_security_context
 from sequencer.execution.security.assertions import check_assertion, may_assert
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.step_log import StepLog
@@ -19,13 +20,13 @@ from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishItems
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.fees import (
     NONCE_KEY_BYTES,
     VERIFICATION_BYTES,
     Usage,
     compute_surcharge,
 )
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, Parameters
 from sequencer.protocol.pricing import MIN_PRICE, Resource, round_price
@@ -97,41 +98,43 @@ class Watcher:
         """Why this node cannot protect the rollup, or has failed to. It is None if nothing is wrong."""
         return "; ".join(filter(None, (self._divergence, self._obstacle, self._shortfall))) or None
 
-    def on_executed(self, engine: ExecutionEngine) -> Assertion | None:
+    def on_executed(self, executed: ExecutedState) -> Assertion | None:
         """Start an upload if one is due, and return the assertion that the seats are to sign at this height, if any."""
-        log = engine.get_step_log(self._rollup)
-        context = engine.make_security_context(self._rollup)
-        self._executed_height = engine.height
-        self._has_had_funds |= engine.get_fee_balance(self._account) > 0
-        self._has_had_funds |= engine.get_sequence(self._account, NONCE_KEY) > 0
+        log = executed.audits.get_step_log(self._rollup)
+        context = make_security_context(executed, self._rollup)
+        self._executed_height = executed.height
+        self._has_had_funds |= executed.system.get_fee_balance(self._account) > 0
+        self._has_had_funds |= executed.system.get_sequence(self._account, NONCE_KEY) > 0
         self._follow_fraud(log, context.progress)
-        assertion = self._find_assertion(log, context, engine.height)
+        assertion = self._find_assertion(log, context, executed.height)
         fallback = assertion if assertion is not None and may_assert(context, self._account) else None
         self._shortfall = self._find_shortfall(
-            engine, MAX_CHALLENGE_PRICE * MIN_PRICE, is_asserting=fallback is not None
+            executed, MAX_CHALLENGE_PRICE * MIN_PRICE, is_asserting=fallback is not None
         )
-        is_idle = self._has_upload_ended(engine)
-        postponement = self._find_postponement(engine, context, log.fraud) if is_idle else None
-        if postponement or _is_too_expensive(engine):
-            self._waiting_height = engine.height
-        self._obstacle = postponement or self._find_refusal(engine, log.fraud) or _find_unchecked(log, context.progress)
+        is_idle = self._has_upload_ended(executed)
+        postponement = self._find_postponement(executed, context, log.fraud) if is_idle else None
+        if postponement or _is_too_expensive(executed):
+            self._waiting_height = executed.height
+        self._obstacle = (
+            postponement or self._find_refusal(executed, log.fraud) or _find_unchecked(log, context.progress)
+        )
         # Most challenges are far below the largest size, so one is worth trying at any price.
-        if is_idle and not postponement and self._find_shortfall(engine, MIN_PRICE, is_asserting=False) is None:
+        if is_idle and not postponement and self._find_shortfall(executed, MIN_PRICE, is_asserting=False) is None:
             if log.fraud is not None:
-                self._challenge(engine, log, _get_remaining_ms(context, log.fraud))
+                self._challenge(executed, log, _get_remaining_ms(context, log.fraud))
             elif fallback is not None and self._shortfall is None:
-                self._upload(engine, AccountAssertion(fallback))
+                self._upload(executed, AccountAssertion(fallback))
         if assertion is not None and self._is_due(assertion):
             return assertion
         return None
 
-    def _challenge(self, engine: ExecutionEngine, log: StepLog, remaining_ms: int) -> None:
+    def _challenge(self, executed: ExecutedState, log: StepLog, remaining_ms: int) -> None:
         """Upload a challenge, with an announcement first if `remaining_ms` of the challenge window allow that."""
-        self._balance_to_recover = max(self._balance_to_recover, engine.get_fee_balance(self._account))
-        vm = engine.create_vms()[self._rollup]
+        self._balance_to_recover = max(self._balance_to_recover, executed.system.get_fee_balance(self._account))
+        vm = executed.create_vms()[self._rollup]
         assert isinstance(vm, StepVM)
-        challenge = log.make_challenge(vm, engine.get_state(self._rollup))
-        self._upload(engine, challenge, announces=remaining_ms > 2 * ANNOUNCEMENT_MS)
+        challenge = log.make_challenge(vm, executed.latest.get_state(self._rollup))
+        self._upload(executed, challenge, announces=remaining_ms > 2 * ANNOUNCEMENT_MS)
 
     def _follow_fraud(self, log: StepLog, progress: Progress) -> None:
         if self._false_segment is not None and progress.final > self._false_segment:
@@ -151,24 +154,24 @@ class Watcher:
             return None
         return assertion
 
-    def _has_upload_ended(self, engine: ExecutionEngine) -> bool:
+    def _has_upload_ended(self, executed: ExecutedState) -> bool:
         """Forget the parts that the log has admitted, and return whether another upload can start."""
-        sequence = engine.get_sequence(self._account, NONCE_KEY)
+        sequence = executed.system.get_sequence(self._account, NONCE_KEY)
         self._parts = [part for part in self._parts if part.bundle.sequence >= sequence]
         if self._announcement is not None and self._announcement.bundle.sequence < sequence:
             self._announcement = None
             self._next_publication = 0
-        upload = read_upload(engine.get_system_value, self._account)
+        upload = read_upload(executed.system.get, self._account)
         return not self._parts and (upload is None or not upload.is_complete)
 
-    def _find_shortfall(self, engine: ExecutionEngine, price: int, is_asserting: bool) -> str | None:
+    def _find_shortfall(self, executed: ExecutedState, price: int, is_asserting: bool) -> str | None:
         """Return a warning if this watcher's fee balance could not pay for the largest challenge at `price`.
 
         If `is_asserting`, the balance must cover an assertion and `RESERVED_CHALLENGES` challenges.
         """
-        parameters = engine.amended_genesis.parameters
-        balance = engine.get_fee_balance(self._account)
-        deposit = 0 if read_upload(engine.get_system_value, self._account) else parameters.upload_deposit
+        parameters = executed.amended_genesis.parameters
+        balance = executed.system.get_fee_balance(self._account)
+        deposit = 0 if read_upload(executed.system.get, self._account) else parameters.upload_deposit
         fee = compute_max_upload_fee(parameters, price)
         duty = "a challenge"
         needed = deposit + fee
@@ -181,14 +184,14 @@ class Watcher:
         return f"this node could not pay for {duty}; {remedy}"
 
     def _find_postponement(
-        self, engine: ExecutionEngine, context: RollupContext, false: Assertion | None
+        self, executed: ExecutedState, context: RollupContext, false: Assertion | None
     ) -> str | None:
         """Return why the challenge of a false assertion is left until late in its window, if it is.
 
         Whoever asserts falsely can prove that fraud first, and so waste the fees of this node's challenge. That drops
         all later assertions too, so a watcher that waits loses at most one challenge for each wait.
         """
-        loss = self._balance_to_recover - engine.get_fee_balance(self._account)
+        loss = self._balance_to_recover - executed.system.get_fee_balance(self._account)
         if false is None or loss <= 0:
             return None
         margin_ms = max(context.parameters.challenge_ms // 4, MIN_REMAINING_MS)
@@ -200,18 +203,18 @@ class Watcher:
             f"0x{self._account.hex()}, which needs {loss} more fee units to challenge at once"
         )
 
-    def _find_refusal(self, engine: ExecutionEngine, false: Assertion | None) -> str | None:
+    def _find_refusal(self, executed: ExecutedState, false: Assertion | None) -> str | None:
         """Return why the challenge of a false assertion is not in the log, unless it can still be on its way."""
         if false is None:
             return None
-        upload = read_upload(engine.get_system_value, self._account)
-        record = read_assertion(engine.get_system_value, self._rollup, false.segment)
+        upload = read_upload(executed.system.get, self._account)
+        record = read_assertion(executed.system.get, self._rollup, false.segment)
         if record is None or (upload is not None and upload.is_complete):
             return None
         subject = f"the challenge of the false assertion on segment {false.segment}"
-        if _is_too_expensive(engine):
+        if _is_too_expensive(executed):
             return f"{subject} waits for the price of uploads to fall to {MAX_CHALLENGE_PRICE}, and so does its window"
-        if engine.height > max(record.height, self._waiting_height) + OVERDUE_HEIGHTS:
+        if executed.height > max(record.height, self._waiting_height) + OVERDUE_HEIGHTS:
             return f"{subject} has not been ordered; check this node's peers and fee balance"
         return None
 
@@ -221,16 +224,16 @@ class Watcher:
             return True
         return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height >= self._due_since[1] + ASSERTION_HEIGHTS
 
-    def _upload(self, engine: ExecutionEngine, content: UploadContent, announces: bool = False) -> None:
+    def _upload(self, executed: ExecutedState, content: UploadContent, announces: bool = False) -> None:
         """Split a challenge or an assertion into signed bundles, which `poll` then gossips.
 
         The bundles never expire, because this node may be far behind the block that will order them. They accept every
         price at which the window clock runs. A higher price is not worth paying, since it also stops the window.
         """
         account = self._account
-        network_id = engine.amended_genesis.network_id
+        network_id = executed.amended_genesis.network_id
         make_legs = make_announced_legs if announces else make_upload_legs
-        legs = enumerate(make_legs(content, account), engine.get_sequence(account, NONCE_KEY))
+        legs = enumerate(make_legs(content, account), executed.system.get_sequence(account, NONCE_KEY))
         bundles = [
             Bundle(
                 network_id=network_id,
@@ -274,8 +277,8 @@ def _find_unchecked(log: StepLog, progress: Progress) -> str | None:
     )
 
 
-def _is_too_expensive(engine: ExecutionEngine) -> bool:
-    return round_price(engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)) > MAX_CHALLENGE_PRICE
+def _is_too_expensive(executed: ExecutedState) -> bool:
+    return round_price(executed.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)) > MAX_CHALLENGE_PRICE
 
 
 def _get_remaining_ms(context: RollupContext, false: Assertion) -> int:

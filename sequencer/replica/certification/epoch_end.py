@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.epoch_end import read_bridge_state
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.l1 import encode_l1_checkpoint
 from sequencer.protocol.committee import Committee
@@ -31,14 +32,14 @@ class EpochEnd:
         config: ReplicaConfig,
         committee: Committee,
         follower: CommitteeFollower,
-        engine: ExecutionEngine,
+        state: ExecutedState,
         certifier: CommitmentCertifier,
         l1_certifier: L1Certifier,
     ) -> None:
         self._config = config
         self._committee = committee
         self._follower = follower
-        self._engine = engine
+        self._state = state
         self._certifier = certifier
         self._l1_certifier = l1_certifier
         self.change = follower.get_change(committee.epoch)
@@ -48,7 +49,7 @@ class EpochEnd:
     @property
     def is_closed(self) -> bool:
         """Whether the node has executed this epoch's closing block."""
-        header = self._engine.header
+        header = self._state.header
         return header.is_closing and header.epoch == self._committee.epoch
 
     @property
@@ -56,7 +57,7 @@ class EpochEnd:
         """Whether the node may enter the next epoch: it has stored a proof of the end that matches its own result."""
         is_stored = self._follower.epoch > self._committee.epoch
         # mutant: epoch_entered_early
-        return is_stored and self.change is not None and self.change.commitment == self._engine.commitment
+        return is_stored and self.change is not None and self.change.commitment == self._state.commitment
 
     @property
     def awaited_epoch(self) -> Epoch | None:
@@ -109,16 +110,16 @@ class EpochEnd:
 
     def _assemble(self, l1_key: bytes | None) -> EpochChange | None:
         certificate = self._certifier.certificate
-        commitment = self._engine.commitment
+        commitment = self._state.commitment
         l1 = self._config.genesis.l1
         if certificate is None or certificate.digest != commitment.digest:
             return None
-        validators = self._engine.committees.get_committee(self._committee.epoch + 1).validators
+        validators = self._state.committees.get_committee(self._committee.epoch + 1).validators
         if l1 is None:
             return EpochChange(commitment, certificate, validators)
         if not self._l1_certifier.has_started:
             self._certifier.broadcast_certificate()  # Peers sign the checkpoint only once they have it.
-            bridge = self._engine.get_bridge_state()
+            bridge = read_bridge_state(self._state.system.get)
             checkpoint = encode_l1_checkpoint(l1, commitment, bridge, validators)
             self._l1_certifier.start(keccak(checkpoint), bridge, l1_key)
         l1_certificate = self._l1_certifier.assemble()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.staking.slashing import find_offender
 from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.protocol.chain.extensions import Extension
@@ -27,9 +27,9 @@ class Accuser:
     """
 
     def __init__(
-        self, engine: ExecutionEngine, genesis: Genesis, committee: Committee, own_index: ValidatorIndex | None
+        self, state: ExecutedState, genesis: Genesis, committee: Committee, own_index: ValidatorIndex | None
     ) -> None:
-        self._engine = engine
+        self._state = state
         self._rules = get_staking_rules(genesis)
         self._has_staking = Extension.STAKING in genesis.extensions
         self._account = None if own_index is None else committee.validators[own_index].account
@@ -64,5 +64,5 @@ class Accuser:
 
     def _find_offender(self, offence: Offence) -> Address | None:
         """Return the account that an accusation would slash now, or None if it would have no effect."""
-        offender = find_offender(self._engine.get_system_value, offence, self._rules)
+        offender = find_offender(self._state.system.get, offence, self._rules)
         return None if isinstance(offender, Rejection) else offender

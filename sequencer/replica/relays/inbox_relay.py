@@ -18,7 +18,7 @@ from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, OutputQueue, Send
 from sequencer.protocol.items.inbox import InboxRange, RangeVote, cut_ranges, encode_inbox_item, join_ranges
-from sequencer.protocol.items.item import CertifiedRange
+from sequencer.protocol.items.inbox_checks import CertifiedRange
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 from sequencer.protocol.primitives import Digest, ValidatorIndex
 from sequencer.replica.relays.leader_relay import MissingItem, RelayedItem

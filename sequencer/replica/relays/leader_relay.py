@@ -14,13 +14,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.ordering.lanes.lanes import Lanes
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.items.accusation import Accusation
 from sequencer.protocol.items.attestation import ExecutorCertificate
-from sequencer.protocol.items.item import CertifiedRange
+from sequencer.protocol.items.inbox_checks import CertifiedRange
 from sequencer.protocol.primitives import Cut, Instant, ValidatorIndex
 from sequencer.replica.item_checks import ItemChecks
 
@@ -56,14 +56,14 @@ class LeaderRelay:
     def __init__(
         self,
         sources: Sequence[ItemSource],
-        engine: ExecutionEngine,
+        state: ExecutedState,
         lanes: Lanes,
         checks: ItemChecks,
         own_index: ValidatorIndex | None,
     ) -> None:
         """Prepare to relay the items of `sources`. The earlier ones take precedence if a batch cannot hold all."""
         self._sources = sources
-        self._engine = engine
+        self._state = state
         self._lanes = lanes
         self._checks = checks
         self._own_index = own_index
@@ -114,7 +114,7 @@ class LeaderRelay:
 
     def _list_unexecuted_batches(self, cut: Cut) -> Iterator[Batch]:
         """Yield the held batches between the executed block and `cut`, and all later ones of this validator's lane."""
-        executed = self._engine.header.get_base(len(cut))
+        executed = self._state.header.get_base(len(cut))
         for lane, tip in enumerate(cut):
             if lane == self._own_index and self._lanes.own is not None:
                 tip = self._lanes.own.top

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.execution.atomicity.audit import AuditRecord
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.genesis_state import make_initial_state
 from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot
 from sequencer.execution.security.step_log import StepLogRecord
@@ -21,15 +22,15 @@ from sequencer.vm.client.blocks import is_at_rest
 class IncompleteSnapshot:
     """A verified snapshot that lacks the executor's rollup."""
 
-    def __init__(self, config: ReplicaConfig, restored: ExecutionEngine, own: ExecutionEngine) -> None:
+    def __init__(self, config: ReplicaConfig, restored: ExecutedState, own: ExecutedState) -> None:
         """Work out whether the executor can keep its rollup's state, or which state it must download.
 
-        `restored` is the engine of the snapshot, and `own` the executor's.
+        `restored` is the state of the snapshot, and `own` the executor's.
         """
         assert config.rollup_node is not None
-        self._snapshot = restored.capture_snapshot()
+        self._snapshot = capture_snapshot(restored)
         self._rollup = config.rollup_node.rollup
-        (external,) = own.capture_snapshot().external_states
+        (external,) = capture_snapshot(own).external_states
         self._state = external.state
         self._audit = AuditRecord(external.audit.disputes)
         self._steps = external.audit.steps
@@ -44,23 +45,23 @@ class IncompleteSnapshot:
             if restored.amended_genesis.get_rollup(self._rollup).is_optimistic:
                 self._note_unchecked_assertions(restored, own.height)
 
-    def _note_unchecked_assertions(self, restored: ExecutionEngine, own_height: int) -> None:
+    def _note_unchecked_assertions(self, restored: ExecutedState, own_height: int) -> None:
         """Record which assertions the watcher can no longer challenge, so that it warns about them (W13)."""
-        asserted = read_progress(restored.get_system_value, self._rollup).asserted
-        newest = read_assertion(restored.get_system_value, self._rollup, asserted - 1)
+        asserted = read_progress(restored.system.get, self._rollup).asserted
+        newest = read_assertion(restored.system.get, self._rollup, asserted - 1)
         loses_challenge = self._steps.fraud is not None and self.requirement is not None
         if newest is not None and (newest.height > own_height or loses_challenge):
             self._steps = replace(self._steps, unchecked_end=asserted)
         self._audit = replace(self._audit, steps=StepLogRecord(unchecked_end=self._steps.unchecked_end))
 
     def _find_requirement(
-        self, config: ReplicaConfig, restored: ExecutionEngine, state: StateTree, own_height: int
+        self, config: ReplicaConfig, restored: ExecutedState, state: StateTree, own_height: int
     ) -> StateRequirement | None:
-        if restored.awaits_first_roots(self._rollup):
+        if restored.system.awaits_first_roots(self._rollup):
             return None  # It still has its standard state (A53).
         amended_genesis = restored.amended_genesis
         rollup = amended_genesis.get_rollup(self._rollup)
-        first_height = restored.get_changed_height(rollup.id)
+        first_height = restored.system.get_changed_height(rollup.id)
         if rollup.has_client:
             if own_height < first_height or not is_at_rest(state):
                 first_height = restored.height
@@ -68,8 +69,8 @@ class IncompleteSnapshot:
             first_height = restored.height  # Such a VM can write at the end of any block.
         if own_height >= first_height:
             return None
-        is_certified = restored.get_certified_height(rollup.id) >= first_height
-        root = restored.get_committed_entry(rollup.id).state_root if is_certified else None
+        is_certified = restored.system.get_certified_height(rollup.id) >= first_height
+        root = restored.latest.get_committed_entry(rollup.id).state_root if is_certified else None
         return StateRequirement(
             amended_genesis.hash, rollup.id, first_height, restored.height, root, rollup.executor_set
         )
@@ -89,11 +90,11 @@ class RollupRecovery(IncompleteSnapshot):
     """A snapshot that state sync has downloaded and that still lacks the state of the executor's rollup."""
 
     def __init__(
-        self, config: ReplicaConfig, fetched: FetchedSnapshot, restored: ExecutionEngine, own: ExecutionEngine
+        self, config: ReplicaConfig, fetched: FetchedSnapshot, restored: ExecutedState, own: ExecutedState
     ) -> None:
         super().__init__(config, restored, own)
         self.fetched = fetched
 
 
-def _has_started(engine: ExecutionEngine, rollup: RollupId) -> bool:
-    return any(known.id == rollup for known in engine.amended_genesis.rollups)
+def _has_started(executed: ExecutedState, rollup: RollupId) -> bool:
+    return any(known.id == rollup for known in executed.amended_genesis.rollups)

@@ -19,11 +19,11 @@ from sequencer.protocol.ethereum.transaction import (
     Transaction,
     get_address,
 )
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import (
     compute_evm_bundle_id,
     encode_evm_item,
 )
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import (

@@ -13,9 +13,10 @@ from typing import Any
 
 import trio
 
+from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.commitments import compute_exec_root
-from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot import NamespaceSnapshot
+from sequencer.execution.engine.startup import start_engine
 from sequencer.execution.engine.stored_size import make_stored_size_key
 from sequencer.node.home.home import Home
 from sequencer.node.home.storage import open_store
@@ -39,9 +40,9 @@ _COMMAND = (sys.executable, "-m", "sequencer", "node", "--stop-when-stdin-closes
 
 def add_initial_entries(home: Home, entries: Mapping[RollupId, Iterable[tuple[str, StateValue]]]) -> None:
     """Give a new validator a snapshot of height 0 with further entries by namespace, more than a genesis can hold."""
-    engine = ExecutionEngine(home.genesis)
-    snapshot = engine.capture_snapshot()
-    states = {old.entry.namespace: engine.get_state(old.entry.namespace) for old in snapshot.namespaces}
+    engine = start_engine(home.genesis)
+    snapshot = capture_snapshot(engine.state)
+    states = {old.entry.namespace: engine.state.latest.get_state(old.entry.namespace) for old in snapshot.namespaces}
     for namespace, added in entries.items():
         size = 0
         remaining = iter(added)
@@ -56,11 +57,11 @@ def add_initial_entries(home: Home, entries: Mapping[RollupId, Iterable[tuple[st
         NamespaceSnapshot(old.entry._replace(state_root=new.root), new)
         for old, new in zip(snapshot.namespaces, states.values(), strict=True)
     )
-    commitment = replace(engine.commitment, exec_root=compute_exec_root([new.entry for new in namespaces]))
+    commitment = replace(engine.state.commitment, exec_root=compute_exec_root([new.entry for new in namespaces]))
     decided = (snapshot.decided[0]._replace(commitment=commitment),)
     snapshot = replace(snapshot, decided=decided, namespaces=namespaces)
     with closing(open_store(home)) as store:
-        store.save_snapshot(SaveSnapshot(engine.header, snapshot, commitment))
+        store.save_snapshot(SaveSnapshot(engine.state.header, snapshot, commitment))
 
 
 class LargeNetwork:

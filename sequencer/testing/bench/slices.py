@@ -8,7 +8,7 @@ from time import process_time
 from typing import NamedTuple
 
 from sequencer.api.mnemonic import derive_key
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -42,8 +42,8 @@ def measure_slices(contracts: Mapping[bytes, bytes], gas_limits: Sequence[int]) 
         )
         item = encode_evm_item([sign_transaction(transaction, key).raw])
         items.append((item, check_item(item, genesis.item_rules, verify_ed25519)))
-    engine = ExecutionEngine(genesis)
-    engine.begin(_make_child(engine.header), items)
+    engine = start_engine(genesis)
+    engine.begin(_make_child(engine.state.header), items)
     slices = []
     is_done = False
     while not is_done:

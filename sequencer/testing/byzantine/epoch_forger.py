@@ -50,8 +50,12 @@ class EpochForger(Behaviour):
         """Present the certified commitment of an ordinary block as the end of the epoch."""
         replica = self.node.replica
         certificate = self._certificate
-        if replica is not None and certificate is not None and certificate.digest == replica.engine.commitment.digest:
-            change = EpochChange(replica.engine.commitment, certificate, self.committee.validators)
+        if (
+            replica is not None
+            and certificate is not None
+            and certificate.digest == replica.engine.state.commitment.digest
+        ):
+            change = EpochChange(replica.engine.state.commitment, certificate, self.committee.validators)
             self.send(self.rng.choice(self.peers), EpochChanges((change,)))
 
     def _corrupt(self, change: EpochChange) -> EpochChange:

@@ -100,7 +100,7 @@ class ExecutorBehaviour(Behaviour):
         assert self.node.replica is not None
         identity = self.node.replica.config.rollup_node or self.identity
         genesis = self.node.config.genesis
-        seat = identity.find_seat(self.engine.amended_genesis) or identity.find_seat(genesis)
+        seat = identity.find_seat(self.engine.state.amended_genesis) or identity.find_seat(genesis)
         if seat is None:
             return PublishExecutorVotes(())
         return PublishExecutorVotes(tuple(seat.sign(genesis.hash, attestation) for attestation in attestations))
@@ -191,7 +191,7 @@ class ForgedSends(VerdictForger):
     name = "forged_sends"
 
     def forge_verdict(self, verdict: BundleVerdict) -> BundleVerdict:
-        pending = self.engine.get_pending(verdict.bundle_id)
+        pending = self.engine.state.items.get_pending(verdict.bundle_id)
         if verdict.verdict is Verdict.NO and pending and pending.bundle and pending.bundle.sends:
             return invert(verdict)
         return verdict
@@ -317,5 +317,5 @@ class LateVerdicts(ExecutorBehaviour):
     def _is_early(self, vote: ExecutorVote) -> bool:
         if not isinstance(vote.attestation, VerdictList):
             return False
-        deadlines = (self.engine.get_deadline(verdict.bundle_id) for verdict in vote.attestation.verdicts)
-        return self.engine.height + 1 + vote.attestation.height % 3 < min(filter(None, deadlines), default=0)
+        deadlines = (self.engine.state.items.get_deadline(verdict.bundle_id) for verdict in vote.attestation.verdicts)
+        return self.engine.state.height + 1 + vote.attestation.height % 3 < min(filter(None, deadlines), default=0)

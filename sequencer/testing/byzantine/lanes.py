@@ -8,7 +8,8 @@ from sequencer.protocol.chain.batch import Batch, decode_payload, encode_payload
 from sequencer.protocol.host.effects import Broadcast, LoadForPeer, Send
 from sequencer.protocol.host.events import ItemsGossiped, ItemsSubmitted, MessageReceived
 from sequencer.protocol.host.peer_messages import Batches, GetBatches, Have, HaveEntry
-from sequencer.protocol.items.item import SignedBundle, check_items
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_items
 from sequencer.protocol.primitives import Digest, Position, ValidatorId, ValidatorIndex
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.host import BoundedDict, Effect, Event

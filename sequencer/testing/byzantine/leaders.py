@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from sequencer.execution.staking.committees import read_epoch_start
 from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, Proposal, compute_flags
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.host.effects import Broadcast, Send
@@ -80,7 +81,9 @@ class StallingLeader(RewritingLeader):
         if self._dates_ahead:
             time_ms = max(time_ms, self.now.wall_ms + self._delay_ms + parameters.max_clock_drift_ms)
         # Another behaviour may have changed the header's epoch.
-        closing_time_ms = self.node.replica.engine.get_epoch_start(self.committee.epoch).time_ms + parameters.epoch_ms
+        state = self.node.replica.engine.state
+        start = read_epoch_start(state.system.get, state.amended_genesis, self.committee.epoch)
+        closing_time_ms = start.time_ms + parameters.epoch_ms
         return replace(
             header,
             time_ms=time_ms,

@@ -19,8 +19,8 @@ from sequencer.protocol.host.events import ItemsGossiped, ItemsSubmitted, Messag
 from sequencer.protocol.host.peer_messages import DecryptionShares
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, Condition, Equals, Leg, Operation
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.encrypted_bundle import compute_label, get_declared_gas, unpad
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Digest, RollupId, ValidatorIndex
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.replica.replica import Replica
@@ -189,7 +189,7 @@ class SandwichingValidator(Behaviour):
 
     def _get_amount(self, rollup: RollupId, key: str) -> int:
         engine = self._replica.engine
-        value = engine.get_state_value(rollup, key) if rollup in engine.local_rollups else None
+        value = engine.state.latest.get_state(rollup).get(key) if rollup in engine.state.latest.local_rollups else None
         return value if isinstance(value, int) else 0
 
     def _sign_swap(
@@ -211,7 +211,7 @@ class SandwichingValidator(Behaviour):
             nonce_key=0,
             sequence=sequence,
             valid_from=0,
-            valid_until=self._replica.engine.time_ms // 1_000 + VALID_SECONDS,
+            valid_until=self._replica.engine.state.time_ms // 1_000 + VALID_SECONDS,
             decide_within=0,
             deps=deps,
             legs=(leg,),

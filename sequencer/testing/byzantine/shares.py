@@ -62,7 +62,7 @@ class FloodingShares(Behaviour):
 
     def _flood(self) -> None:
         peer = self.rng.choice(self.peers)
-        height = 0 if self.node.replica is None else self.node.replica.engine.height
+        height = 0 if self.node.replica is None else self.node.replica.engine.state.height
         shares = bytes(SHARE_BYTES * (MAX_SHARES_PER_BLOCK if peer % 2 else 1))  # Each peer reaches one of two bounds.
         for _ in range(self.rng.randint(1, MAX_BURST)):
             distance = self.rng.randint(0, self.rng.choice((4, 1_000, 2**60)))

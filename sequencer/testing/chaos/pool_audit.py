@@ -10,7 +10,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, choose_valid_until, sign_bundle
 from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.chaos.contract_workload import CALL_GAS, CONTRACT, MAX_FEE

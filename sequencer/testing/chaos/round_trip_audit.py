@@ -36,7 +36,7 @@ from sequencer.protocol.items.bundle import (
     OutputReference,
     TimeWindow,
 )
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk.builder import Account, choose_valid_until, operation, sign_bundle

@@ -23,7 +23,7 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.api.stream import SUBMIT_PATH
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import Account, BundleBuilder, choose_valid_until, make_unique, sign_bundle
 from sequencer.sdk.client import Client

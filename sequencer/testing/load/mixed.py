@@ -20,7 +20,7 @@ from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
-from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.items.client_item import ClientItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.builder import Account, operation

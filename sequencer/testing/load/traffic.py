@@ -7,7 +7,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.items.client_item import ClientItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest
 

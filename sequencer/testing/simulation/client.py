@@ -14,7 +14,8 @@ from msgspec import structs
 
 from sequencer.protocol.host.effects import RespondToSubmission, SubmissionStatus
 from sequencer.protocol.items.bundle import ANY_PRICE, Bundle
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import CheckedItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import ExecutedBlock

@@ -16,8 +16,8 @@ from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto import pvss
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, Operation
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.encrypted_bundle import compute_label, make_encrypted_bundle
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.share_allocation import allocate_shares
@@ -112,7 +112,7 @@ class EncryptingClients(Observer):
         self._timestamp = block.header.time_ms // 1_000
         self._revealed += block.plaintexts
         if block.header.is_closing and node.replica is not None:
-            committees = node.replica.engine.committees
+            committees = node.replica.engine.state.committees
             self._recipients = [_get_recipients(committees.get_committee(block.header.epoch + n)) for n in (1, 2)]
 
     def maybe_encrypt(self, signed: SignedBundle) -> SignedBundle:

@@ -9,7 +9,8 @@ from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, ItemRule
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.private_keys import PrivateKeys

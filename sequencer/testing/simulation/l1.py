@@ -19,6 +19,7 @@ from sequencer.protocol.ethereum.transaction import Transaction, get_address, si
 from sequencer.protocol.host.effects import Effect, PersistEpochChange
 from sequencer.protocol.host.events import L1EntriesFinalized
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.inbox import (
     ETHER,
@@ -34,7 +35,6 @@ from sequencer.protocol.items.inbox import (
     decode_entry,
     extend_inbox_hash,
 )
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Epoch
 from sequencer.testing.simulation.allocation import GenesisAllocation
 from sequencer.testing.simulation.checkers.history import RunHistory

@@ -25,7 +25,7 @@ import structlog
 import trio
 
 from p2p.rate_limit import TokenBucket
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.node.executor.block_store import RollupBlockStore
 from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.geth.adapter import GethAdapter
@@ -270,7 +270,7 @@ class Node:
         job, charge = self._jobs.popleft()
         start = time.thread_time()
         if isinstance(job, effects.CheckItems):
-            rules = self.replica.engine.amended_genesis.item_rules
+            rules = self.replica.engine.state.amended_genesis.item_rules
             job = events.ItemsChecked(job.request, check_items(job.items, rules, verify_ed25519))
         produced = self.replica.handle(job, self._network.instant)
         cpu_seconds = time.thread_time() - start
@@ -398,13 +398,13 @@ class IdleExecutors:
     def __init__(self, network: ModelNetwork, identities: Sequence[RollupNodeIdentity]) -> None:
         self._network = network
         self._config = ReplicaConfig(network.genesis, (), verify_ed25519)
-        self._engine = ExecutionEngine(network.genesis, frozenset(identity.rollup for identity in identities))
+        self._engine = start_engine(network.genesis, frozenset(identity.rollup for identity in identities))
         self._executors = [(identity, VoteOutbox(network, None)) for identity in identities]
 
     def on_block(self, block: FinalizedBlock) -> None:
         execute_block(self._config, self._engine, block)
         for identity, outbox in self._executors:
-            if (roots := find_due_roots(self._engine, identity.rollup)) is not None:
+            if (roots := find_due_roots(self._engine.state, identity.rollup)) is not None:
                 seat = identity.find_seat(self._network.genesis)
                 assert seat is not None
                 vote = seat.sign(self._network.genesis.hash, roots)

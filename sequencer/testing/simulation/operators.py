@@ -17,7 +17,7 @@ from sequencer.protocol.chain.staking import make_registration
 from sequencer.protocol.codec import encode
 from sequencer.protocol.host.events import KeysAdded
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.testing.simulation.byzantine.adversary import RecordingSigner

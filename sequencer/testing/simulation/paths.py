@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from sequencer.protocol.items.bundle import Bundle, Leg
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.client import SimulatedClient
 from sequencer.testing.simulation.runtime.node import SimulatedNode

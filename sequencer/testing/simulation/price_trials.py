@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from itertools import count
 from typing import TypeAlias
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
@@ -27,7 +27,8 @@ from sequencer.protocol.items.attestation import (
     make_executor_certificate,
 )
 from sequencer.protocol.items.bundle import AccessMode, Bundle, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.secured_bundle import STEP_GAS_PER_WORK
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, Parameters
@@ -57,7 +58,7 @@ class PriceTrial:
         self._signer = scheme.make_signer("client")
         self._verifier = scheme.make_verifier()
         self._account = self._signer.public_key
-        self.engine = ExecutionEngine(self._draw_genesis(scheme), frozenset())
+        self.engine = start_engine(self._draw_genesis(scheme), frozenset())
         self._numbers = count()
         self._sequence = 0
 
@@ -103,7 +104,7 @@ class PriceTrial:
 
     def sign(self, *legs: Leg, decide_within: int = 0) -> bytes:
         """Return the client's next bundle."""
-        network_id = self.engine.amended_genesis.network_id
+        network_id = self.engine.state.amended_genesis.network_id
         bundle = Bundle(
             network_id=network_id,
             payer=self._account,
@@ -137,17 +138,17 @@ class PriceTrial:
 
     def fill_slots(self, share: float = 3 / 4) -> list[bytes]:
         """Return the bundles that are missing from a share of the slots. The default is what one partner may take."""
-        limit = int(share * self.engine.amended_genesis.parameters.max_pending_items_per_rollup)
+        limit = int(share * self.engine.state.amended_genesis.parameters.max_pending_items_per_rollup)
         return [self.hold_key() for _ in range(limit - len(self.list_waiting()))]
 
     def list_waiting(self) -> list[Bundle]:
         """Return the bundles that wait for a verdict, oldest first."""
-        return [item.bundle for item in self.engine.pending if item.bundle and item.bundle.decide_within]
+        return [item.bundle for item in self.engine.state.latest.pending if item.bundle and item.bundle.decide_within]
 
     def run_block(self, items: list[bytes]) -> bool:
         """Execute the items, and return whether all of them have committed or are waiting."""
-        genesis = self.engine.amended_genesis
-        parent = self.engine.header.get_base(genesis.committee.size)
+        genesis = self.engine.state.amended_genesis
+        parent = self.engine.state.header.get_base(genesis.committee.size)
         header = BlockHeader(
             epoch=parent.epoch,
             view=parent.view + 1,
@@ -161,17 +162,17 @@ class PriceTrial:
         ordered = [*items, *self._make_due_verdicts()]
         self.engine.begin(header, [(item, check_item(item, genesis.item_rules, self._verifier)) for item in ordered])
         results = self.engine.complete().results
-        self._sequence = self.engine.get_sequence(self._account, 0)
+        self._sequence = self.engine.admission.get_sequence(self._account, 0)
         return all(result.status in (Status.COMMIT, Status.PENDING) for result in results)
 
     def _make_due_verdicts(self) -> Iterator[bytes]:
         """Yield a YES certificate for each bundle that is about to time out, which would suspend the rollup."""
         for bundle in self.list_waiting():
-            if self.engine.get_deadline(bundle.id) == self.engine.height + 1:
+            if self.engine.state.items.get_deadline(bundle.id) == self.engine.state.height + 1:
                 verdict = BundleVerdict(_SLOW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
-                signed = VerdictList(_SLOW, self.engine.height, group=0, revision=0, verdicts=(verdict,))
+                signed = VerdictList(_SLOW, self.engine.state.height, group=0, revision=0, verdicts=(verdict,))
                 signature = self._signer.sign(
-                    compute_attestation_signing_bytes(self.engine.amended_genesis.hash, signed)
+                    compute_attestation_signing_bytes(self.engine.state.amended_genesis.hash, signed)
                 )
                 yield make_executor_certificate([ExecutorVote(signed, 0, signature)]).item_bytes
 
@@ -222,7 +223,7 @@ def occupy_keys(trial: PriceTrial) -> Blocks:
         # More items would congest the rollup, which shortens all their deadlines whatever the prices are.
         if not waiting:
             yield trial.fill_slots(share=2 / 5)
-        elif len(trial.engine.pending) == len(waiting):
+        elif len(trial.engine.state.latest.pending) == len(waiting):
             yield [trial.sign(waiting[0].legs[0])]
         else:
             yield []
@@ -239,7 +240,7 @@ def find_unfairness(behaviour: Behaviour, rng: random.Random) -> str | None:
     has_risen = False
     for items in behaviour(trial):
         is_served = trial.run_block(items)
-        for _, resource, price in trial.engine.meters.list_raised_prices():
+        for _, resource, price in trial.engine.state.meters.list_raised_prices():
             has_risen = True
             if is_honest or price >= MAX_UNPAID_PRICE:
                 return f"has raised the price of {resource} to {price / MIN_PRICE:.2f}"

@@ -23,9 +23,11 @@ from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.items.accusation import Accusation
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ListedEntry
-from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBundle
+from sequencer.protocol.items.inbox_checks import CertifiedRange
+from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
 from sequencer.protocol.items.steps import Step, StepResult

@@ -32,7 +32,7 @@ from sequencer.protocol.host.peer_messages import (
 )
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, Bundle, Leg
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Address
 from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, SimulatedClient, TrackedTransaction
 from sequencer.testing.simulation.reference import ReferenceInterpreter

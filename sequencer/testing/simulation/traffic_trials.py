@@ -165,7 +165,9 @@ class TrafficTrial(Observer):
         if node.index != 0 or node.replica is None:
             return
         engine = node.replica.engine
-        self._suspended.update(rollup.name for rollup in self.genesis.rollups if engine.is_suspended(rollup.id))
+        self._suspended.update(
+            rollup.name for rollup in self.genesis.rollups if engine.state.system.is_suspended(rollup.id)
+        )
         for decision in block.decisions:
             self.decisions[decision.item_id] = decision
             self.seconds = (self._scheduler.now_us - START_US) / SECOND

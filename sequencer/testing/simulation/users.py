@@ -12,7 +12,8 @@ from collections.abc import Callable
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.item import CheckedItem, SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Digest
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.client import START_US, STOP_US, SimulatedClient

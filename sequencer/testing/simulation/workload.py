@@ -29,7 +29,7 @@ from sequencer.protocol.items.bundle import (
     OutputReference,
     TimeWindow,
 )
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, Signature
 
 Sign: TypeAlias = Callable[[Address, bytes], Signature]

@@ -16,8 +16,8 @@ from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.bundle import Equals, NonceIs
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.fees import compute_fee
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk import Account
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell

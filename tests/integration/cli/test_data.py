@@ -32,7 +32,7 @@ def write(shell: Shell, data: bytes) -> str:
 
 
 async def follow(shell: Shell, *options: str) -> list[bytes]:
-    height = shell.node.engine.height
+    height = shell.node.engine.state.height
     command = await shell.run_json("bundle", "follow", "feed", "--until", str(height), *options)
     assert command.result == {"next_height": height + 1}
     return [bytes.fromhex(json.loads(line)["data"][2:]) for line in command.out.splitlines()[:-1]]

@@ -82,5 +82,5 @@ async def test_S7_command_registers_an_exit_address_only_with_an_l1(shell: Shell
     shell = replace(shell, node=node, url=f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcConfig())}")
     assert (await shell.run_json("bridge", "set-exit", *options)).result["status"] == "committed"
     alice = next(account for account in shell.node.network.accounts if account.name == "alice")
-    assert shell.node.engine.get_system_value(f"exit/{alice.address.hex()}") == PAYEE
+    assert shell.node.engine.state.system.get(f"exit/{alice.address.hex()}") == PAYEE
     assert (await shell.run_json("bridge", "set-exit", "--from", "alice", "--to", "bob")).status == 2

@@ -16,7 +16,7 @@ from sequencer.node.retention import WARNING_SHARE
 from sequencer.node.store.node_store import MIN_RETAIN_BYTES
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing import Devnet, ledger, wait_until

@@ -12,7 +12,7 @@ from enum import Enum
 
 import pytest
 
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.testing import Devnet, wait_until

@@ -12,7 +12,7 @@ import pytest
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import AccessMode, Equals
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.evm import bind_and_sign
 from sequencer.testing import Checker, Devnet, wait_until

@@ -59,7 +59,7 @@ class Crashing(ExecutorBehaviour):
     """Raises an error once its node has executed a few blocks."""
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
-        if self.engine.height > LAST_SERVED_HEIGHT:
+        if self.engine.state.height > LAST_SERVED_HEIGHT:
             raise KeyError("a mistake of the user")
         return (effect,)
 

@@ -13,7 +13,7 @@ from sequencer import sdk
 from sequencer.api.encoding import to_hex
 from sequencer.node.runtime import transaction_journal
 from sequencer.node.store.disk import Disk
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk.builder import sign_bundle
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.virtual.scheduler import MACHINE, Machine

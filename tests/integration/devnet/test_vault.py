@@ -22,8 +22,8 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.ethereum.vault import LOCK_SIGNATURE, RELEASE_SIGNATURE, VAULT_ADDRESS
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.bundle import Leg, Operation
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.sdk import Account, BundleBuilder, Client, SyncClient, sign_bundle
 from sequencer.sdk.abi import encode_call

@@ -28,7 +28,7 @@ def store(slot: int, value: int = 2**255) -> bytes:
 def make_homes(directory: Path, world: World, room: int, other: str = "evm") -> Homes:
     """Return a network in which evm-a has `room` bytes left."""
     genesis = generate_network(DevnetConfig(1, "evm-a:evm,evm-b:evm", 7)).genesis
-    quota = EvmHarness(genesis).engine.get_state_bytes(genesis.rollups[0].id) + room
+    quota = EvmHarness(genesis).engine.state.system.get_state_bytes(genesis.rollups[0].id) + room
     return Homes(directory, world, ("val0",), rollups=f"evm-a:evm:state_quota={quota},evm-b:{other}")
 
 

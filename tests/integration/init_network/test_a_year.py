@@ -14,8 +14,8 @@ from sequencer.protocol.chain.genesis import Plugin
 from sequencer.protocol.chain.kinds import KINDS, Security
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import Leg
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.client_legs import make_client_leg
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.security.payments import read_unproven_steps
 from sequencer.protocol.security.records import read_progress
@@ -73,7 +73,7 @@ class Team(OpenNetwork):
             self.run(self.certify(verdict, get_seat(NEW)))
         else:
             self.run(bundle)
-        assert self.engine.get_decided_status(bundle.id) is Status.COMMIT
+        assert self.engine.state.items.outcomes.get_status(bundle.id) is Status.COMMIT
 
     def _sign_bundle(self) -> SignedBundle:
         terms: dict[str, Any] = {"decide_within": DECIDE_WITHIN if self.rollup.is_external else 0}
@@ -92,14 +92,14 @@ class Team(OpenNetwork):
         if self.rollup.has_validity_proofs:
             self._prove()
             return
-        while (progress := read_progress(self.engine.get_system_value, NEW)).asserted < progress.closed:
-            log = self.engine.get_step_log(NEW)
+        while (progress := read_progress(self.engine.state.system.get, NEW)).asserted < progress.closed:
+            log = self.engine.state.audits.get_step_log(NEW)
             assertion = log.make_assertion(NEW, 0, progress.asserted, len(log.segments[progress.asserted]))
             assert assertion is not None
             assert self.run(self.certify(assertion, get_seat(NEW))) == ["COMMIT"]
 
     def _prove(self) -> None:
-        unproven = read_unproven_steps(self.engine.get_system_value, NEW)
+        unproven = read_unproven_steps(self.engine.state.system.get, NEW)
         if self._ledger is None:
             self._ledger = make_ledger(self.rollup, unproven, ())
         folded = fold_unproven_steps(SimulatedCircuits(), self.rollup, unproven, self._ledger, None, lambda _: None)
@@ -120,5 +120,5 @@ def test_A51_rollup_in_daily_use_works_for_a_year(registration: RollupRequest) -
         if registration.is_secured:
             team.secure_steps()
         team.run(step_ms=DAY_MS, closes=True)
-    assert find_state_warnings(describe_state_usage(team.engine)) == {}
-    assert team.engine.describe_prices() == {}
+    assert find_state_warnings(describe_state_usage(team.engine.state)) == {}
+    assert team.engine.state.describe_prices() == {}

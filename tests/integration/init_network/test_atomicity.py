@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec import structs
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import AccessMode, BundleHeader
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.replica.attestation.speculation import Speculation
 from sequencer.replica.attestation.verdict_pool import VerdictPool
 from sequencer.sdk.evm.wrappers import draft_wrapper
@@ -36,20 +36,20 @@ def test_A8_legs_on_three_kinds_of_rollup_execute_together_or_not_at_all_and_onc
     legs = [make_leg(each, alice, "add", "kv/n", 1, access=(("kv/n", AccessMode.WRITE),)) for each in (ALPHA, ATTESTED)]
 
     def count_effects() -> set[object]:
-        counters = {net.engine.get_state_value(each, "kv/n") or 0 for each in (ALPHA, ATTESTED)}
-        return {*counters, read_account(net.engine.get_state(EVM), OTHER).balance % 10}
+        counters = {net.engine.state.latest.get_state(each).get("kv/n") or 0 for each in (ALPHA, ATTESTED)}
+        return {*counters, read_account(net.engine.state.latest.get_state(EVM), OTHER).balance % 10}
 
     for value, effects in ((10**30, 0), (1, 1)):
         bundle = net.wrap(alice, *legs, net.transaction(EVM, HONEST, value=value), decide_within=within)
         assert (net.run(bundle), count_effects()) == (["PENDING"], {0})
         assert net.run(net.certify(make_verdict(ATTESTED, bundle)), bundle) == ["COMMIT", "SEQUENCE_USED"]
-        assert (net.engine.pending, count_effects()) == ((), {effects})
+        assert (net.engine.state.latest.pending, count_effects()) == ((), {effects})
 
 
 def test_A24_executors_who_all_lie_release_no_more_than_their_rollup_holds() -> None:
     net = InitNetwork(*OPTIONS)
     alice = net.keys["alice"]
-    amount = int(net.engine.get_system_value(f"reserve/{ATTESTED}/gold") or 0) + 1
+    amount = int(net.engine.state.system.get(f"reserve/{ATTESTED}/gold") or 0) + 1
     access = ((make_balance_key("gold", alice.public_key), AccessMode.WRITE),)
     legs = (
         make_leg(ATTESTED, alice, "burn", "gold", amount),
@@ -62,7 +62,7 @@ def test_A24_executors_who_all_lie_release_no_more_than_their_rollup_holds() -> 
 
 def test_A36_transactions_of_an_aborted_wrapper_run_in_no_other() -> None:
     net = InitNetwork(*OPTIONS)
-    net.engine = ExecutionEngine(net.genesis, frozenset({EXTERNAL_EVM}))
+    net.engine = start_engine(net.genesis, frozenset({EXTERNAL_EVM}))
     alice = net.keys["alice"]
     within = net.genesis.item_rules.min_decide_within
     header = BundleHeader(net.genesis.network_id, alice.public_key, 0, 0, 0, 0)

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from sequencer.api.mnemonic import derive_key
+from sequencer.execution.engine.epoch_end import read_bridge_state
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
 from sequencer.protocol.chain.l1 import encode_l1_checkpoint
@@ -58,8 +59,8 @@ class Network(InitNetwork):
         return {each.claim.kind: each for each in iterate_payable(self.engine.claims, HONEST)}
 
     async def anchor(self) -> None:
-        commitment = self.engine.commitment
-        bridge = self.engine.get_bridge_state()
+        commitment = self.engine.state.commitment
+        bridge = read_bridge_state(self.engine.state.system.get)
         validators = self.genesis.committee.validators
         digest = keccak(encode_l1_checkpoint(self.contract.config, commitment, bridge, validators))
         signed = L1Certificate(bridge, encode_signers([0]), (sign_digest(self.l1_key, digest),))
@@ -85,12 +86,12 @@ async def net(l1_anvil: Anvil) -> AsyncIterator[Network]:
 
 async def test_entries_run_once_and_in_order_for_an_account_without_fee_units(net: Network) -> None:
     owner = net.keys["val0"]
-    assert net.engine.get_fee_balance(owner.public_key) == 0
+    assert net.engine.state.system.get_fee_balance(owner.public_key) == 0
     bundle = net.bundle(owner, make_leg(ALPHA, owner, "transfer", "eth", bytes(32), 2))
     deposit = await net.contract.deposit(KEY, ALPHA, owner.public_key, 5)
     net.run(item := net.certify_entries(deposit, await net.contract.force(KEY, bundle.item_bytes)))
     assert net.run(item) == ["STALE"]
-    assert net.engine.get_state_value(ALPHA, make_balance_key("eth", owner.public_key)) == 3
+    assert net.engine.state.latest.get_state(ALPHA).get(make_balance_key("eth", owner.public_key)) == 3
 
 
 async def test_claims_lead_to_a_committed_total_that_equals_the_deposits(net: Network) -> None:
@@ -100,7 +101,10 @@ async def test_claims_lead_to_a_committed_total_that_equals_the_deposits(net: Ne
     assert (ether := claims.get_asset("eth")) is not None
     assert proofs[ClaimKind.BALANCE].claim.amount == 2 * ETHER
     assert {each.compute_root() for each in proofs.values()} == {(ether.root, 3 * ETHER)}
-    assert (compute_claims_root(claims.assets), net.engine.insolvency) == (net.engine.commitment.claims_root, None)
+    assert (compute_claims_root(claims.assets), net.engine.insolvency) == (
+        net.engine.state.commitment.claims_root,
+        None,
+    )
 
 
 async def test_withdrawal_is_paid_once_and_the_rest_exits_after_seven_days(net: Network) -> None:

@@ -30,9 +30,9 @@ from sequencer.protocol.host import effects, events
 from sequencer.protocol.host.peer_messages import DecryptionShares, PeerMessage
 from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Leg
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.evm_bundle import encode_evm_item
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.light.receipts import verify_receipt
@@ -100,7 +100,9 @@ class Cluster(ReplicaCluster):
         return super().start(index, recovery, keys=(keys,))
 
     def has_committed(self, item_id: bytes) -> bool:
-        return all(each.engine.get_decided_status(item_id) is Status.COMMIT for each in self.replicas.values())
+        return all(
+            each.engine.state.items.outcomes.get_status(item_id) is Status.COMMIT for each in self.replicas.values()
+        )
 
     def send(self, item: SignedBundle | Transaction, index: int = 0) -> bytes:
         """Submit an item, and return its id."""
@@ -225,9 +227,9 @@ def test_faulty_leaders_in_a_row_at_most_double_the_wait_behind_a_dead_rollup(
 
     held = Leg(ALPHA, alice.public_key, (), (), ((f"balance/gold/{bob.public_key.hex()}", AccessMode.WRITE),))
     cluster.send(wallet.bundle(alice, held, Leg(DEAD, alice.public_key, (), (), ()), decide_within=256))
-    run_under_load(lambda: wallet.engine.pending)
+    run_under_load(lambda: wallet.engine.state.latest.pending)
     payment = cluster.send(wallet.bundle(bob, make_leg(ALPHA, bob, "transfer", "gold", bytes(32), 1)))
-    run_under_load(lambda: wallet.engine.get_deadline(payment))
+    run_under_load(lambda: wallet.engine.state.items.get_deadline(payment))
     waited_ms = run_under_load(lambda: cluster.has_committed(payment))
     promised_ms = cluster.genesis.blocking_ticks * cluster.genesis.parameters.idle_ms
     assert promised_ms // 2 <= waited_ms <= 2 * promised_ms
@@ -279,6 +281,6 @@ def test_flood_of_a_gas_budget_lets_its_users_through_and_does_not_slow_another_
         cluster.send(flood(wallet, number))
         cluster.run(cluster.now_ms + 2)
     attacked, longest = measure()
-    assert wallet.engine.describe_prices().keys() == {"external" if flood is flood_with_wrappers else "evm"}
+    assert wallet.engine.state.describe_prices().keys() == {"external" if flood is flood_with_wrappers else "evm"}
     assert attacked <= 2 * control
     assert longest < 5_000

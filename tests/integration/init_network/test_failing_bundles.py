@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.outcome import Status
 from sequencer.replica.attestation.speculation import Speculation
 from sequencer.replica.attestation.verdict_pool import VerdictPool
@@ -17,7 +17,7 @@ EXTERNAL = 2
 @needs_engine
 def test_A14b_one_list_decides_mixed_bundles_that_fail_on_their_embedded_rollup() -> None:
     network = InitNetwork("--rollups", "near:evm,far:evm:executors=1")
-    network.engine = ExecutionEngine(network.genesis, frozenset({EXTERNAL}))
+    network.engine = start_engine(network.genesis, frozenset({EXTERNAL}))
     wrappers = [
         network.wrap(
             network.keys["bob"],

@@ -177,7 +177,7 @@ ATTACKS = (
 
 
 def test_every_meter_has_a_heavy_user_and_an_attacker_at_the_lowest_price() -> None:
-    rules = Network().engine.meters.rules
+    rules = Network().engine.state.meters.rules
     meters = {(namespace == SYSTEM_NAMESPACE, resource) for namespace in rules for resource in rules[namespace].prices}
     assert {resource for _, resource in meters} == set(Resource)
     assert {(user.namespace == SYSTEM_NAMESPACE, user.resource) for user in HEAVY_USERS} == meters
@@ -190,8 +190,8 @@ def test_A54_honest_heavy_use_pays_the_lowest_price(user: HeavyUser) -> None:
     net = Network(has_default_quotas=True)
     for items in user.make_blocks(net):
         assert set(net.run(*items, step_ms=TICK_MS)) <= ADMITTED
-        assert net.engine.describe_prices() == {}
-    assert net.engine.get_system_value(f"meter/{user.namespace}/{user.resource}")
+        assert net.engine.state.describe_prices() == {}
+    assert net.engine.state.system.get(f"meter/{user.namespace}/{user.resource}")
 
 
 @pytest.mark.release
@@ -200,7 +200,7 @@ def test_A54_attacker_at_the_lowest_price_neither_doubles_it_nor_shuts_out_a_use
     """The attacker uses up the tolerance, and then takes the resource again whenever its price has come back."""
     net = Network(*attack.init_options, max_price=1)
     while net.get_multiple(attack.namespace, attack.resource) == 1:
-        assert net.engine.height < 200, "the meter does not notice the attack"
+        assert net.engine.state.height < 200, "the meter does not notice the attack"
         net.run(*attack.make_items(net), step_ms=attack.block_ms)
     served = []
     for _ in range(60):
@@ -218,26 +218,26 @@ def test_A54_largest_transactions_at_the_lowest_base_fee_do_not_double_it(chains
         first = net.transaction(1, HONEST, to=b"", data=b"\xfe", gas=16_000_000, max_fee_per_gas=GWEI)
         second = net.transaction(1, ATTACKER, to=b"", data=b"\xfe", gas=1 << 24, max_fee_per_gas=GWEI)
         net.run(first, second, step_ms=500 * chains)
-        base_fees.append(net.engine.get_base_fee(1))
+        base_fees.append(net.engine.admission.get_base_fee(1))
     assert GWEI < max(base_fees) < 2 * GWEI
 
 
 def test_A54_sends_count_before_their_delivery_and_only_new_balances_count_after_it() -> None:
     net = Network(max_price=1)
-    tolerance = net.engine.meters.rules[ALPHA].prices[Resource.STATE].tolerance
+    tolerance = net.engine.state.meters.rules[ALPHA].prices[Resource.STATE].tolerance
     for _ in range(tolerance // 35_200):  # Each bundle adds that many bytes.
         assert net.run(attacks.grow_rollup(net)[0]) == ["COMMIT"]
     sends = Leg(
         BETA, net.attacker.public_key, (), (Operation("send", (ALPHA, "gold", net.user.public_key, 1)),) * 64, None
     )
     assert net.run(net.attack(*[sends] * 5), net.attack(sends)) == ["COMMIT", "UNDERPRICED"]
-    assert net.engine.describe_prices() == {}
+    assert net.engine.state.describe_prices() == {}
 
 
 def test_A54_five_percent_of_a_default_quota_have_the_lowest_price() -> None:
     net = InitNetwork()
     for namespace, quota in net.genesis.state_quotas.items():
-        assert net.engine.meters.rules[namespace].prices[Resource.STATE].compute_price(quota // 20) == MIN_PRICE
+        assert net.engine.state.meters.rules[namespace].prices[Resource.STATE].compute_price(quota // 20) == MIN_PRICE
 
 
 @pytest.mark.release
@@ -246,7 +246,7 @@ def test_A54_ten_new_slots_per_second_leave_a_call_group_at_the_lowest_base_fee(
     for _ in range(90):
         transaction = net.transaction(EVM_A, HONEST, to=b"", data=write_slots(600), gas=13_500_000)
         assert net.run(transaction, step_ms=60_000) == ["COMMIT"]
-        assert net.engine.get_base_fee(EVM_A) == net.engine.get_base_fee(EVM_B) == GWEI
+        assert net.engine.admission.get_base_fee(EVM_A) == net.engine.admission.get_base_fee(EVM_B) == GWEI
 
 
 def register_chain(net: InitNetwork, call_group: int) -> int:
@@ -262,10 +262,10 @@ def register_chain(net: InitNetwork, call_group: int) -> int:
 def test_A53_registered_chain_has_paid_for_its_ether_if_it_joins_a_call_group(call_group: int) -> None:
     net = InitNetwork("--open-call-group=1")
     owner = net.keys["alice"].public_key
-    funds = net.engine.get_fee_balance(owner)
+    funds = net.engine.state.system.get_fee_balance(owner)
     chain = register_chain(net, call_group)
-    gwei = read_account(net.engine.get_state(chain), PENNILESS).balance // GWEI
-    assert (gwei <= funds - net.engine.get_fee_balance(owner)) == bool(call_group)
+    gwei = read_account(net.engine.state.latest.get_state(chain), PENNILESS).balance // GWEI
+    assert (gwei <= funds - net.engine.state.system.get_fee_balance(owner)) == bool(call_group)
 
 
 def test_A54_registered_chain_with_a_small_quota_does_not_raise_the_base_fee_of_its_call_group() -> None:
@@ -275,4 +275,4 @@ def test_A54_registered_chain_with_a_small_quota_does_not_raise_the_base_fee_of_
     for _ in range(16):  # This writes an eighth of its quota.
         transaction = net.transaction(chain, PENNILESS, to=b"", data=FILL, gas=16_000_000)
         assert net.run(transaction, step_ms=5_000) == ["COMMIT"]
-    assert {net.engine.get_base_fee(member) for member in members} == {GWEI}
+    assert {net.engine.admission.get_base_fee(member) for member in members} == {GWEI}

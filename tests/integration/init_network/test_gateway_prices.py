@@ -21,14 +21,14 @@ def test_A39_suggested_tip_suffices_for_any_gas_limit_while_junk_keeps_the_price
     network = InitNetwork("--rollups=team:geth:executors=1")
     rollup = network.genesis.get_rollup(1)
     attacker = network.keys["bob"]
-    node = Mock(amended_genesis=network.genesis, get_executed_state=lambda: network.engine)
+    node = Mock(amended_genesis=network.genesis, get_executed_state=lambda: network.engine.state)
     gateway = Payer(node, Mock(), network.keys["alice"], min_tips={})
 
     def publish_junk(gas: int) -> None:
         leg = Leg(rollup.id, attacker.public_key, (), (Operation("transact", (gas,)),), None, (b"x",))
         assert network.run(network.bundle(attacker, leg), step_ms=500) == ["COMMIT"]
 
-    while network.engine.get_gas_price(rollup.id) < multiple * MIN_PRICE:
+    while network.engine.admission.get_gas_price(rollup.id) < multiple * MIN_PRICE:
         publish_junk(rollup.gas_per_second // 2)
     for gas in (21_000, 150_000, MAX_WRAPPER_GAS):
         tip = gateway.suggest_tip(rollup)

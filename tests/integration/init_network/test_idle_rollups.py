@@ -7,8 +7,9 @@ from collections import Counter
 
 import pytest
 
+from sequencer.execution.engine.capture import WriteMeter
 from sequencer.execution.engine.empty_blocks import TURNS_PER_SECOND
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import copy_engine, start_engine
 from sequencer.testing.bench.idle_rollups import add_idle_rollups
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.core.executors import LogHarness
@@ -25,16 +26,17 @@ def start(kind: str, count: int, is_development: bool = False) -> LogHarness:
         1, add_idle_rollups("alpha", count, kind), seed=1, profile="development" if is_development else "public"
     )
     genesis = generate_network(config).genesis
-    return LogHarness(ExecutionEngine(genesis), genesis=genesis)
+    return LogHarness(start_engine(genesis), genesis=genesis)
 
 
 def count_calls_per_block(log: LogHarness) -> int:
     """Count the work for the second block, because the first one visits every rollup."""
+    writes = WriteMeter()
     for _ in range(2):
         with cProfile.Profile() as profile:
             log.add()
-            log.nodes[0].describe_prices()
-            log.nodes[0].measure_writes()
+            log.nodes[0].state.describe_prices()
+            writes.measure(log.nodes[0].state)
     return sum(entry.callcount for entry in profile.getstats())
 
 
@@ -62,9 +64,9 @@ def test_A33_idle_evms_take_turns_and_a_restored_node_agrees() -> None:
     log.add(step_ms=2_000)
     sealed: Counter[int] = Counter()
     for _ in range(2 * IDLE_COUNT // TURNS_PER_SECOND):
-        log.nodes = (log.nodes[0], log.nodes[0].copy())
+        log.nodes = (log.nodes[0], copy_engine(log.nodes[0]))
         block = log.add(step_ms=1_000)
         assert len(block.evm_blocks) == TURNS_PER_SECOND
-        assert log.nodes[1].commitment == block.commitment
+        assert log.nodes[1].state.commitment == block.commitment
         sealed.update(evm_block.rollup for evm_block in block.evm_blocks)
     assert list(sealed.values()) == [2] * IDLE_COUNT

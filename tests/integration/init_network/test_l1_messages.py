@@ -9,8 +9,10 @@ import pytest
 from sequencer.api.contracts import load_contract
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.continuation.plan import UpgradePlan, derive_genesis
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
+from sequencer.execution.engine.epoch_end import read_bridge_state
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.execution.engine.startup import restore_engine, start_engine
 from sequencer.node.genesis.settlement import name_contract
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
@@ -51,14 +53,14 @@ class Network(OpenNetwork):
         if is_full:
             rollups = (replace(rollup, state=(), state_quota=0) for rollup in genesis.rollups)
             genesis = replace(genesis, rollups=tuple(rollups))
-        self.engine = ExecutionEngine(genesis)
+        self.engine = start_engine(genesis)
         self.validator = self.keys["val0"]
         self.fund()
 
     def enter(self, entry: Entry) -> int:
         """Execute an entry of the inbox, which must commit, and return its index."""
         entries = make_next_range(self.engine, entry)
-        epoch = self.engine.header.get_base(lanes=1).epoch
+        epoch = self.engine.state.header.get_base(lanes=1).epoch
         signature = self.validator.sign(entries.compute_signing_bytes(self.genesis.hash, epoch))
         self.run(encode_inbox_item(entries, epoch, [(self.validator.public_key, signature)]))
         assert [result.reason or result.status.name for result in self.block.results] == ["COMMIT"] * 2
@@ -100,21 +102,21 @@ class Network(OpenNetwork):
 
     def measure_state(self) -> int:
         keys = (make_size_key(self.rollup), SYSTEM_SIZE_KEY)
-        return sum(int(self.engine.get_system_value(key) or 0) for key in keys)
+        return sum(int(self.engine.state.system.get(key) or 0) for key in keys)
 
     def upgrade_by_plan(self) -> None:
         """End the epoch, and continue from its export. Nothing here checks the signatures of that export."""
         self.run(closes=True)
         genesis = self.genesis.original
-        commitment = self.engine.commitment
+        commitment = self.engine.state.commitment
         certificate = CommitmentCertificate(commitment.epoch, commitment.height, commitment.digest, b"", ())
-        checkpoint = L1Certificate(self.engine.get_bridge_state(), b"", ())
+        checkpoint = L1Certificate(read_bridge_state(self.engine.state.system.get), b"", ())
         change = EpochChange(commitment, certificate, genesis.committee.validators, checkpoint)
-        committee = self.engine.committees.get_committee(commitment.epoch + 1)
-        export = VerifiedExport(genesis, commitment, (change,), committee, self.engine.capture_snapshot())
+        committee = self.engine.state.committees.get_committee(commitment.epoch + 1)
+        export = VerifiedExport(genesis, commitment, (change,), committee, capture_snapshot(self.engine.state))
         plan = UpgradePlan(genesis_hash=genesis.hash, last_epoch=commitment.epoch, protocol_version=PROTOCOL_VERSION)
         successor = derive_genesis(plan, export)
-        self.engine = ExecutionEngine.restore(successor, self.engine.take_snapshot(), successor.header)
+        self.engine = restore_engine(successor, take_snapshot(self.engine.state), successor.header)
 
 
 def test_B11_protocol_installs_the_compiled_contract() -> None:
@@ -185,9 +187,9 @@ def test_B11_messages_survive_a_snapshot_or_an_upgrade(is_upgrade: bool) -> None
     if is_upgrade:
         network.upgrade_by_plan()
     else:
-        snapshot = network.engine.take_snapshot()
-        verify_snapshot(snapshot, network.engine.commitment)
-        network.engine = ExecutionEngine.restore(network.genesis, snapshot, network.engine.header)
+        snapshot = take_snapshot(network.engine.state)
+        verify_snapshot(snapshot, network.engine.state.commitment)
+        network.engine = restore_engine(network.genesis, snapshot, network.engine.state.header)
 
     assert not network.can_prove_unconsumed(consumed)
     assert not network.consume(consumed)

@@ -65,17 +65,17 @@ def test_A54_ten_minutes_of_an_attack_cost_a_hundred_times_the_first_while_a_use
         assert net.run(*make_items(net), step_ms=block_ms)[-1] in ("COMMIT", "PENDING", "WRONG_RECIPIENTS"), len(costs)
         costs.append(funds - net.get_funds())
     assert costs[minute - 1] > 0
-    assert "beta" not in net.engine.describe_prices()
+    assert "beta" not in net.engine.state.describe_prices()
     net.run(step_ms=86_400_000)
-    assert net.engine.describe_prices() == {}
-    assert net.engine.get_base_fee(EVM_A) == 10**9
+    assert net.engine.state.describe_prices() == {}
+    assert net.engine.admission.get_base_fee(EVM_A) == 10**9
 
 
 def test_A54_filling_a_default_quota_within_30_days_costs_more_than_all_funds() -> None:
     """The excess holds whatever grows faster than the target, so all bytes beyond its limit have the highest price."""
     net = InitNetwork()
     genesis = net.genesis
-    rules = net.engine.meters.rules
+    rules = net.engine.state.meters.rules
     for namespace, quota in genesis.state_quotas.items():
         if namespace and genesis.get_rollup(namespace).vm == "data":
             continue
@@ -90,8 +90,8 @@ def test_A54c_bundle_pays_no_price_above_its_limit_and_learns_which_one_it_is() 
     for _ in range(30):
         net.run(*declare_optimistic_gas(net), step_ms=1_000)
     cheap = net.bundle(net.user, net.plain(net.user, OPTIMISTIC_EVM, HONEST, 21_000), max_price=1)
-    balance = net.engine.get_fee_balance(net.user.public_key)
-    rejection = cheap.check(net.engine, 0, {})
+    balance = net.engine.state.system.get_fee_balance(net.user.public_key)
+    rejection = cheap.check(net.engine.admission, 0, {})
     assert rejection is not None
     assert (rejection.path, "the price of gas on opt-evm is" in rejection.detail) == ("item.body.max_price", True)
-    assert (net.run(cheap), net.engine.get_fee_balance(net.user.public_key)) == (["UNDERPRICED"], balance)
+    assert (net.run(cheap), net.engine.state.system.get_fee_balance(net.user.public_key)) == (["UNDERPRICED"], balance)

@@ -65,13 +65,16 @@ def test_upgrade_resets_no_registered_chain() -> None:
     payment, embedded = (network.transaction(rollup, HONEST, value=5) for rollup in (NEW, NEW + 2))
     leg = make_plain_leg(NEW, [sign(payment)], STRANGER.public_key)
     assert network.run(network.bundle(STRANGER, leg), embedded) == ["COMMIT"] * 2
-    roots = RootAttestation(NEW, 3, 3, network.engine.get_state(NEW).root, bytes(32))
+    roots = RootAttestation(NEW, 3, 3, network.engine.state.latest.get_state(NEW).root, bytes(32))
     assert network.run(network.certify(roots, get_seat(NEW))) == ["COMMIT"]
     geth = make_geth_genesis(network.genesis, network.genesis.get_rollup(NEW + 1))
     network.upgrade()
     assert network.run(network.bundle(STRANGER, leg), embedded) == ["COMMIT", "SEQUENCE_USED"]
-    assert [read_account(network.engine.get_state(each), OTHER).balance for each in (NEW, NEW + 2)] == [5, 5]
-    assert network.engine.get_committed_entry(NEW).state_root == roots.state_root
+    assert [read_account(network.engine.state.latest.get_state(each), OTHER).balance for each in (NEW, NEW + 2)] == [
+        5,
+        5,
+    ]
+    assert network.engine.state.latest.get_committed_entry(NEW).state_root == roots.state_root
     assert make_geth_genesis(network.genesis, network.genesis.get_rollup(NEW + 1)) == geth
     assert HONEST.hex() in str(geth)
 
@@ -95,7 +98,7 @@ def test_dead_rollup_with_a_full_backlog_holds_up_no_transfer() -> None:
     backlog = [network.bundle(STRANGER, leg, decide_within=MAX_DECIDE_WITHIN) for _ in range(room + 1)]
     assert network.run(*backlog)[-2:] == ["PENDING", "PENDING_FULL"]
     network.run(*(network.send_gold(NEW, bytes(32)) for _ in range(128)), network.send_gold(BETA, to := os.urandom(32)))
-    assert network.engine.get_state_value(BETA, f"balance/gold/{to.hex()}") == 1
+    assert network.engine.state.latest.get_state(BETA).get(f"balance/gold/{to.hex()}") == 1
     assert len(network.block.appended) == 129
 
 
@@ -109,7 +112,7 @@ def test_unsolicited_verdicts_are_never_verified_cost_a_block_nothing_and_expire
 
     before = count_calls(follow_block)
     ids = (os.urandom(32) for _ in range(8_192))
-    height = network.engine.height + EARLY_HEIGHTS
+    height = network.engine.state.height + EARLY_HEIGHTS
     for bundle_id in ids:
         verdict = BundleVerdict(NEW, bundle_id, Verdict.YES, "", (), bundle_id)
         validator.receive(network.vote(make_list(verdict, height=height)))
@@ -126,7 +129,7 @@ def test_idle_rollup_gets_few_of_its_roots_verified() -> None:
     network = OpenNetwork()
     network.register(LEDGER)
     validator = VoteReceiver(network.engine, verify_ed25519)
-    while (height := network.engine.height) < 6 * IDLE_HEIGHTS:
+    while (height := network.engine.state.height) < 6 * IDLE_HEIGHTS:
         if height >= 2 * IDLE_HEIGHTS:
             validator.receive(network.vote(RootAttestation(NEW, height, 0, os.urandom(32), bytes(32))))
         network.run()
@@ -146,14 +149,14 @@ def test_A51_abandoned_rollups_keep_their_places_and_assets_and_cost_a_block_lit
     network.run()
     assert count_calls(network.run) < before + MAX_CALLS_PER_IDLE_ROLLUP * places
     assert "DIRECTORY_FULL" in network.run(network.call("register", encode(LEDGER)))[0]
-    assert (network.engine.get_system_value(f"reserve/{NEW}/gold"), network.engine.insolvency) == (1, None)
+    assert (network.engine.state.system.get(f"reserve/{NEW}/gold"), network.engine.insolvency) == (1, None)
 
 
 def test_send_to_a_data_rollup_fails_because_it_has_no_balances() -> None:
     network = OpenNetwork()
     network.register(RollupRequest("new", "data"))
     bundle = network.send_gold(NEW, bytes(32))
-    assert network.engine.check_admission(bundle.bundle, network.engine.height + 1, 0, 0) is None
+    assert network.engine.admission.check_admission(bundle.bundle, network.engine.state.height + 1, 0, 0) is None
     (reason,) = network.run(bundle)
     assert "BAD_DESTINATION" in reason
     assert "has balances" in explain_abort(reason)
@@ -163,12 +166,15 @@ def test_send_to_a_data_rollup_fails_because_it_has_no_balances() -> None:
 def test_A53_plain_transactions_abort_until_the_first_roots_even_after_an_upgrade(vm: str) -> None:
     network = OpenNetwork(executes=[NEW])
     network.register(replace(CHAIN, vm=vm))
-    standard_root = network.engine.get_state(NEW).root
+    standard_root = network.engine.state.latest.get_state(NEW).root
     leg = make_plain_leg(NEW, [sign(network.transaction(NEW, HONEST, value=5))], STRANGER.public_key)
     for _ in range(2):
         assert network.run(network.bundle(STRANGER, leg), step_ms=60_000, closes=True) == [f"SUSPENDED:r{NEW}"]
         network.upgrade()
-    assert (network.engine.get_state(NEW).root, network.engine.get_changed_height(NEW)) == (standard_root, 0)
+    assert (network.engine.state.latest.get_state(NEW).root, network.engine.state.system.get_changed_height(NEW)) == (
+        standard_root,
+        0,
+    )
     network.certify_first_roots()
     assert network.run(network.bundle(STRANGER, leg)) == ["COMMIT"]
 
@@ -181,4 +187,4 @@ def test_A53_rollup_that_an_earlier_release_started_takes_items_without_roots(mo
     for total in (1, 2):
         assert network.run(network.send_gold(NEW, bytes(32)), closes=True) == ["COMMIT"]
         network.upgrade()
-        assert network.engine.get_state_value(NEW, f"balance/gold/{bytes(32).hex()}") == total
+        assert network.engine.state.latest.get_state(NEW).get(f"balance/gold/{bytes(32).hex()}") == total

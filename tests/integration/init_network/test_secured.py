@@ -15,7 +15,7 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import ANY_PRICE
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.steps import Applied
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.security.payments import read_unproven_steps, read_validity
@@ -53,15 +53,15 @@ class Network(InitNetwork):
 
     @property
     def progress(self) -> Progress:
-        return read_progress(self.engine.get_system_value, OPTIMISTIC)
+        return read_progress(self.engine.state.system.get, OPTIMISTIC)
 
     @property
     def arrived(self) -> int:
         """The gold that has left the secured rollups."""
-        return int(self.engine.get_state_value(ALPHA, make_balance_key("gold", RECIPIENT)) or 0)
+        return int(self.engine.state.latest.get_state(ALPHA).get(make_balance_key("gold", RECIPIENT)) or 0)
 
     def get_funds(self, *owners: Ed25519Signer) -> int:
-        return sum(self.engine.get_fee_balance(each.public_key) for each in owners)
+        return sum(self.engine.state.system.get_fee_balance(each.public_key) for each in owners)
 
     def leave(self, rollup: int) -> None:
         assert self.run(
@@ -74,7 +74,7 @@ class Network(InitNetwork):
 
     def make_assertion(self) -> Assertion:
         number = self.progress.asserted
-        log = self.engine.get_step_log(OPTIMISTIC)
+        log = self.engine.state.audits.get_step_log(OPTIMISTIC)
         assertion = log.make_assertion(OPTIMISTIC, 0, number, len(log.segments[number]))
         assert assertion is not None
         return assertion
@@ -89,17 +89,19 @@ class Network(InitNetwork):
         """Let two seats assert that the user has sent too much, and return the challenge."""
         self.leave(OPTIMISTIC)
         (result,) = (true := self.make_assertion()).results
-        vm = self.engine.create_vms()[OPTIMISTIC]
+        vm = self.engine.state.create_vms()[OPTIMISTIC]
         assert isinstance(result, Applied)
         assert result.transfer is not None
         assert isinstance(vm, StepVM)
         false = replace(true, results=(replace(result, transfer=replace(result.transfer, amount=500)),))
         self.run(self.certify(false, *self.get_seats(OPTIMISTIC)[:2]))
-        return self.engine.get_step_log(OPTIMISTIC).make_challenge(vm, self.engine.get_state(OPTIMISTIC))
+        return self.engine.state.audits.get_step_log(OPTIMISTIC).make_challenge(
+            vm, self.engine.state.latest.get_state(OPTIMISTIC)
+        )
 
     def prove(self) -> ValidityProof:
         rollup = self.genesis.get_rollup(VALIDITY)
-        unproven = read_unproven_steps(self.engine.get_system_value, VALIDITY)
+        unproven = read_unproven_steps(self.engine.state.system.get, VALIDITY)
         folded = fold_unproven_steps(
             SimulatedCircuits(), rollup, unproven, make_ledger(rollup, unproven, ()), None, lambda _: None
         )
@@ -133,8 +135,8 @@ def test_watcher_stops_a_theft_and_is_paid_although_a_copy_of_its_challenge_come
     funds = net.get_funds(net.worker)
 
     def publish() -> list[bytes]:
-        watcher.on_executed(net.engine)
-        return [item for each in watcher.poll(net.engine.height) for item in each.items]
+        watcher.on_executed(net.engine.state)
+        return [item for each in watcher.poll(net.engine.state.height) for item in each.items]
 
     (announcement,) = publish()
     assert challenge.witness[0] not in announcement
@@ -145,7 +147,7 @@ def test_watcher_stops_a_theft_and_is_paid_although_a_copy_of_its_challenge_come
     net.run(*net.upload(seats[2], AccountAssertion(net.make_assertion())))
     net.pass_window()
     assert net.get_funds(net.attacker) < funds < net.get_funds(net.worker)
-    assert [read_stake(net.engine.get_system_value, each).is_slashed for each in net.owners] == [True, True, False]
+    assert [read_stake(net.engine.state.system.get, each).is_slashed for each in net.owners] == [True, True, False]
     assert net.arrived == 1
 
 
@@ -159,7 +161,7 @@ def test_stream_of_wrong_challenges_delays_finality_only_by_those_within_the_win
 
 @pytest.mark.parametrize("rounds", [2, pytest.param(330, marks=pytest.mark.release)])
 def test_flood_of_void_escapes_delays_no_exit_and_costs_more_than_its_asserters_earn(net: Network, rounds: int) -> None:
-    owned = sum(map(net.engine.get_fee_balance, net.owners))
+    owned = sum(map(net.engine.state.system.get_fee_balance, net.owners))
     funds = net.get_funds(net.attacker)
     for _ in range(rounds):
         net.run(*[net.bundle(net.attacker, make_leg(OPTIMISTIC, net.attacker, "x")) for _ in range(200)], step_ms=3_200)
@@ -170,7 +172,9 @@ def test_flood_of_void_escapes_delays_no_exit_and_costs_more_than_its_asserters_
     net.assert_closed_segments()
     net.pass_window()
     assert (net.arrived, net.progress.voids) == (1, 200 * rounds)
-    assert 0 < sum(map(net.engine.get_fee_balance, net.owners)) - owned < funds - net.get_funds(net.attacker)
+    assert (
+        0 < sum(map(net.engine.state.system.get_fee_balance, net.owners)) - owned < funds - net.get_funds(net.attacker)
+    )
 
 
 def test_flood_of_deliveries_neither_outruns_a_prover_nor_shuts_out_escapes(net: Network) -> None:
@@ -202,7 +206,7 @@ def test_prover_is_paid_although_a_copy_of_its_proof_comes_first(net: Network) -
 def test_W4_one_bundle_of_sends_cannot_take_minutes_of_a_budget_at_the_lowest_price(net: Network) -> None:
     leg = make_leg(ALPHA, net.attacker, "send", VALIDITY, "gold", RECIPIENT, 0)
     (result,) = net.run(net.bundle(net.attacker, *[replace(leg, operations=leg.operations * 64)] * 16))
-    assert (net.engine.describe_prices(), result) == ({}, "OVERSIZE")
+    assert (net.engine.state.describe_prices(), result) == ({}, "OVERSIZE")
     assert [net.run(net.bundle(net.attacker, *[leg] * count)) == ["OVERSIZE"] for count in (6, 5)] == [True, False]
     net.leave(VALIDITY)
 
@@ -215,7 +219,7 @@ def test_W7_unchallenged_transfer_reaches_no_rollup_whose_prices_its_bundle_has_
     false = replace(result, transfer=replace(result.transfer, destination=VALIDITY))
     net.run(net.certify(replace(true, results=(false,))))
     net.pass_window()
-    assert (net.progress.final, read_validity(net.engine.get_system_value, VALIDITY).steps) == (1, 0)
+    assert (net.progress.final, read_validity(net.engine.state.system.get, VALIDITY).steps) == (1, 0)
 
 
 @pytest.mark.parametrize("is_blocked", [False, True])
@@ -234,10 +238,10 @@ def test_Z8_transfers_that_become_final_together_arrive_no_faster_than_they_are_
     net.run(*[net.bundle(net.attacker, payment, decide_within=256)] * is_blocked)
     for _ in range(40):
         net.run(step_ms=2_000)
-    waiting = sum(each.transfer is not None for each in net.engine.pending)
-    assert (read_validity(net.engine.get_system_value, VALIDITY).steps, waiting) == ((0, 4) if is_blocked else (4, 0))
+    waiting = sum(each.transfer is not None for each in net.engine.state.latest.pending)
+    assert (read_validity(net.engine.state.system.get, VALIDITY).steps, waiting) == ((0, 4) if is_blocked else (4, 0))
     for _ in range(256):
         net.run(step_ms=2_000)
     net.run(*net.upload(net.worker, net.prove()))
     net.run()
-    assert read_validity(net.engine.get_system_value, VALIDITY).steps == 7
+    assert read_validity(net.engine.state.system.get, VALIDITY).steps == 7

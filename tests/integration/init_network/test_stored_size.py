@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 
 from sequencer.execution.engine.baseline import BASELINE_KEY
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.snapshot import iterate_omitted_states
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.execution.engine.stored_size import make_stored_size_key, measure_state, read_stored_size
 from sequencer.node.store.states import StateStore
 from sequencer.protocol.items.bundle import Leg, Operation
@@ -23,18 +24,20 @@ pytestmark = needs_engine
 def sync(network: OpenNetwork) -> list[int]:
     """Continue from a snapshot as a new node does, and return the namespaces that it has put on disk."""
     engine = network.engine
-    for namespace in engine.amended_genesis.state_quotas:
-        counted = engine.get_state(namespace).update({BASELINE_KEY: None, make_stored_size_key(SYSTEM_NAMESPACE): None})
-        assert read_stored_size(engine.get_system_value, namespace) == measure_state(counted)
-    data, states = engine.capture_snapshot().split(MAX_INLINE_STATE_BYTES)
+    for namespace in engine.state.amended_genesis.state_quotas:
+        counted = engine.state.latest.get_state(namespace).update(
+            {BASELINE_KEY: None, make_stored_size_key(SYSTEM_NAMESPACE): None}
+        )
+        assert read_stored_size(engine.state.system.get, namespace) == measure_state(counted)
+    data, states = capture_snapshot(engine.state).split(MAX_INLINE_STATE_BYTES)
     assert len(data) < MAX_INLINE_STATE_BYTES
     served = {state.root: state for _, state in states}
     store = StateStore(SimulatedDatabase())
     stored = []
-    for namespace, root in iterate_omitted_states(data, engine.amended_genesis, store):
+    for namespace, root in iterate_omitted_states(data, engine.state.amended_genesis, store):
         store.save([(namespace, served[root])])
         stored.append(namespace)
-    network.engine = ExecutionEngine.restore(engine.amended_genesis, data, engine.header, storage=store)
+    network.engine = restore_engine(engine.state.amended_genesis, data, engine.state.header, storage=store)
     return stored
 
 
@@ -49,7 +52,7 @@ def test_unfinished_uploads_put_the_system_state_on_disk_until_they_expire() -> 
         operations = (Operation("upload", (MAX_UPLOAD_BYTES, number * MAX_PART_BYTES)) for number in range(10))
         legs = (Leg(0, key.public_key, (), (part,), None, (os.urandom(MAX_PART_BYTES),)) for part in operations)
         assert set(network.run(*(network.bundle(key, leg) for leg in legs), step_ms=2_400)) == {"COMMIT"}
-    assert network.engine.get_state_bytes(SYSTEM_NAMESPACE) < MAX_PART_BYTES
+    assert network.engine.state.system.get_state_bytes(SYSTEM_NAMESPACE) < MAX_PART_BYTES
     assert sync(network) == [SYSTEM_NAMESPACE]
     network.run(closes=True)
     assert sync(network) == [SYSTEM_NAMESPACE] * 2  # The second version is the baseline of the claims.
@@ -57,7 +60,7 @@ def test_unfinished_uploads_put_the_system_state_on_disk_until_they_expire() -> 
     assert sync(network) == [SYSTEM_NAMESPACE] * 2
     for _ in range(10_000):
         network.run(step_ms=60_000)
-        if not network.engine.get_system_value("upload_deposits"):
+        if not network.engine.state.system.get("upload_deposits"):
             break
     network.run(closes=True)
     assert sync(network) == []

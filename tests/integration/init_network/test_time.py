@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from sequencer.execution.engine.capture import take_snapshot
+from sequencer.execution.engine.startup import restore_engine
+from sequencer.execution.engine.state_proofs import prove_state
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.bundle import AccessMode, Leg
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from tests.support.init_network import InitNetwork, make_leg
 
@@ -22,25 +25,25 @@ def network() -> InitNetwork:
 @pytest.mark.parametrize("step_ms", [FASTEST_MS, 150, 500])
 def test_dead_rollup_holds_a_key_for_five_seconds(network: InitNetwork, step_ms: int) -> None:
     alice = network.keys["alice"]
-    start_ms = network.engine.time_ms + step_ms
+    start_ms = network.engine.state.time_ms + step_ms
     legs = [make_leg(each, alice, "set", "kv/a", 1, access=(("kv/a", AccessMode.WRITE),)) for each in (ALPHA, DEAD)]
     holder = network.bundle(alice, *legs, decide_within=256)
     blocked = network.bundle(alice, legs[0])
     assert network.run(holder, blocked, step_ms=step_ms) == ["PENDING", "PENDING"]
-    while network.engine.pending:
+    while network.engine.state.latest.pending:
         network.run(step_ms=step_ms)
     assert [each.reason for each in network.block.decisions] == ["TIMEOUT:dead", ""]
-    assert 4_500 < network.engine.time_ms - start_ms <= 5_000
+    assert 4_500 < network.engine.state.time_ms - start_ms <= 5_000
 
 
 def test_halt_of_a_day_times_out_nobody(network: InitNetwork) -> None:
     alice = network.keys["alice"]
     network.run(bundle := network.bundle(alice, make_leg(DEAD, alice, "set", "kv/a", 1), decide_within=6))
     network.run(step_ms=86_400_000)
-    assert network.engine.get_deadline(bundle.id) == network.engine.height + 5
+    assert network.engine.state.items.get_deadline(bundle.id) == network.engine.state.height + 5
     for _ in range(10):
         network.run(step_ms=1)
-    assert network.engine.get_deadline(bundle.id) == network.engine.height + 2
+    assert network.engine.state.items.get_deadline(bundle.id) == network.engine.state.height + 2
 
 
 @pytest.mark.parametrize("new_limit", [6, 10, 20])
@@ -67,8 +70,8 @@ def test_every_deadline_fires_after_upgrades_that_change_the_blocking_limit(new_
     assert network.run(send(), hold(bob, new_limit), payment := pay(alice)) == ["COMMIT", "PENDING", "PENDING"]
     for _ in range(new_limit):
         network.run(step_ms=500)
-    assert not network.engine.pending
-    assert network.engine.get_decided_status(payment.id) is Status.COMMIT
+    assert not network.engine.state.latest.pending
+    assert network.engine.state.items.outcomes.get_status(payment.id) is Status.COMMIT
     assert network.run(pay(bob)) == ["COMMIT"]
 
 
@@ -77,20 +80,20 @@ def test_halt_of_a_day_does_not_raise_the_price_of_held_keys(network: InitNetwor
     legs = [make_leg(each, alice, "set", "kv/a", 1, access=(("kv/a", AccessMode.WRITE),)) for each in (ALPHA, DEAD)]
     network.run(network.bundle(alice, *legs, decide_within=6), network.bundle(alice, legs[0]))
     network.run(step_ms=86_400_000)
-    while network.engine.pending:
+    while network.engine.state.latest.pending:
         network.run()
-    assert network.engine.describe_prices() == {}
+    assert network.engine.state.describe_prices() == {}
 
 
 def test_fast_blocks_end_no_window_early(network: InitNetwork) -> None:
     alice = network.keys["alice"]
-    until = network.engine.time_ms // 1_000 + 60
+    until = network.engine.state.time_ms // 1_000 + 60
     leg = make_leg(ALPHA, alice, "set", "kv/a", 1)
     network.run(first := network.bundle(alice, leg))
     for _ in range(30_000 // FASTEST_MS):
         network.run(step_ms=FASTEST_MS)
-    assert network.engine.prove_state(1, ALPHA, "kv/a")
-    network.engine = network.engine.restore(network.genesis, network.engine.take_snapshot(), network.engine.header)
+    assert prove_state(network.engine.state, 1, ALPHA, "kv/a")
+    network.engine = restore_engine(network.genesis, take_snapshot(network.engine.state), network.engine.state.header)
     assert network.run(network.bundle(alice, leg, deps=(first.id,), valid_until=until)) == ["COMMIT"]
     assert network.run(network.bundle(alice, leg, valid_until=until), step_ms=120_000) == ["EXPIRED"]
     assert network.run(network.bundle(alice, leg, deps=(first.id,))) == [f"DEP:{first.id.hex()}"]

@@ -84,7 +84,7 @@ class Network(InitNetwork):
         return decision.reason or decision.status.name
 
     def get_balance(self, address: bytes) -> int:
-        return read_account(self.engine.get_state(ESCROW), address).balance
+        return read_account(self.engine.state.latest.get_state(ESCROW), address).balance
 
 
 @pytest.fixture
@@ -98,7 +98,7 @@ def test_dishonest_executors_take_their_rollups_deposits_and_no_more(net: Networ
     assert net.transfer(ATTACKER, FUNDED, ESCROW, ETHER) == REFUSED
     assert net.transfer(ATTACKER, CORRUPT, ESCROW, 2 * ETHER) == "COMMIT"
     assert net.transfer(ATTACKER, CORRUPT, ESCROW, GWEI, advance=0) == REFUSED
-    withdrawn = read_storage(net.engine.get_state(ESCROW), WITHDRAWALS_ADDRESS, int.from_bytes(ATTACKER))
+    withdrawn = read_storage(net.engine.state.latest.get_state(ESCROW), WITHDRAWALS_ADDRESS, int.from_bytes(ATTACKER))
     assert withdrawn == 2 * ETHER - ADVANCE
     assert net.get_balance(ATTACKER) < ADVANCE
     assert net.transfer(HONEST, NEIGHBOUR, ESCROW, 5 * ETHER) == "COMMIT"

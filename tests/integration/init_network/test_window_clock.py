@@ -54,19 +54,19 @@ class Network(InitNetwork):
 
     @property
     def progress(self) -> Progress:
-        return read_progress(self.engine.get_system_value, VAULT)
+        return read_progress(self.engine.state.system.get, VAULT)
 
     @property
     def clock(self) -> WindowClock:
-        return read_window_clock(self.engine.get_system_value)
+        return read_window_clock(self.engine.state.system.get)
 
     def make_theft(self) -> Assertion:
-        true = self.engine.get_step_log(VAULT).make_assertion(VAULT, 0, 0, 1)
+        true = self.engine.state.audits.get_step_log(VAULT).make_assertion(VAULT, 0, 0, 1)
         assert true is not None
         (result,) = true.results
         assert isinstance(result, Applied)
         assert result.transfer is not None
-        reserve = int(self.engine.get_system_value(f"reserve/{VAULT}/gold") or 0)
+        reserve = int(self.engine.state.system.get(f"reserve/{VAULT}/gold") or 0)
         false = replace(result, transfer=replace(result.transfer, amount=reserve))
         return replace(true, results=(false,))
 
@@ -83,36 +83,38 @@ class Network(InitNetwork):
         bond = self.genesis.parameters.executor_bond
         self.run(self.bundle(alice, make_leg(0, alice, "pay", liar.public_key, bond + GUIDE_FUNDS)))
         self.run(self.bundle(liar, make_leg(0, liar, "bond", bond)))
-        false = replace(self.make_theft(), height=self.engine.height)
+        false = replace(self.make_theft(), height=self.engine.state.height)
         self.upload(liar, make_upload_legs(AccountAssertion(false), liar.public_key))
-        vm = self.engine.create_vms()[VAULT]
+        vm = self.engine.state.create_vms()[VAULT]
         assert isinstance(vm, StepVM)
-        challenge = self.engine.get_step_log(VAULT).make_challenge(vm, self.engine.get_state(VAULT))
+        challenge = self.engine.state.audits.get_step_log(VAULT).make_challenge(
+            vm, self.engine.state.latest.get_state(VAULT)
+        )
         return make_announced_legs(challenge, self.attacker.public_key)
 
     def prove_fraud_first(self, legs: list[Leg]) -> int:
         """Overtake the watcher at a high price, and return what it has lost."""
-        balance = self.engine.get_fee_balance(self.watcher_key.public_key)
+        balance = self.engine.state.system.get_fee_balance(self.watcher_key.public_key)
         self.raise_price(Resource.UPLOADS, 24)
         self.upload(self.attacker, legs[:1])
         for _ in range(10):
             self.run(*self.poll_watcher(), step_ms=200)
         self.upload(self.attacker, legs[1:])
         assert self.progress.asserted == 0
-        return balance - self.engine.get_fee_balance(self.watcher_key.public_key)
+        return balance - self.engine.state.system.get_fee_balance(self.watcher_key.public_key)
 
     def wait_for_challenge(self) -> int:
         """Return the milliseconds until the watcher publishes a challenge. It must warn for all that time."""
-        start_ms = self.engine.time_ms
+        start_ms = self.engine.state.time_ms
         while not self.poll_watcher():
             assert "draining" in (self.watcher.problem or "")
             self.run(step_ms=2 * self.genesis.parameters.idle_ms)
-        return self.engine.time_ms - start_ms
+        return self.engine.state.time_ms - start_ms
 
     def raise_price(self, resource: Resource, goal: int) -> int:
         """Raise a price above `goal` within milliseconds, and return what that has cost."""
         cost = 0
-        while self.engine.meters.get_price(0, resource) <= goal * MIN_PRICE:
+        while self.engine.state.meters.get_price(0, resource) <= goal * MIN_PRICE:
             if resource is Resource.UPLOADS:
                 legs = [make_part(self.attacker, 2, 1, b"x")] * 4
             else:
@@ -123,14 +125,14 @@ class Network(InitNetwork):
         return cost
 
     def poll_watcher(self) -> list[bytes]:
-        self.watcher.on_executed(self.engine)
-        return [item for message in self.watcher.poll(self.engine.height) for item in message.items]
+        self.watcher.on_executed(self.engine.state)
+        return [item for message in self.watcher.poll(self.engine.state.height) for item in message.items]
 
     def expect_proven_fraud(self, blocks: int) -> None:
         frauds = self.progress.frauds
         for _ in range(blocks):
             self.run(*self.poll_watcher(), step_ms=500)
-        self.watcher.on_executed(self.engine)
+        self.watcher.on_executed(self.engine.state)
         assert (self.progress.frauds, self.progress.final, self.watcher.problem) == (frauds + 1, 0, None)
 
 
@@ -148,18 +150,20 @@ def test_W11_price_of_state_neither_refuses_a_challenge_nor_stops_the_clock() ->
 def test_W11_price_of_uploads_only_delays_the_proof_of_a_theft(options: tuple[str, ...]) -> None:
     """Against the default window, the executor gives up when it has spent half of its funds."""
     net = Network(*options)
-    budget = net.engine.get_fee_balance(net.attacker.public_key) // 2 - net.raise_price(Resource.UPLOADS, 650)
+    budget = net.engine.state.system.get_fee_balance(net.attacker.public_key) // 2 - net.raise_price(
+        Resource.UPLOADS, 650
+    )
     net.assert_theft()
-    start_ms = net.engine.time_ms
+    start_ms = net.engine.state.time_ms
     window_time_ms = net.clock.get_time(start_ms)
     window_ms = net.genesis.parameters.challenge_ms
-    while budget > 0 and net.engine.time_ms < start_ms + 2 * window_ms:
+    while budget > 0 and net.engine.state.time_ms < start_ms + 2 * window_ms:
         budget -= net.raise_price(Resource.UPLOADS, 650)
         assert set(net.run(*net.poll_watcher(), step_ms=MAX_STEP_MS)) <= {"UNDERPRICED"}
         assert "price of uploads" in (net.watcher.problem or "")
-    assert net.clock.get_time(net.engine.time_ms) == window_time_ms
-    retention_ms = compute_watcher_retention_ms(net.genesis, net.engine.get_system_value, net.engine.time_ms)
-    assert net.engine.time_ms - retention_ms < start_ms - window_ms
+    assert net.clock.get_time(net.engine.state.time_ms) == window_time_ms
+    retention_ms = compute_watcher_retention_ms(net.genesis, net.engine.state.system.get, net.engine.state.time_ms)
+    assert net.engine.state.time_ms - retention_ms < start_ms - window_ms
     net.expect_proven_fraud(blocks=150)
 
 
@@ -198,7 +202,7 @@ def test_W11_each_minute_of_a_stopped_clock_costs_more_and_expires_no_upload(blo
             costs[second // 60] += net.raise_price(Resource.UPLOADS, MAX_CHALLENGE_PRICE)
     assert costs == sorted(set(costs))
     assert costs[-1] > 3 * costs[0]
-    assert read_upload(net.engine.get_system_value, net.watcher_key.public_key) is not None
+    assert read_upload(net.engine.state.system.get, net.watcher_key.public_key) is not None
 
 
 def test_W11_clock_runs_again_by_itself_and_reports_why_it_was_stopped() -> None:
@@ -208,7 +212,7 @@ def test_W11_clock_runs_again_by_itself_and_reports_why_it_was_stopped() -> None
         states = []
         for _ in range(60):
             net.run(step_ms=500)
-            states.append(describe_window_clock(net.engine).state)
+            states.append(describe_window_clock(net.engine.state).state)
         assert list(dict.fromkeys(states)) == ["expensive", "cooldown", "running"]
 
 

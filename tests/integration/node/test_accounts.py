@@ -14,7 +14,7 @@ from sequencer.api.errors import ErrorCode
 from sequencer.cli.main import main
 from sequencer.node.genesis.accounts import USER_FEE_BALANCE
 from sequencer.node.store.node_store import JOURNAL_FILE
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, operation, request_funds, sign_bundle
 from sequencer.sdk.errors import DroppedError, RejectedError, ResponseError

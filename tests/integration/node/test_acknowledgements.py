@@ -27,7 +27,7 @@ from sequencer.node.store.node_store import JOURNAL_FILE, NodeStore
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.host.effects import Effect, PersistBatch, PersistBlock
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import BundleBuilder, sign_bundle
 from sequencer.sdk.errors import ResponseError, UnreachableError

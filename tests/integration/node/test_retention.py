@@ -10,7 +10,7 @@ import trio
 
 from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk import BundleBuilder, sign_bundle
 from sequencer.sdk.errors import DroppedError, NotFinalError, RejectedError
 from sequencer.sdk.submission import Submission

@@ -13,7 +13,7 @@ import trio
 from msgspec import structs
 
 from sequencer.api.results.state import AccountResponse
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.node.prover.service import ProverService
 from sequencer.node.rpc.methods import validity as handlers
 from sequencer.protocol.chain.genesis import GenesisExecutor, RollupKind
@@ -53,7 +53,7 @@ class Executor(InMemoryBackend):
         super().__init__(
             replace(genesis, rollups=rollups, parameters=replace(genesis.parameters, upload_deposit=10**6))
         )
-        self.engine = ExecutionEngine(self.amended_genesis, frozenset({1, 2}))
+        self.engine = start_engine(self.amended_genesis, frozenset({1, 2}))
         self._sequence = 0
 
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
@@ -180,7 +180,7 @@ async def test_Z9_rollup_without_balances_does_not_hold_up_the_others(
     await network.node.pay(1, rollup=2)
     with pytest.raises(ClientError, match="alpha"):
         await network.prove(tmp_path, [])
-    assert read_validity(network.node.engine.get_system_value, 2).proven_steps == 1
+    assert read_validity(network.node.engine.state.system.get, 2).proven_steps == 1
 
 
 async def test_Z9_prover_whose_upload_fails_needs_no_executor_to_repeat_it(
@@ -205,10 +205,10 @@ async def test_Z9_running_prover_reclaims_the_deposit_of_an_interrupted_upload(
     engine = network.node.engine
     proof = ValidityProof((ProvenSegments(1, 0, 1, bytes(32), 1, ()),), bytes(100_000))
     await client.transact(BundleBuilder(client.genesis).add_legs(make_upload_legs(proof, PAYER.address)[:1]), PAYER)
-    balance = engine.get_fee_balance(PAYER.address)
+    balance = engine.state.system.get_fee_balance(PAYER.address)
     nursery.start_soon(network.make_service(tmp_path).run)
-    await wait_until(lambda: read_upload(engine.get_system_value, PAYER.address) is None)
-    assert engine.get_fee_balance(PAYER.address) > balance
+    await wait_until(lambda: read_upload(engine.state.system.get, PAYER.address) is None)
+    assert engine.state.system.get_fee_balance(PAYER.address) > balance
 
 
 async def test_Z9_prover_waits_while_an_upload_would_take_much_of_its_balance(

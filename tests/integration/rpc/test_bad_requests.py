@@ -12,7 +12,7 @@ import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.items.bundle import AtLeast
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import (
     ALICE,

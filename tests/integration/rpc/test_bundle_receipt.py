@@ -10,7 +10,7 @@ from sequencer.node.rpc.methods.bundles import make_bundle_receipt
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.bundle import AtLeast, Bundle, Leg
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.light import verify_receipt
 from sequencer.protocol.results.executed import Decision, RollupVerdict, VerdictSource

@@ -27,7 +27,7 @@ from sequencer.protocol.items.attestation import (
     compute_attestation_signing_bytes,
 )
 from sequencer.protocol.items.bundle import AtLeast, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.leaves import encode_namespace_entry
 from sequencer.protocol.items.outcome import OutcomeLeaf, Reason, Rejection, Status
 from sequencer.protocol.items.transfer import Transfer
@@ -67,7 +67,7 @@ async def get(server: RunningServer, method: str, **parameters: object) -> Any:
 async def send(server: RunningServer, *amounts: int, **options: Any) -> list[str]:
     """Submit Alice's transfers, execute them in one block and return their ids."""
     genesis = server.node.amended_genesis
-    start = server.node.engine.get_sequence(ALICE.public_key, 0)
+    start = server.node.engine.admission.get_sequence(ALICE.public_key, 0)
     signed = [make_transfer(genesis, start + index, amount, **options) for index, amount in enumerate(amounts)]
     items = [{"item": to_hex(entry.item_bytes)} for entry in signed]
     response = await get(server, "seq_sendTransactions", transactions=items)

@@ -9,9 +9,10 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.node.http.limits import RpcLimits
 from sequencer.protocol.items.bundle import AtLeast, Condition, Equals, HeightWindow, InRange, NonceIs, TimeWindow
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import (
     ALICE,
@@ -103,9 +104,9 @@ async def test_inadmissible_transaction_is_reported_with_its_path(server: Runnin
 
 
 async def test_simulation_changes_no_state(server: RunningServer) -> None:
-    before = server.node.engine.take_snapshot()
+    before = take_snapshot(server.node.engine.state)
     await simulate(server, make_transfer(server.node.amended_genesis, 0))
-    assert server.node.engine.take_snapshot() == before
+    assert take_snapshot(server.node.engine.state) == before
 
 
 async def test_transaction_that_would_abort_is_rejected_only_with_preflight(server: RunningServer) -> None:

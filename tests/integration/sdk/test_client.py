@@ -19,7 +19,7 @@ from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.bundle import AtLeast
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light import EvidenceSummary
 from sequencer.protocol.primitives import Digest
@@ -81,7 +81,7 @@ def build_swap(node: InMemoryBackend, price: int) -> SignedBundle:
             [operation("transfer", "silver", alice.address, 20)],
             [AtLeast(f"balance/silver/{bob.address.hex()}", price)],
         )
-        .build(alice, sequence=0, valid_from=node.engine.height)
+        .build(alice, sequence=0, valid_from=node.engine.state.height)
     )
     return sign_bundle(bundle, (alice, bob))
 

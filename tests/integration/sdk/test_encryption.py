@@ -15,7 +15,7 @@ from sequencer.protocol.committee import Committee, make_committee
 from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.items import fees
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import (
     Account,
@@ -74,12 +74,12 @@ def make_payment(client: Client, amount: int = 1) -> BundleBuilder:
 async def test_cosigned_bundle_gets_the_receipt_of_its_plaintext_and_pays_both_fees(nursery: trio.Nursery) -> None:
     server = await start(nursery)
     node, swap = server.node, build_swap(server.node, 1)
-    before = node.engine.get_fee_balance(ALICE.address)
+    before = node.engine.state.system.get_fee_balance(ALICE.address)
     async with Client(server.url, node.amended_genesis) as client, producing_blocks(node):
         quoted = (await client.encrypt(swap, ALICE)).fee
         receipt = await client.send_and_wait(swap, encrypt=True, payer=ALICE)
         assert (receipt.bundle_id, receipt.status, receipt.index) == (swap.id, Status.COMMIT, 0)
-        assert before - node.engine.get_fee_balance(ALICE.address) == quoted
+        assert before - node.engine.state.system.get_fee_balance(ALICE.address) == quoted
         overdraft = await client.transact(make_payment(client, 10**6), ALICE, encrypt=True)
         assert (overdraft.status, overdraft.reason[:8]) == (Status.ABORT, "NO:alpha")
 
@@ -93,10 +93,10 @@ async def test_repeated_send_of_a_signed_bundle_returns_its_receipt_and_pays_onc
         assert repr(encrypted.plaintext) not in repr(encrypted)
         await client.pay(ALICE, carol.address, encrypted.fee)
         first = await client.send_and_wait(signed, encrypt=True, payer=carol)
-        balance = node.engine.get_fee_balance(carol.address)
+        balance = node.engine.state.system.get_fee_balance(carol.address)
         second = await client.send_and_wait(signed, encrypt=True, payer=carol)
     assert (second.bundle_id, second.height) == (signed.id, first.height)
-    assert node.engine.get_fee_balance(carol.address) == balance
+    assert node.engine.state.system.get_fee_balance(carol.address) == balance
 
 
 async def test_nothing_about_the_plaintext_is_sent_until_its_position_is_certified(

@@ -83,4 +83,4 @@ async def test_K3_command_submits_the_json_that_seq_get_evidence_returns(server:
                 [*command, "--rpc", server.url, "--json"], cwd=tmp_path, capture_stdout=True, stdin=subprocess.DEVNULL
             )
     assert json.loads(process.stdout)["status"] == "committed"
-    assert server.node.engine.get_system_value("slashings") == 1
+    assert server.node.engine.state.system.get("slashings") == 1

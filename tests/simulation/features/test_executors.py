@@ -7,8 +7,9 @@ from itertools import count
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.genesis_state import make_genesis_states
+from sequencer.execution.engine.history import StateVersion
 from sequencer.node.store.chain_view import ChainView
 from sequencer.ordering.lanes.lanes import Lanes
 from sequencer.protocol.items.attestation import BundleVerdict
@@ -87,7 +88,7 @@ def test_A13_restarted_executors_lift_the_suspension_whatever_their_clocks_show(
 def frequent_roots(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make executors sign roots at every other height too, so that they always have something to attest."""
     are_due = root_schedule._are_due
-    monkeypatch.setattr(root_schedule, "_are_due", lambda engine, own: engine.height % 2 == 0 or are_due(engine, own))
+    monkeypatch.setattr(root_schedule, "_are_due", lambda state, own: state.height % 2 == 0 or are_due(state, own))
 
 
 def restart_executor_far_behind() -> Simulation:
@@ -150,7 +151,7 @@ def test_A13e_executor_that_attests_while_it_lags_is_reported(monkeypatch: pytes
 def test_A12_executor_that_attests_for_a_frozen_rollup_is_reported() -> None:
     simulation = Simulation(HONEST_SEED, CALM)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(ExecutionEngine, "is_frozen", lambda engine, rollup: engine.height > 2)
+        patch.setattr(ExecutedState, "is_frozen", lambda state, rollup: state.height > 2)
         patch.setattr(attester.Attester, "_can_attest", lambda self: True)
         patch.setattr(ExecutorChecker, "_check_state", lambda *_: None)
         assert "frozen" in simulation.run().violations[0].detail
@@ -193,12 +194,12 @@ def test_A14h_certificate_that_waits_behind_transactions_is_reported(monkeypatch
 def test_I16_executor_that_misses_committed_writes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     simulation = Simulation(HONEST_SEED, CALM)
     initial = make_genesis_states(simulation.genesis)
-    get_state = ExecutionEngine.get_state
+    get_state = StateVersion.get_state
 
-    def get_stale_state(engine: ExecutionEngine, rollup: int) -> StateTree:
-        return initial[rollup] if rollup == EXTERNAL_ROLLUP else get_state(engine, rollup)
+    def get_stale_state(version: StateVersion, rollup: int) -> StateTree:
+        return initial[rollup] if rollup == EXTERNAL_ROLLUP else get_state(version, rollup)
 
-    monkeypatch.setattr(ExecutionEngine, "get_state", get_stale_state)
+    monkeypatch.setattr(StateVersion, "get_state", get_stale_state)
     assert simulation.run().violations[0].rule == "I16"
 
 

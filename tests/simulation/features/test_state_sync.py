@@ -210,7 +210,7 @@ def test_R2g_restart_after_installing_a_snapshot_resumes_from_it(harness: StateS
     assert snapshot is not None
     harness.restart()
     assert harness.node.replica is not None
-    assert harness.node.replica.engine.height >= snapshot.header.height
+    assert harness.node.replica.engine.state.height >= snapshot.header.height
     harness.advance(10)
     assert (harness.heights[LAGGING] >= harness.heights[0] - 1, harness.violations) == (True, [])
 

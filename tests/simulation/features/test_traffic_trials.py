@@ -164,7 +164,7 @@ def test_A25d_timeouts_on_a_distant_network_end_once_the_executor_is_back() -> N
 
     class InterruptedExecutor(ExecutorBehaviour):
         def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
-            return () if isinstance(effect, PublishExecutorVotes) and 6 <= self.engine.height < 20 else (effect,)
+            return () if isinstance(effect, PublishExecutorVotes) and 6 <= self.engine.state.height < 20 else (effect,)
 
     conditions = Conditions(delay_ms=300, rate=4, bundles=100, failures=Failures(0))
     trial = TrafficTrial(conditions, left_kinds=(InterruptedExecutor,))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from sequencer.execution.engine.capture import capture_states
 from sequencer.execution.engine.claims import assign_claims
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.genesis.evm_accounts import enable_withdrawals
@@ -50,7 +51,7 @@ class ClaimsHarness(ExternalHarness):
     def run_bytes(self, *items: bytes, flags: int = 0) -> list[str]:
         """Execute a block, and return the reason or else the status of each item."""
         engine: ExecutionEngine = self.engine
-        header = replace(make_child(engine.header.get_base(len(engine.header.cut))), flags=flags)
+        header = replace(make_child(engine.state.header.get_base(len(engine.state.header.cut))), flags=flags)
         engine.begin(header, [(item, check_item(item, self.genesis.item_rules, verify_token)) for item in items])
         self.steps = 1
         while not engine.step(64):
@@ -60,7 +61,7 @@ class ClaimsHarness(ExternalHarness):
 
     def enter(self, *entries: Entry) -> list[str]:
         """Execute inbox entries."""
-        header = self.engine.header
+        header = self.engine.state.header
         epoch = header.epoch + 1 if header.is_closing else header.epoch
         return self.run_bytes(certify_range(self.genesis, make_next_range(self.engine, *entries), epoch=epoch))[1:]
 
@@ -75,17 +76,17 @@ class ClaimsHarness(ExternalHarness):
         assert self.engine.insolvency is None
         assert self.engine.claims is not None
         engine = self.engine
-        deliveries = [pending.transfer for pending in engine.pending if pending.transfer]
+        deliveries = [pending.transfer for pending in engine.state.latest.pending if pending.transfer]
         rebuilt = run_to_end(
-            assign_claims(engine.amended_genesis, (), engine.capture_states().states, deliveries, ())
+            assign_claims(engine.state.amended_genesis, (), capture_states(engine.state).states, deliveries, ())
         ).claim_index
         assert (rebuilt.size, rebuilt.state.root) == (self.engine.claims.index_bytes, self.engine.claims.index.root)
         return self.engine.claims
 
     def certify_first_epoch(self) -> EpochChange:
         """Return the proof for the latest block, which must close epoch 0. It has no L1 certificate."""
-        certificate = sign_certificate(self.engine.commitment, genesis=self.genesis)
-        return EpochChange(self.engine.commitment, certificate, self.genesis.committee.validators)
+        certificate = sign_certificate(self.engine.state.commitment, genesis=self.genesis)
+        return EpochChange(self.engine.state.commitment, certificate, self.genesis.committee.validators)
 
 
 def list_payable(claims: EpochClaims, payee: bytes) -> list[tuple[ClaimKind, int]]:

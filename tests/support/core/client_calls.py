@@ -30,7 +30,7 @@ class ClientHarness(EvmHarness):
     @property
     def time(self) -> int:
         """The time of the latest block, in seconds."""
-        return self.engine.header.time_ms // 1000
+        return self.engine.state.header.time_ms // 1000
 
     def get_storage(self, chain_id: int, address: bytes, slot: int = 0) -> int:
         return read_storage(self._get_state(chain_id), address, slot)
@@ -79,7 +79,9 @@ class ClientHarness(EvmHarness):
         return cast(EvmClient, _Client(self))
 
     def _get_state(self, chain_id: int) -> StateTree:
-        return self.engine.get_state(next(rollup.id for rollup in self.genesis.rollups if rollup.chain_id == chain_id))
+        return self.engine.state.latest.get_state(
+            next(rollup.id for rollup in self.genesis.rollups if rollup.chain_id == chain_id)
+        )
 
 
 class _Client:

@@ -43,7 +43,7 @@ class DecryptingHarness(EvmHarness):
     @property
     def recipients(self) -> Recipients:
         """The keys and the threshold for encrypting to the committee of epoch 0."""
-        allocation = allocate_shares(self.engine.committees.get_committee(0))
+        allocation = allocate_shares(self.engine.state.committees.get_committee(0))
         assert allocation is not None
         return allocation.recipients
 
@@ -54,7 +54,7 @@ class DecryptingHarness(EvmHarness):
     def execute_items(
         self, items: Sequence[tuple[bytes, CheckedItem]], step_work: int = 4, step_ms: int = 40
     ) -> ExecutedBlock:
-        self.engine.begin(make_child(self.engine.header, step_ms), items, verify_token)
+        self.engine.begin(make_child(self.engine.state.header, step_ms), items, verify_token)
         while not self.engine.step(step_work):
             pending = self.engine.decryption_round
             if pending is not None and not pending.is_complete:

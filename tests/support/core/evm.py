@@ -104,8 +104,8 @@ class EvmHarness(EngineHarness):
 
     def get_account(self, chain_id: int, address: bytes) -> EvmAccount:
         """Return an account on one chain after the latest block."""
-        return read_account(self.engine.get_state(_ALL_ROLLUPS[chain_id]), address)
+        return read_account(self.engine.state.latest.get_state(_ALL_ROLLUPS[chain_id]), address)
 
     def get_storage(self, chain_id: int, address: bytes, slot: int = 0) -> int:
         """Return the value of a contract's storage slot after the latest block."""
-        return read_storage(self.engine.get_state(_ALL_ROLLUPS[chain_id]), address, slot)
+        return read_storage(self.engine.state.latest.get_state(_ALL_ROLLUPS[chain_id]), address, slot)

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, Rollup, RollupKind
@@ -13,7 +14,8 @@ from sequencer.protocol.codec import convert
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import SCHEME, Ed25519Signer
 from sequencer.protocol.items.bundle import AccessSet, Bundle, Condition, Leg, Operation
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Signature, StateValue
@@ -146,7 +148,7 @@ class EngineHarness:
     sequences: dict[tuple[Address, int], int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self.engine = ExecutionEngine(self.genesis)
+        self.engine = start_engine(self.genesis)
 
     def make_bundle(
         self,
@@ -188,16 +190,16 @@ class EngineHarness:
         self, items: Sequence[tuple[bytes, CheckedItem]], step_work: int = 256, step_ms: int = 40
     ) -> ExecutedBlock:
         """Execute one block of checked items."""
-        self.engine.begin(make_child(self.engine.header, step_ms), items)
+        self.engine.begin(make_child(self.engine.state.header, step_ms), items)
         while not self.engine.step(step_work):
             pass
         self.blocks.append(self.engine.finish())
-        self.engine.check_pending_table()
+        self.engine.working.table.check_invariants()
         return self.blocks[-1]
 
     def get(self, rollup: int, key: str) -> StateValue | None:
         """Return the value of a state key, or None if it is absent."""
-        return self.engine.get_state_value(rollup, key)
+        return self.engine.state.latest.get_state(rollup).get(key)
 
     def get_balance(self, rollup: int, account: Address, asset: str = "USD") -> StateValue | None:
         """Return an account's balance on a rollup, or None if the state has no entry for it."""

@@ -10,7 +10,7 @@ from sequencer.protocol.host import events
 from sequencer.protocol.host.peer_messages import PeerMessage, SyncRequest
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecoveredState
 from sequencer.protocol.host.stored_data import StoredBlocks
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import Decision
 from sequencer.replica.attestation.identity import RollupNodeIdentity

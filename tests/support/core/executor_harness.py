@@ -11,12 +11,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.items.attestation import ExecutorVote, VerdictList
 from sequencer.protocol.items.bundle import Bundle, Leg
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
@@ -125,7 +127,7 @@ class ExecutionHarness:
 
     def __init__(self, rollups: int, accounts: int, lag: int = 0, offline: Iterable[RollupId] = ()) -> None:
         self.genesis = make_genesis(rollups, accounts)
-        self.validator = ExecutionEngine(self.genesis)
+        self.validator = start_engine(self.genesis)
         self.pool = VerdictPool(self.validator)
         self.groups = {rollup.id: self._make_group(rollup.id, offline) for rollup in self.genesis.rollups}
         self.decisions: dict[Digest, tuple[int, Decision]] = {}
@@ -134,7 +136,7 @@ class ExecutionHarness:
         self._sequences: dict[int, int] = {}
 
     def _make_group(self, rollup: RollupId, offline: Iterable[RollupId]) -> ExecutorGroup:
-        engine = ExecutionEngine(self.genesis, frozenset({rollup}))
+        engine = start_engine(self.genesis, frozenset({rollup}))
         signers = [KEYS.make_signer(f"executor {rollup} {index}") for index in range(VOTING_EXECUTORS)]
         identities = [RollupNodeIdentity.from_executor_key(rollup, signer) for signer in signers]
         attesters = [Attester(identity, self.genesis, engine) for identity in identities]
@@ -143,7 +145,7 @@ class ExecutionHarness:
 
     @property
     def height(self) -> int:
-        return self.validator.height
+        return self.validator.state.height
 
     def make_bundle(self, payer: int, legs: Iterable[Leg], decide_within: int) -> SignedBundle:
         """Return a bundle with the payer's next sequence number. The payer must be the signer of every leg."""
@@ -159,7 +161,7 @@ class ExecutionHarness:
         items = [certificate.item_bytes for certificate in self.pool.list_certificates(carried=())]
         items += [bundle.item_bytes for bundle in bundles]
         checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
-        header = make_child(self.validator.header, BLOCK_MS)
+        header = make_child(self.validator.state.header, BLOCK_MS)
         executed = execute(self.validator, header, checked)
         for decision in executed.decisions:
             self.decisions[decision.item_id] = (header.height, decision)
@@ -183,7 +185,7 @@ class ExecutionHarness:
     def run_empty(self, max_count: int) -> None:
         """Run up to `max_count` blocks without new bundles until none is pending, and let the executors catch up."""
         for _ in range(max_count):
-            if not self.validator.pending:
+            if not self.validator.state.latest.pending:
                 break
             self.run_block(())
         for group in self.groups.values():
@@ -191,7 +193,7 @@ class ExecutionHarness:
 
     def get_state_value(self, rollup: RollupId, key: str) -> StateValue | None:
         """Read a key from the state of a rollup's executors."""
-        return self.groups[rollup].engine.get_state_value(rollup, key)
+        return self.groups[rollup].engine.state.latest.get_state(rollup).get(key)
 
 
 def execute(engine: ExecutionEngine, header: BlockHeader, items: Sequence[Item]) -> ExecutedBlock:

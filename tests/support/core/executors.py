@@ -21,7 +21,8 @@ from sequencer.protocol.items.attestation import (
     make_executor_certificate,
 )
 from sequencer.protocol.items.bundle import AccessMode, Bundle, Condition, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.runtime.signatures import SimulatedSigner
@@ -130,14 +131,14 @@ class LogHarness:
     def add(self, *items: bytes, step_ms: int = 40) -> ExecutedBlock:
         """Execute one block on every engine and return the first engine's result."""
         checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
-        header = make_child(self.nodes[0].header, step_ms)
+        header = make_child(self.nodes[0].state.header, step_ms)
         blocks = []
         for node in self.nodes:
             node.begin(header, checked)
             while not node.step(max(1, len(checked))):
                 pass
             blocks.append(node.finish())
-            node.check_pending_table()
+            node.working.table.check_invariants()
         return blocks[0]
 
     def order(self, *bundles: SignedBundle) -> ExecutedBlock:

@@ -9,7 +9,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from sequencer.execution.atomicity.pending_record import PendingRecord
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import take_snapshot
+from sequencer.execution.engine.startup import restore_engine, start_engine
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import Ed25519Signer, Verifier, verify_ed25519
 from sequencer.protocol.items.assets import make_balance_key
@@ -26,7 +27,8 @@ from sequencer.protocol.items.attestation import (
     make_executor_certificate,
 )
 from sequencer.protocol.items.bundle import AccessMode, AccessSet, Bundle, Leg, Operation, OutputReference
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -140,7 +142,7 @@ class ExternalHarness(EngineHarness):
     """The external rollups that this node executes."""
 
     def __post_init__(self) -> None:
-        self.engine = ExecutionEngine(self.genesis, self.runs)
+        self.engine = start_engine(self.genesis, self.runs)
 
     def bundle(
         self,
@@ -171,13 +173,13 @@ class ExternalHarness(EngineHarness):
 
     def run_until(self, height: int) -> ExecutedBlock:
         """Execute empty blocks up to `height`."""
-        while self.engine.height < height:
+        while self.engine.state.height < height:
             self.run()
         return self.blocks[-1]
 
     def get_pending(self, bundle: Bundle) -> PendingRecord:
         """Return the record of a bundle that must be undecided."""
-        pending = self.engine.get_pending(bundle.id)
+        pending = self.engine.state.items.get_pending(bundle.id)
         assert pending is not None
         return pending
 
@@ -187,9 +189,9 @@ class ExternalHarness(EngineHarness):
 
     def restart(self) -> None:
         """Replace the engine with one restored from its snapshot."""
-        snapshot = self.engine.take_snapshot()
-        self.engine = ExecutionEngine.restore(self.genesis, snapshot, self.engine.header, self.runs)
-        assert self.engine.take_snapshot() == snapshot
+        snapshot = take_snapshot(self.engine.state)
+        self.engine = restore_engine(self.genesis, snapshot, self.engine.state.header, self.runs)
+        assert take_snapshot(self.engine.state) == snapshot
 
 
 Link = tuple[Digest, Status, Digest]
@@ -242,9 +244,9 @@ class NodePair:
 
     def attest_roots(self) -> RootAttestation:
         """Return the attestation of delta's roots at the latest height."""
-        entry = self.executor.engine.get_local_entry(DELTA)
+        entry = self.executor.engine.state.latest.local_entries.get(DELTA)
         assert entry is not None
-        height = self.executor.engine.height
+        height = self.executor.engine.state.height
         return RootAttestation(DELTA, height, entry.resolved_height, entry.state_root, entry.receipt_root)
 
 

@@ -6,7 +6,9 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import restore_engine, start_engine
 from sequencer.protocol.chain.kinds import GETH_VM
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.mailbox import Message
@@ -15,7 +17,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
 from sequencer.protocol.items.attestation import Attestation, BundleVerdict, RootAttestation, VerdictList
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.primitives import Digest, RollupId
@@ -62,7 +64,7 @@ class Executor:
         self.client = client
         self.rollup = rollup
         self.calls: list[ExecutionCall] = []
-        self._start(ExecutionEngine(GENESIS, frozenset({rollup})))
+        self._start(start_engine(GENESIS, frozenset({rollup})))
 
     def _start(self, engine: ExecutionEngine) -> None:
         identity = RollupNodeIdentity.from_executor_key(self.rollup, make_executor_signer(self.rollup, 0))
@@ -74,11 +76,11 @@ class Executor:
     def restart(self) -> None:
         """Restore the engine from its snapshot, and give it a new attester."""
         engine = self.engine
-        self._start(ExecutionEngine.restore(GENESIS, engine.take_snapshot(), engine.header, frozenset({self.rollup})))
+        self._start(restore_engine(GENESIS, take_snapshot(engine.state), engine.state.header, frozenset({self.rollup})))
 
     @property
     def cursor(self) -> Cursor:
-        return read_cursor(self.engine.get_state(self.rollup))
+        return read_cursor(self.engine.state.latest.get_state(self.rollup))
 
     def get_latest(self, bundle_id: Digest, rollup: RollupId) -> BundleVerdict | None:
         return None
@@ -102,7 +104,7 @@ class Network(LogHarness):
     """A validator and some executors on one log."""
 
     def __init__(self, *members: Executor) -> None:
-        self.validator = ExecutionEngine(GENESIS)
+        self.validator = start_engine(GENESIS)
         self.members = members
         super().__init__(self.validator, genesis=GENESIS)
         self.reasons: dict[Digest, str] = {}
@@ -124,14 +126,16 @@ class Network(LogHarness):
         self.nodes = (self.validator, *(member.engine for member in self.members))
         block = super().add(*items, step_ms=step_ms)
         for member in self.members:
-            assert member.engine.commitment == block.commitment
+            assert member.engine.state.commitment == block.commitment
             member.attester.on_executed(block)
         self.reasons |= {decision.item_id: decision.reason for decision in block.decisions}
         return block
 
     def tick(self, *bundles: SignedBundle) -> None:
         """Order bundles at the start of the next second."""
-        block = self.add(*[bundle.item_bytes for bundle in bundles], step_ms=1_000 - self.validator.time_ms % 1_000)
+        block = self.add(
+            *[bundle.item_bytes for bundle in bundles], step_ms=1_000 - self.validator.state.time_ms % 1_000
+        )
         assert all(result.status is not Status.INADMISSIBLE for result in block.results), block.results
 
     async def _run_members(self) -> list[Attestation]:
@@ -143,7 +147,7 @@ class Network(LogHarness):
     async def settle(self, *bundles: SignedBundle) -> list[str]:
         """Order bundles, certify votes until their block is sealed and certified, and return their reasons."""
         self.tick(*bundles)
-        while self.validator.pending:
+        while self.validator.state.latest.pending:
             signed = await self._run_members()
             self.certify(*[attestation for attestation in signed if isinstance(attestation, VerdictList)])
         self.tick()

@@ -35,7 +35,7 @@ def make_l1_message(rollup: int, recipient: bytes, message: bytes) -> Deposit:
 
 def make_next_range(engine: ExecutionEngine, *entries: Entry) -> InboxRange:
     """Return the range that continues the engine's inbox."""
-    return InboxRange(*read_inbox_position(engine.get_system_value), tuple(entry.to_bytes() for entry in entries))
+    return InboxRange(*read_inbox_position(engine.state.system.get), tuple(entry.to_bytes() for entry in entries))
 
 
 def certify_range(

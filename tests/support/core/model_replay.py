@@ -76,7 +76,7 @@ def replay(trace: Trace) -> set[str]:
                 restarting.restart()
                 for node in (validator, restarting, executor):
                     _execute(node, value, items)
-                    _expect(node, "the commitment", node.engine.commitment, validator.engine.commitment)
+                    _expect(node, "the commitment", node.engine.state.commitment, validator.engine.state.commitment)
                 _compare(executor, state, bundles)
                 items = []
             case unknown:
@@ -124,7 +124,7 @@ def _make_verdict(certificate: Record, log: list[Record], bundles: list[Bundle])
 
 def _execute(node: ExternalHarness, block: Record, items: list[Item]) -> None:
     flags = FLAG_LAGGING if block["lagging"] else 0
-    header = replace(make_child(node.engine.header), time_ms=GENESIS.time_ms + block["time"], flags=flags)
+    header = replace(make_child(node.engine.state.header), time_ms=GENESIS.time_ms + block["time"], flags=flags)
     node.engine.begin(header, [node.make_item(item) for item in items])
     while not node.engine.step(256):
         pass
@@ -159,4 +159,4 @@ def _compare(node: ExternalHarness, state: Record, bundles: list[Bundle]) -> Non
 
 def _expect(node: ExternalHarness, subject: str, actual: object, expected: object) -> None:
     if actual != expected:
-        raise DivergenceError(f"at height {node.engine.height}, {subject} is {actual} instead of {expected}")
+        raise DivergenceError(f"at height {node.engine.state.height}, {subject} is {actual} instead of {expected}")

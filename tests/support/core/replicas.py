@@ -32,8 +32,9 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.protocol.host.recovery import RecordKind, RecoveredState, VoteRecord
 from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.item import SignedBundle, check_items
+from sequencer.protocol.items.item import check_items
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
@@ -309,7 +310,7 @@ class ReplicaCluster:
     @property
     def heights(self) -> list[int]:
         """The executed heights of the running replicas."""
-        return [self.replicas[index].engine.height for index in sorted(self.replicas)]
+        return [self.replicas[index].engine.state.height for index in sorted(self.replicas)]
 
     def find(self, index: int, kind: type[_E]) -> list[_E]:
         """Return all effects of one type that a replica has produced."""
@@ -383,7 +384,7 @@ class ReplicaCluster:
 
 def get_commitments(engines: Iterable[ExecutionEngine]) -> set[Digest]:
     """Return the distinct digests of the engines' latest commitments."""
-    return {engine.commitment.digest for engine in engines}
+    return {engine.state.commitment.digest for engine in engines}
 
 
 def get_chains(cluster: ReplicaCluster) -> list[list[bytes]]:

@@ -9,7 +9,8 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import take_snapshot
+from sequencer.execution.engine.startup import restore_engine, start_engine
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
@@ -22,7 +23,7 @@ from sequencer.protocol.items.attestation import (
     make_executor_certificate,
 )
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.security.records import Progress, StepStatus, read_progress, read_segment, read_step_status
@@ -77,8 +78,8 @@ class SecuredLog(LogHarness):
 
     def __init__(self, genesis: Genesis | None = None) -> None:
         genesis = genesis or make_secured_genesis()
-        self.validator = ExecutionEngine(genesis)
-        self.executor = ExecutionEngine(genesis, frozenset({GAMMA}))
+        self.validator = start_engine(genesis)
+        self.executor = start_engine(genesis, frozenset({GAMMA}))
         super().__init__(self.validator, self.executor, genesis=genesis)
         self._sequences: Counter[Address] = Counter()
         self._delivered: list[int] = []
@@ -86,7 +87,7 @@ class SecuredLog(LogHarness):
     def bundle(self, *legs: Leg, within: int = 0) -> SignedBundle:
         """Return a bundle that the signer of all its legs pays for. By default it is an escape."""
         payer = next(signer for signer in (USER, THIEF, ACCUSER, *SEATS) if signer.public_key == legs[0].signer)
-        sequence = max(self._sequences[payer.public_key], self.validator.get_sequence(payer.public_key, 0))
+        sequence = max(self._sequences[payer.public_key], self.validator.admission.get_sequence(payer.public_key, 0))
         self._sequences[payer.public_key] = sequence + 1
         bundle = Bundle(
             network_id=self.genesis.network_id,
@@ -104,7 +105,7 @@ class SecuredLog(LogHarness):
     def run(self, *items: SignedBundle | bytes, step_ms: int = 40) -> tuple[ItemResult, ...]:
         """Execute one block and return the results of its items."""
         block = self.add(*[item if isinstance(item, bytes) else item.item_bytes for item in items], step_ms=step_ms)
-        assert self.validator.commitment == self.executor.commitment
+        assert self.validator.state.commitment == self.executor.state.commitment
         self._sequences.clear()
         self._delivered += [delivery.amount for delivery in list_deliveries(block)]
         return block.results[: len(block.results) - len(block.appended)]
@@ -112,7 +113,7 @@ class SecuredLog(LogHarness):
     def restart(self) -> None:
         """Replace both nodes by those that their snapshots restore."""
         self.nodes = tuple(
-            ExecutionEngine.restore(self.genesis, node.take_snapshot(), node.header, rollups)
+            restore_engine(self.genesis, take_snapshot(node.state), node.state.header, rollups)
             for node, rollups in ((self.validator, frozenset()), (self.executor, frozenset({GAMMA})))
         )
         self.validator, self.executor = self.nodes
@@ -125,23 +126,25 @@ class SecuredLog(LogHarness):
     @property
     def progress(self) -> Progress:
         """The validator's record of gamma's segments and assertions."""
-        return read_progress(self.validator.get_system_value, GAMMA)
+        return read_progress(self.validator.state.system.get, GAMMA)
 
     def make_assertion(self) -> Assertion:
         """Let the next segment close, and return the true assertion on it."""
         self.run(step_ms=1_000)
         number = self.progress.asserted
-        segment = read_segment(self.validator.get_system_value, GAMMA, number)
+        segment = read_segment(self.validator.state.system.get, GAMMA, number)
         assert segment is not None
-        assertion = self.executor.get_step_log(GAMMA).make_assertion(GAMMA, 0, number, len(segment.steps))
+        assertion = self.executor.state.audits.get_step_log(GAMMA).make_assertion(GAMMA, 0, number, len(segment.steps))
         assert assertion is not None
         return assertion
 
     def make_challenge(self) -> Challenge:
         """Return the honest executor's challenge."""
-        vm = self.executor.create_vms()[GAMMA]
+        vm = self.executor.state.create_vms()[GAMMA]
         assert isinstance(vm, StepVM)
-        return self.executor.get_step_log(GAMMA).make_challenge(vm, self.executor.get_state(GAMMA))
+        return self.executor.state.audits.get_step_log(GAMMA).make_challenge(
+            vm, self.executor.state.latest.get_state(GAMMA)
+        )
 
     def make_upload(self, content: UploadContent, signer: Signer = ACCUSER) -> list[SignedBundle]:
         """Return one bundle for each part of an upload."""
@@ -165,13 +168,13 @@ class SecuredLog(LogHarness):
 
     def get_gold(self, signer: Signer, rollup: RollupId = ALPHA) -> int:
         """Return the signer's balance of gold according to the honest executor."""
-        return int(self.executor.get_state_value(rollup, make_balance_key("gold", signer.public_key)) or 0)
+        return int(self.executor.state.latest.get_state(rollup).get(make_balance_key("gold", signer.public_key)) or 0)
 
     def get_step_status(self, bundle: SignedBundle, height: int) -> StepStatus | None:
         """Return the status of a bundle's step on gamma according to the validator."""
-        return read_step_status(self.validator.get_system_value, GAMMA, bundle.id, height)
+        return read_step_status(self.validator.state.system.get, GAMMA, bundle.id, height)
 
     def list_slashed(self) -> list[int]:
         """Return the seats whose stake has been slashed."""
-        read = self.validator.get_system_value
+        read = self.validator.state.system.get
         return [seat for seat, signer in enumerate(SEATS) if read_stake(read, signer.public_key).is_slashed]

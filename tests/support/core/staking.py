@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from hashlib import sha256
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.execution.staking.ledger import Stake, read_stake
 from sequencer.execution.staking.service import Service, read_service
 from sequencer.protocol.chain.block import FLAG_CLOSING
@@ -19,7 +19,8 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.accusation import Accusation, ConsensusOffence, Offence, SignedHash
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.private_keys import PrivateKeys
@@ -112,19 +113,19 @@ class StakingChain:
 
     def __init__(self, genesis: Genesis | None = None) -> None:
         self.genesis = genesis or make_staking_genesis()
-        self.engine = ExecutionEngine(self.genesis)
+        self.engine = start_engine(self.genesis)
         self.reference = ReferenceInterpreter(self.genesis)
         self._supply = self._sum_supply()
 
     @property
     def epoch(self) -> int:
         """The epoch of the next block."""
-        header = self.engine.header
+        header = self.engine.state.header
         return header.epoch + 1 if header.is_closing else header.epoch
 
     def _sum_supply(self) -> int:
         """Return the sum of deposited, burned and staked tokens, after checking that the stakes add up."""
-        state = dict(self.engine.get_state(SYSTEM_NAMESPACE).get_entries())
+        state = dict(self.engine.state.latest.get_state(SYSTEM_NAMESPACE).get_entries())
         accounts = [bytes.fromhex(key.removeprefix("stake/")) for key in state if key.startswith("stake/")]
         stakes = [read_stake(state.get, account) for account in accounts]
         assert state.get("staked", 0) == sum(stake.bonded + stake.unbonding for stake in stakes)
@@ -135,8 +136,8 @@ class StakingChain:
     ) -> list[str]:
         """Execute a block. It skips the next views if validators with the names in `offline` lead them."""
         engine = self.engine
-        committee = engine.committees.get_committee(self.epoch)
-        header = make_child(engine.header.get_base(committee.size), step_ms)
+        committee = engine.state.committees.get_committee(self.epoch)
+        header = make_child(engine.state.header.get_base(committee.size), step_ms)
         while committee.validators[committee.get_leader(header.view)].name in offline:
             header = replace(header, view=header.view + 1)
         if is_closing:
@@ -147,7 +148,7 @@ class StakingChain:
             pass
         results = engine.finish().results
         assert results == self.reference.apply(header, checked)
-        assert dict(engine.get_state(SYSTEM_NAMESPACE).get_entries()) == self.reference.system_state
+        assert dict(engine.state.latest.get_state(SYSTEM_NAMESPACE).get_entries()) == self.reference.system_state
         assert self._sum_supply() == self._supply
         return [result.reason.removeprefix("NO:system:").partition("@")[0] for result in results]
 
@@ -155,7 +156,7 @@ class StakingChain:
         """Return a signed system item."""
         account = get_account(owner)
         leg = Leg(SYSTEM_NAMESPACE, account, (), (Operation(name, arguments),), None)
-        sequence = self.engine.get_sequence(account, 0)
+        sequence = self.engine.admission.get_sequence(account, 0)
         bundle = Bundle(
             network_id=self.genesis.network_id,
             payer=account,
@@ -192,7 +193,7 @@ class StakingChain:
             self.execute(step_ms=epoch_ms, is_closing=True)
         return {
             validator.name: validator.power
-            for validator in self.engine.committees.get_committee(self.epoch + 1).validators
+            for validator in self.engine.state.committees.get_committee(self.epoch + 1).validators
         }
 
     def serve_epochs(self, count: int = 1, offline: Collection[str] = (), blocks: int = 12) -> dict[str, int]:
@@ -205,12 +206,12 @@ class StakingChain:
 
     def get_service(self, owner: int) -> Service:
         """Return the record that decides whether an account's validator is jailed."""
-        return read_service(self.engine.get_system_value, get_account(owner))
+        return read_service(self.engine.state.system.get, get_account(owner))
 
     def get_stake(self, owner: int) -> Stake:
         """Return an account's bonded and unbonding stake."""
-        return read_stake(self.engine.get_system_value, get_account(owner))
+        return read_stake(self.engine.state.system.get, get_account(owner))
 
     def get_balance(self, owner: int) -> int:
         """Return an account's fee balance."""
-        return self.engine.get_fee_balance(get_account(owner))
+        return self.engine.state.system.get_fee_balance(get_account(owner))

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from sequencer.execution.engine.secured_queries import find_final_state
 from sequencer.node.prover.folding import Folded, SavedFold, fold_unproven_steps, make_ledger
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, Security
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.security.payments import UnprovenSteps, read_unproven_steps
 from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
@@ -72,12 +73,12 @@ class ValidityLog:
 
     def get_unproven_steps(self, rollup: RollupId = DELTA) -> UnprovenSteps:
         """Return what remains to be proven of a rollup, according to the validator."""
-        return read_unproven_steps(self.validator.engine.get_system_value, rollup)
+        return read_unproven_steps(self.validator.engine.state.system.get, rollup)
 
     def make_ledger(self, rollup: RollupId = DELTA) -> ValidityLedger:
         """Return the proven state as a new prover gets it from the executor."""
         definition = self.genesis.get_rollup(rollup)
-        state = self.executor.engine.find_final_state(rollup)
+        state = find_final_state(self.executor.engine.state, rollup)
         assert state is not None
         balances = iterate_balances(definition, state, range(count_balances(definition, state)))
         return make_ledger(definition, self.get_unproven_steps(rollup), balances)
@@ -96,14 +97,16 @@ class ValidityLog:
     def upload(self, proof: ValidityProof | Folded) -> str:
         """Order a proof, and return `accepted`, `refused` or why its last part aborted. Check the deposit."""
         engine = self.validator.engine
-        balance = engine.get_fee_balance(CAROL)
+        balance = engine.state.system.get_fee_balance(CAROL)
         before = [self.get_unproven_steps(rollup).record for rollup in (DELTA, EPSILON)]
         result = self.run(*self.make_upload(proof))[-1]
         has_advanced = before != [self.get_unproven_steps(rollup).record for rollup in (DELTA, EPSILON)]
         if result == "COMMIT":
             result = "accepted" if has_advanced else "refused"
         assert has_advanced == (result == "accepted")
-        assert (balance - engine.get_fee_balance(CAROL) >= DEPOSIT) == (result in ("refused", "UPLOAD_MALFORMED"))
+        assert (balance - engine.state.system.get_fee_balance(CAROL) >= DEPOSIT) == (
+            result in ("refused", "UPLOAD_MALFORMED")
+        )
         return result
 
     def deliver(self) -> list[int]:

@@ -33,7 +33,7 @@ class VoteReceiver:
         """Return the certificates that the validator would add to a chain that carries these."""
         certificates = []
         for missing in self.exchange.list_missing(carried):
-            certificate = check_item(missing.item, self._engine.amended_genesis.item_rules, self._verifier)
+            certificate = check_item(missing.item, self._engine.state.amended_genesis.item_rules, self._verifier)
             assert isinstance(certificate, ExecutorCertificate), certificate
             certificates.append(certificate)
         return certificates

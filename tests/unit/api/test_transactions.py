@@ -26,7 +26,7 @@ from sequencer.protocol.items.bundle import (
     OutputReference,
     TimeWindow,
 )
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from tests.support.rpc_backend import make_genesis, make_transfer, transaction_to_json
 
 GENESIS = make_genesis()

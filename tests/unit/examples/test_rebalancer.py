@@ -14,9 +14,10 @@ from examples.markets.rebalancer import Policy, Progress, open_agent
 from examples.markets.routing import VALID_SECONDS, Holding, Pool
 from sequencer.api import methods
 from sequencer.api.encoding import to_hex
+from sequencer.execution.engine.state_proofs import prove_sequence, prove_state
 from sequencer.execution.proofs import build_state_proof_file
 from sequencer.protocol.errors import LocalError, VerificationError
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import operation
 from sequencer.sdk.client import Client
@@ -54,16 +55,16 @@ class EngineClient(Client):
         request = methods.GET_PROOF.read_params(parameters)
         if self.ms_per_call:
             harness.execute(step_ms=self.ms_per_call)
-        height = getattr(request, "height", None) or harness.engine.header.height
+        height = getattr(request, "height", None) or harness.engine.state.header.height
         signers = [0, 1, 2]
         if isinstance(request, methods.SequenceProofParams):
-            proof = harness.engine.prove_sequence(height, request.address, request.nonce_key)
+            proof = prove_sequence(harness.engine.state, height, request.address, request.nonce_key)
         else:
             assert isinstance(request, methods.StateProofParams)
             key = request.key.replace(ALICE.hex(), BOB.hex()) if self.lie == "account" else request.key
             height -= self.lie == "height"
             signers = signers[:2] if self.lie == "quorum" else signers
-            proof = harness.engine.prove_state(height, ROLLUPS[request.rollup], key)
+            proof = prove_state(harness.engine.state, height, ROLLUPS[request.rollup], key)
         commitment = harness.blocks[height - 1].commitment
         certificate = sign_certificate(commitment, signers, self.genesis)
         file = build_state_proof_file(proof, (commitment,), certificate)

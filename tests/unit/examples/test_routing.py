@@ -25,7 +25,7 @@ from examples.markets.routing import (
 from examples.markets.solver import DeclinedError, Solver
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import Bundle, OutputReference
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, operation
 from tests.support.core.execution import ALICE, ALPHA, BALANCE, BOB, CAROL, make_leg, transfer
@@ -254,7 +254,7 @@ def test_fill_on_an_external_rollup_pays_both_sides_or_neither(is_exit: bool, ve
     nodes.run(bundle)
     assert nodes.validator.get_balance(ALPHA, ALICE) == BALANCE
     if verdict == "TIMEOUT":
-        while nodes.validator.engine.get_pending(bundle.id):
+        while nodes.validator.engine.state.items.get_pending(bundle.id):
             nodes.run()
     else:
         nodes.run(yes_verdict(bundle) if verdict == "YES" else no_verdict(bundle))

@@ -53,7 +53,7 @@ def test_A15_violated_cross_rollup_condition_aborts_and_reports_the_sum() -> Non
     harness = EngineHarness()
     reason = get_reason(harness, *make_sum_guard(2 * BALANCE + 1))
     assert reason == "NO:gamma:BELOW_MINIMUM@legs[2].operations[0]"
-    (failure,) = harness.engine.get_failures(harness.blocks[-1].results[0].item_id)
+    (failure,) = harness.engine.state.items.explanations.get_failures(harness.blocks[-1].results[0].item_id)
     assert (failure.expected, failure.actual) == (f"a sum of at least {2 * BALANCE + 1}", str(2 * BALANCE))
 
 
@@ -88,7 +88,7 @@ def test_A4_undecodable_item_gets_an_id_and_a_reason() -> None:
 def test_A3d_mempool_check_accounts_for_queued_sequences_and_fees() -> None:
     harness = EngineHarness()
     second = harness.make_bundle(LEG, sequence=1)
-    check = harness.engine.check_admission
+    check = harness.engine.admission.check_admission
     assert check(second, 1, 1, 1_001) is None
     rejections = [check(second, 1, 0, 0), check(second, 1, 2, 0), check(second, 1, 1, FEE_BALANCE - 999)]
     assert [rejection and rejection.reason for rejection in rejections] == [

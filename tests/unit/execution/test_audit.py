@@ -16,9 +16,9 @@ from tests.support.core.external_rollups import DELTA, EPSILON, NodePair, burn, 
 
 def assert_disputed(pair: NodePair, attestation: Attestation | BundleVerdict, is_frozen: bool) -> None:
     pair.executor.restart()
-    assert [dispute.certificate for dispute in pair.executor.engine.disputes] == [certify(attestation)]
-    assert pair.executor.engine.is_frozen(DELTA) == is_frozen
-    assert not pair.validator.engine.disputes
+    assert [dispute.certificate for dispute in pair.executor.engine.state.audits.disputes] == [certify(attestation)]
+    assert pair.executor.engine.state.is_frozen(DELTA) == is_frozen
+    assert not pair.validator.engine.state.audits.disputes
 
 
 def test_A12b_false_yes_keeps_its_signers_across_a_restart_before_the_commit() -> None:
@@ -72,7 +72,7 @@ def test_A12b_false_verdict_is_disputed_after_many_false_roots() -> None:
         pair.run(replace(pair.attest_roots(), receipt_root=ZERO_DIGEST))
     bundle = pair.executor.bundle(make_leg(DELTA, burn(10**18)), make_leg(ALPHA, mint(10**18)))
     pair.run(bundle, yes_verdict(bundle))
-    assert pair.executor.engine.disputes[MAX_REPEATED_DISPUTES].certificate == certify(yes_verdict(bundle))
+    assert pair.executor.engine.state.audits.disputes[MAX_REPEATED_DISPUTES].certificate == certify(yes_verdict(bundle))
 
 
 def test_A12b_repeated_disputes_are_bounded_but_the_freezing_one_is_kept() -> None:
@@ -81,4 +81,4 @@ def test_A12b_repeated_disputes_are_bounded_but_the_freezing_one_is_kept() -> No
         amount = 10**18 if remaining else BALANCE + 1  # Only the last burn fits into the reserve.
         bundle = pair.executor.bundle(make_leg(DELTA, burn(amount)), make_leg(ALPHA, mint(amount)))
         pair.run(bundle, yes_verdict(bundle))
-    assert len(pair.executor.engine.disputes) == MAX_REPEATED_DISPUTES + 1
+    assert len(pair.executor.engine.state.audits.disputes) == MAX_REPEATED_DISPUTES + 1

@@ -50,7 +50,7 @@ def hold(chain: ExternalHarness, *keys: str, rollup: int = ALPHA) -> Bundle:
 
 def decide(chain: ExternalHarness, bundle: Bundle) -> tuple[int, str, int]:
     """Run empty blocks until the bundle is decided, and return the height, reason and key fee."""
-    while chain.engine.get_deadline(bundle.id) is not None and chain.engine.height < 300:
+    while chain.engine.state.items.get_deadline(bundle.id) is not None and chain.engine.state.height < 300:
         chain.run()
     return next(
         (height, decision.reason or "COMMIT", decision.fee - KEY_FEE)
@@ -115,7 +115,7 @@ def test_A25e_executors_that_answer_late_make_the_holder_of_a_pool_pay_every_tim
     for _ in range(3):
         holder = hold(chain, *POOL, rollup=BETA)
         chain.run(holder, swap := chain.bundle(make_leg(BETA, operation("swap", "USD", "ETH", 100, 1))))
-        height = chain.engine.height + delay
+        height = chain.engine.state.height + delay
         chain.run_until(height - 1)
         chain.run(yes_verdict(holder))
         assert [decide(chain, holder), decide(chain, swap)] == [(height, "COMMIT", fee), (height, "COMMIT", 0)]
@@ -238,7 +238,7 @@ def test_A25b_dead_rollup_cannot_keep_the_slots_of_live_rollups(uses_dep: bool, 
     chain.run(*(hold(chain) for _ in range(16)))
     chain.restart()
     chain.run_until(3 + LIMIT)
-    assert sum(chain.engine.get_deadline(filler.id) is not None for filler in fillers) <= 8
+    assert sum(chain.engine.state.items.get_deadline(filler.id) is not None for filler in fillers) <= 8
     honest = chain.bundle(write_leg(ALPHA, "a"), write_leg(EPSILON, "a"), nonce_key=2)
     chain.run(honest, yes_verdict(honest, EPSILON))
     assert chain.get_reasons() == ["COMMIT"]
@@ -247,7 +247,7 @@ def test_A25b_dead_rollup_cannot_keep_the_slots_of_live_rollups(uses_dep: bool, 
 def test_A26_bundle_whose_payer_cannot_cover_the_key_deposit_aborts() -> None:
     chain = make_chain(fee_base=FEE_BALANCE)
     holder = hold(chain, "kv/hot")
-    assert chain.engine.dry_run(holder).reason == chain.run(holder).results[0].reason == "DEPOSIT_UNFUNDED"
+    assert chain.engine.predictor.dry_run(holder).reason == chain.run(holder).results[0].reason == "DEPOSIT_UNFUNDED"
 
 
 def test_A26_leg_whose_keys_cannot_be_traced_aborts_instead_of_waiting(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,7 +10,9 @@ import pytest
 from p2p.addresses import encode_peer_id
 from sequencer.execution.continuation.export import Export, VerifiedExport, make_export, verify_export
 from sequencer.execution.continuation.genesis import continue_genesis, verify_continuation
+from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.execution.staking.candidates import read_candidates
 from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.chain.genesis import Genesis, GenesisValidator
@@ -52,31 +54,33 @@ def make_chain() -> ExternalHarness:
 
 
 def export(engine: ExecutionEngine) -> Export:
-    return make_export(engine, sign_certificate(engine.commitment, genesis=engine.amended_genesis), ())
+    return make_export(
+        engine.state, sign_certificate(engine.state.commitment, genesis=engine.state.amended_genesis), ()
+    )
 
 
 def trust(engine: ExecutionEngine) -> VerifiedExport:
     """Return what verifying an export of the first epoch yields."""
-    genesis = engine.amended_genesis.original
-    return VerifiedExport(genesis, engine.commitment, (), genesis.committee, engine.capture_snapshot())
+    genesis = engine.state.amended_genesis.original
+    return VerifiedExport(genesis, engine.state.commitment, (), genesis.committee, capture_snapshot(engine.state))
 
 
 def make_continuation(engine: ExecutionEngine, **parameters: int) -> Genesis:
     """Return a genesis in which only the first validator stays, with new keys."""
-    old = engine.amended_genesis.original
+    old = engine.state.amended_genesis.original
     key, *hosts = (Ed25519Signer(old.hash[1:] + bytes([number])).public_key for number in range(4))
     first = old.committee.validators[0]
     votes, data, public = map(encode_peer_id, hosts)
     validator = GenesisValidator(first.name, key, first.power, votes, data, public, first.account)
     draft = replace(
-        old, time_ms=engine.time_ms, validators=(validator,), parameters=replace(old.parameters, **parameters)
+        old, time_ms=engine.state.time_ms, validators=(validator,), parameters=replace(old.parameters, **parameters)
     )
     verify_continuation(genesis := continue_genesis(draft, trust(engine)), trust(engine))
     return genesis
 
 
 def resume(engine: ExecutionEngine, genesis: Genesis, *rollups: int) -> ExecutionEngine:
-    return ExecutionEngine.restore(genesis, engine.take_snapshot(), genesis.header, frozenset(rollups))
+    return restore_engine(genesis, take_snapshot(engine.state), genesis.header, frozenset(rollups))
 
 
 def upgrade(chain: ExternalHarness, **parameters: int) -> None:
@@ -90,29 +94,29 @@ def test_U4_bundle_from_before_two_upgrades_runs_once_and_the_claims_still_add_u
     for status in (Status.COMMIT, Status.INADMISSIBLE):
         upgrade(chain)
         assert chain.run(bundle).results[0].status is status
-    chain.engine.begin(replace(make_child(chain.engine.header), flags=FLAG_CLOSING), [])
+    chain.engine.begin(replace(make_child(chain.engine.state.header), flags=FLAG_CLOSING), [])
     chain.engine.complete()
-    assert (chain.engine.height, chain.get_balance(ALPHA, BOB), chain.engine.insolvency) == (4, BALANCE + 6, None)
-    assert chain.engine.committees.get_committee(2).validators == chain.genesis.committee.validators
+    assert (chain.engine.state.height, chain.get_balance(ALPHA, BOB), chain.engine.insolvency) == (4, BALANCE + 6, None)
+    assert chain.engine.state.committees.get_committee(2).validators == chain.genesis.committee.validators
 
 
 def test_U4_waiting_bundle_pays_at_most_its_deposit_after_a_price_has_risen() -> None:
     chain = make_chain()
     chain.run(chain.bundle(write_leg(ALPHA, "a"), write_leg(DELTA, "a")))
-    balance = chain.engine.get_fee_balance(ALICE)
+    balance = chain.engine.state.system.get_fee_balance(ALICE)
     upgrade(chain, fee_base=10**6)
-    assert chain.engine.pending[0].deposit
+    assert chain.engine.state.latest.pending[0].deposit
     chain.run_until(2 + DECIDE_WITHIN)
-    assert (len(chain.engine.pending), chain.engine.get_fee_balance(ALICE)) == (0, balance)
+    assert (len(chain.engine.state.latest.pending), chain.engine.state.system.get_fee_balance(ALICE)) == (0, balance)
 
 
 def test_U4_stakes_stay_bonded_and_only_the_new_validators_are_candidates() -> None:
     chain = make_chain()
-    staked = chain.engine.get_system_value("staked")
+    staked = chain.engine.state.system.get("staked")
     upgrade(chain)
     chain.run()
-    assert chain.engine.get_system_value("staked") == staked
-    assert list(read_candidates(chain.engine.get_system_value)) == [VALIDATORS[0].public_key]
+    assert chain.engine.state.system.get("staked") == staked
+    assert list(read_candidates(chain.engine.state.system.get)) == [VALIDATORS[0].public_key]
 
 
 def test_U4_downtime_does_not_use_up_a_challenge_window() -> None:
@@ -121,9 +125,9 @@ def test_U4_downtime_does_not_use_up_a_challenge_window() -> None:
     assert log.attest(log.make_assertion()) == ""
     engine = resume(log.validator, make_continuation(log.validator))
     for step_ms, final in ((10 * WINDOW_MS, 0), *[(1, 0)] * WINDOW_HEIGHTS, (2_000, 0), (1_000, 1)):
-        engine.begin(replace(make_child(engine.header), time_ms=engine.time_ms + step_ms), [])
+        engine.begin(replace(make_child(engine.state.header), time_ms=engine.state.time_ms + step_ms), [])
         engine.complete()
-        assert read_progress(engine.get_system_value, GAMMA).final == final
+        assert read_progress(engine.state.system.get, GAMMA).final == final
 
 
 def test_U4_other_state_of_the_same_height_is_refused() -> None:
@@ -143,7 +147,7 @@ def export_other_state(export: Export) -> Export:
     """Return a consistent snapshot and commitment, with the certificate of the real one."""
     forger = ExternalHarness()
     forger.run(forger.bundle(make_leg(ALPHA, transfer(CAROL, 5))))
-    return make_export(forger.engine, export.certificate, ())
+    return make_export(forger.engine.state, export.certificate, ())
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from sequencer.execution.atomicity import decisions
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.ethereum.state import read_head
@@ -48,10 +49,13 @@ class Harness(EvmHarness):
         return block
 
     def get_head(self, chain_id: int = CHAIN_A) -> Header:
-        return read_head(self.engine.get_state(ROLLUPS[chain_id]))
+        return read_head(self.engine.state.latest.get_state(ROLLUPS[chain_id]))
 
     def describe(self) -> list[object]:
-        return [(self.engine.get_state(each).root, self.engine.get_state_bytes(each)) for each in ROLLUPS.values()]
+        return [
+            (self.engine.state.latest.get_state(each).root, self.engine.state.system.get_state_bytes(each))
+            for each in ROLLUPS.values()
+        ]
 
 
 @pytest.fixture
@@ -114,12 +118,12 @@ def test_A43_transaction_without_a_chain_id_runs_on_each_rollup_that_its_item_na
 def test_A44_edit_changes_an_account_without_a_new_block(harness: Harness) -> None:
     address = bytes([9]) * 20
     word = (5).to_bytes(32)
-    size = harness.engine.get_state_bytes(A)
+    size = harness.engine.state.system.get_state_bytes(A)
     block = harness.apply(edit(A, address, (7).to_bytes(30), 3, bytes(2_000), ((word, word),)))
     assert block.evm_blocks == ()
     assert harness.get_account(CHAIN_A, address)[:2] == (3, 7)
     assert harness.get_storage(CHAIN_A, address, 5) == 5
-    assert harness.engine.get_state_bytes(A) > size + 2_000
+    assert harness.engine.state.system.get_state_bytes(A) > size + 2_000
 
 
 def test_A44_mined_blocks_form_a_chain_on_every_rollup(harness: Harness) -> None:
@@ -144,7 +148,7 @@ def test_A44_revert_restores_all_rollups_and_the_clock_and_discards_later_snapsh
     harness.apply(controls.Mine(1))
     harness.apply(controls.TakeSnapshot(1))
     before = harness.describe()
-    system_bytes = harness.engine.get_state_bytes(0)
+    system_bytes = harness.engine.state.system.get_state_bytes(0)
     timestamp = harness.get_head().timestamp
     harness.run(harness.encode_bundle(harness.make(to=CONTRACT), harness.make(CHAIN_B, to=bytes([8]) * 20, value=1)))
     harness.apply(controls.TakeSnapshot(2))
@@ -152,7 +156,7 @@ def test_A44_revert_restores_all_rollups_and_the_clock_and_discards_later_snapsh
     harness.apply(controls.Mine(256, 3_600))
     harness.apply(controls.RevertToSnapshot(1))
     assert harness.describe() == before
-    assert harness.engine.get_state_bytes(0) < system_bytes
+    assert harness.engine.state.system.get_state_bytes(0) < system_bytes
     assert [harness.run(harness.encode_control(controls.RevertToSnapshot(n))).results[0].reason for n in (1, 2)] == [
         "NO_SNAPSHOT"
     ] * 2
@@ -164,7 +168,7 @@ def test_A44_restored_engine_reverts_to_a_snapshot_from_before_the_restart(harne
     harness.apply(controls.TakeSnapshot(1))
     harness.run(encode_plain(harness.make(to=CONTRACT)))
     restored = Harness(GENESIS)
-    restored.engine = ExecutionEngine.restore(GENESIS, harness.engine.take_snapshot(), harness.engine.header)
+    restored.engine = restore_engine(GENESIS, take_snapshot(harness.engine.state), harness.engine.state.header)
     for item in (encode_plain(harness.make(CHAIN_B)), harness.encode_control(controls.RevertToSnapshot(1))):
         assert restored.run(item).commitment == harness.run(item).commitment
     assert restored.get_storage(CHAIN_A, CONTRACT) == 0
@@ -178,12 +182,12 @@ def test_A44_transaction_that_runs_again_after_a_revert_leaves_the_outcome_windo
     (first,) = harness.run(item := encode_plain(harness.make())).results
     harness.apply(controls.RevertToSnapshot(1))
     harness.run(item)
-    restored = ExecutionEngine.restore(GENESIS, harness.engine.take_snapshot(), harness.engine.header)
-    assert restored.get_decided_status(first.item_id) is Status.COMMIT
+    restored = restore_engine(GENESIS, take_snapshot(harness.engine.state), harness.engine.state.header)
+    assert restored.state.items.outcomes.get_status(first.item_id) is Status.COMMIT
     harness.execute_empty(2)
-    assert harness.engine.get_decided_status(first.item_id) is Status.COMMIT
+    assert harness.engine.state.items.outcomes.get_status(first.item_id) is Status.COMMIT
     harness.execute_empty(1)
-    assert harness.engine.get_decided_status(first.item_id) is None
+    assert harness.engine.state.items.outcomes.get_status(first.item_id) is None
 
 
 def test_A44_height_with_a_control_admits_no_transaction_and_no_second_control(harness: Harness) -> None:
@@ -197,7 +201,7 @@ def test_A44_snapshots_are_discarded_when_their_log_exceeds_half_of_the_system_q
     harness.apply(controls.TakeSnapshot(1))
     for _ in range(8):
         harness.apply(controls.Mine(256))
-        assert harness.engine.get_state_bytes(0) < 1 << 16
+        assert harness.engine.state.system.get_state_bytes(0) < 1 << 16
     assert harness.run(harness.encode_control(controls.RevertToSnapshot(1))).results[0].reason == "NO_SNAPSHOT"
 
 
@@ -213,7 +217,7 @@ def test_A44_fragments_of_a_control_survive_a_restart(harness: Harness) -> None:
     for fragment in controls.split_control(edit(A, BOB, nonce=5, code=bytes(150_000)), 1):
         assert harness.get_account(CHAIN_A, BOB).nonce == 0
         harness.run(harness.encode_control(fragment))
-        harness.engine = ExecutionEngine.restore(GENESIS, harness.engine.take_snapshot(), harness.engine.header)
+        harness.engine = restore_engine(GENESIS, take_snapshot(harness.engine.state), harness.engine.state.header)
     assert harness.get_account(CHAIN_A, BOB).nonce == 5
 
 

@@ -12,7 +12,7 @@ from sequencer.protocol.chain.kinds import DATA_VM
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.bundle import Leg
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.sdk.builder import MAX_ENTRY_BYTES, BundleBuilder, pack_entries
 from tests.support.core.data_rollups import DATA_GENESIS, NEWS, DataHarness, data_leg
@@ -62,7 +62,7 @@ def test_A17_timeout_and_suspension_still_charge_for_the_bytes(chain: DataHarnes
     assert (chain.publish(), chain.get_reasons()) == ([], ["TIMEOUT:delta"])
     second = chain.bundle(data_leg(bytes(100)), write_leg(DELTA, "a"))
     assert (chain.publish(second), chain.get_reasons()) == ([], ["SUSPENDED:delta"])
-    assert chain.engine.get_fee_balance(ALICE) == FEE_BALANCE - 2 * (1_000 + 3 * second.size)
+    assert chain.engine.state.system.get_fee_balance(ALICE) == FEE_BALANCE - 2 * (1_000 + 3 * second.size)
 
 
 def test_A3c_waiting_entries_are_limited_in_bytes_until_they_are_decided(chain: DataHarness) -> None:

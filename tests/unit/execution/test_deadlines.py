@@ -14,6 +14,7 @@ from functools import partial
 import pytest
 
 from sequencer.execution.atomicity.pending_limits import PendingLimit
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.protocol.items.bundle import Leg, Operation, OutputReference
 from sequencer.protocol.items.outcome import Reason, Status
 from tests.support.core.execution import ALPHA, BOB, GAMMA, make_child, make_leg, transfer
@@ -46,7 +47,7 @@ def test_A21_decided_bundle_leaves_the_deadline_index() -> None:
     bundle = chain.bundle(write_leg(DELTA, "m"), within=200)
     chain.run(bundle)
     chain.run(yes_verdict(bundle))
-    assert dict(chain.engine._table._due) == {}
+    assert dict(chain.engine.working.table._due) == {}
 
 
 def test_A16_decided_bundle_leaves_the_index_of_its_undecided_deps() -> None:
@@ -57,7 +58,7 @@ def test_A16_decided_bundle_leaves_the_index_of_its_undecided_deps() -> None:
     chain.run(slow, failing, bundle)
     chain.run(no_verdict(failing))
     assert chain.get_reasons()[1:] == [f"DEP:{failing.id.hex()}"]
-    assert dict(chain.engine._table._dependents) == {}
+    assert dict(chain.engine.working.table._dependents) == {}
 
 
 @pytest.mark.parametrize(
@@ -76,7 +77,7 @@ def test_A3c_dry_run_names_the_limit_that_was_hit(limit: PendingLimit, max_items
     if limit is PendingLimit.DEPENDENCY_EDGES:
         chain.run(*[chain.bundle(write_leg(EPSILON, str(key))) for key in range(40)])
     chain.run(*[chain.bundle(*legs) for _ in range(40)])
-    rejection = chain.engine.dry_run(chain.bundle(*legs, nonce_key=1)).rejection
+    rejection = chain.engine.predictor.dry_run(chain.bundle(*legs, nonce_key=1)).rejection
     assert rejection is not None
     assert rejection.reason is Reason.PENDING_FULL
     assert f"'{limit}'" in rejection.detail
@@ -154,9 +155,12 @@ def test_A3c_cost_of_a_rejection_is_independent_of_the_backlog(root_count: int) 
         own = [[f"{number}.{key}" for key in range(9)] for number in range(waiting - root_count)]
         chain.run(*[chain.bundle(write_leg(DELTA, keys[0], read=[*roots, *keys[1:]])) for keys in own])
         late = chain.bundle(make_leg(DELTA, transfer(BOB, 1)))
-        rejection = chain.engine.dry_run(late).rejection
-        assert (len(chain.engine.pending), rejection and rejection.reason) == (waiting, Reason.PENDING_FULL)
-        calls.append(count_all_calls(partial(chain.engine.dry_run, late)))
+        rejection = chain.engine.predictor.dry_run(late).rejection
+        assert (len(chain.engine.state.latest.pending), rejection and rejection.reason) == (
+            waiting,
+            Reason.PENDING_FULL,
+        )
+        calls.append(count_all_calls(partial(chain.engine.predictor.dry_run, late)))
     assert calls[0] == calls[1]
 
 
@@ -170,10 +174,10 @@ def test_A8_cost_of_an_immediate_abort_is_independent_of_the_backlog(aborting_ro
         chain.run(*[chain.bundle(write_leg(DELTA, f"{number}")) for number in range(waiting)])
         rejected = transfer(BOB, 2**63)
         late = chain.bundle(make_leg(DELTA, Operation("set", ("kv/z", 1))), make_leg(aborting_rollup, rejected))
-        chain.engine.begin(make_child(chain.engine.header), [chain.make_item(late)])
+        chain.engine.begin(make_child(chain.engine.state.header), [chain.make_item(late)])
         calls.append(count_all_calls(partial(chain.engine.step, 1)))
         assert chain.engine.complete().results[0].status is Status.ABORT
-        assert (len(chain.engine.pending), chain.engine.get_waits(late.id)) == (waiting, ())
+        assert (len(chain.engine.state.latest.pending), chain.engine.state.items.get_waits(late.id)) == (waiting, ())
     assert calls[0] == calls[1]
 
 
@@ -184,8 +188,8 @@ def test_dry_run_during_a_block_does_not_execute_pending_bundles() -> None:
         heavy = make_leg(GAMMA, *[Operation("add", ("kv/m", 1))] * count, access=declare(write=["kv/m"]))
         chain.run(chain.bundle(heavy, write_leg(DELTA, "m")))
         probe = chain.bundle(write_leg(ALPHA, "m"))
-        chain.engine.begin(make_child(chain.engine.header), [])
-        calls.append(count_all_calls(partial(chain.engine.dry_run, probe)))
+        chain.engine.begin(make_child(chain.engine.state.header), [])
+        calls.append(count_all_calls(partial(chain.engine.predictor.dry_run, probe)))
     assert calls[0] == calls[1]
 
 
@@ -202,12 +206,12 @@ def count_all_calls(run: Callable[[], object]) -> int:
 
 def test_A11b_roots_that_an_executor_signs_exclude_pending_bundles() -> None:
     chain = ExternalHarness(runs=frozenset({DELTA}))
-    before = chain.engine.get_local_entry(DELTA)
+    before = chain.engine.state.latest.local_entries.get(DELTA)
     bundle = chain.bundle(write_leg(DELTA, "m"))
     chain.run(bundle)
-    during = chain.engine.get_local_entry(DELTA)
+    during = chain.engine.state.latest.local_entries.get(DELTA)
     chain.run(yes_verdict(bundle))
-    after = chain.engine.get_local_entry(DELTA)
+    after = chain.engine.state.latest.local_entries.get(DELTA)
     entries = [entry for entry in (before, during, after) if entry is not None]
     assert [entry.resolved_height for entry in entries] == [0, 0, 2]
     assert [entry.state_root == entries[0].state_root for entry in entries] == [True, True, False]
@@ -222,17 +226,17 @@ def test_dry_run_with_pending_bundles_changes_nothing_before_or_during_a_block()
         probes = [each.bundle(write_leg(GAMMA, "k"), nonce_key=1), each.bundle(write_leg(DELTA, "m"), nonce_key=2)]
         items = [each.make_item(yes_verdict(external)), each.make_item(each.bundle(write_leg(ALPHA, "z")))]
         if each is chain:
-            at_rest = [chain.engine.dry_run(probe) for probe in probes]
-        each.engine.begin(make_child(each.engine.header), items)
+            at_rest = [chain.engine.predictor.dry_run(probe) for probe in probes]
+        each.engine.begin(make_child(each.engine.state.header), items)
         each.engine.step(1)
         if each is chain:
-            in_between = [chain.engine.dry_run(probe) for probe in probes]
+            in_between = [chain.engine.predictor.dry_run(probe) for probe in probes]
             assert in_between == at_rest
         while not each.engine.step(1):
             pass
         each.blocks.append(each.engine.complete())
     assert chain.blocks == same.blocks
-    assert chain.engine.take_snapshot() == same.engine.take_snapshot()
+    assert take_snapshot(chain.engine.state) == take_snapshot(same.engine.state)
     assert [check.unevaluated_rollups for check in at_rest] == [(), (DELTA,)]
 
 
@@ -251,7 +255,7 @@ def test_O12_free_slots_equal_the_number_of_such_bundles_that_a_block_admits(leg
     chain = ExternalHarness(replace(EXTERNAL_GENESIS, parameters=parameters))
     first, *others = [chain.bundle(*legs) for _ in range(25)]
     chain.run(first)
-    free = min(chain.engine.pending_view.count_free_slots(first, rollup) for rollup in first.rollups)
+    free = min(chain.engine.admission.pending_view.count_free_slots(first, rollup) for rollup in first.rollups)
     results = chain.run(*others).results
     assert [result.reason for result in results[: free + 1]] == [""] * free + ["PENDING_FULL"]
 
@@ -264,6 +268,6 @@ def test_O12_bundle_awaits_the_rollups_that_owe_a_verdict_on_the_first_bundle_be
     unrelated = chain.bundle(write_leg(EPSILON, "other"))
     chain.run(holder, behind)
     chain.run(last, unrelated)
-    assert chain.engine.pending_view.count_undecided(EPSILON) == {(GAMMA, EPSILON): 1, (EPSILON,): 2}
-    awaited = chain.engine.pending_view.find_awaited_rollups([last.id, behind.id, unrelated.id])
+    assert chain.engine.admission.pending_view.count_undecided(EPSILON) == {(GAMMA, EPSILON): 1, (EPSILON,): 2}
+    awaited = chain.engine.admission.pending_view.find_awaited_rollups([last.id, behind.id, unrelated.id])
     assert awaited == {last.id: {DELTA}, behind.id: {DELTA}, unrelated.id: {EPSILON}}

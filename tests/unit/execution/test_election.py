@@ -8,7 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import take_snapshot
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.execution.staking.election import scale_to_powers
 from sequencer.execution.staking.service import count_leaders
 from sequencer.protocol.codec import U32_MAX
@@ -74,7 +75,7 @@ def test_K1_key_changes_take_turns_and_leave_all_shares_unchanged() -> None:
     changed = []
     for _ in range(7):
         assert set(chain.serve_epochs().values()) == {1}
-        elected = chain.engine.committees.get_committee(chain.epoch + 1).validators
+        elected = chain.engine.state.committees.get_committee(chain.epoch + 1).validators
         changed.append(sum(each.public_key not in old_keys for each in elected))
     assert changed == [2, 2, 4, 4, 6, 6, 7]
 
@@ -134,7 +135,7 @@ def test_K5_counts_carry_over_short_epochs_and_restarts_until_there_are_enough()
     chain = make_chain(5, jail_min_views=6)
     while "v0" in chain.serve_epochs(offline=["v0"], blocks=5):
         assert 0 < chain.get_service(0).missed < 6
-        chain.engine = ExecutionEngine.restore(chain.genesis, chain.engine.take_snapshot(), chain.engine.header)
+        chain.engine = restore_engine(chain.genesis, take_snapshot(chain.engine.state), chain.engine.state.header)
     assert 3 <= chain.epoch <= 6
 
 
@@ -148,7 +149,7 @@ def test_K5_validator_that_proposes_in_half_of_its_views_stays() -> None:
 def test_K5_views_that_the_whole_network_loses_count_against_nobody() -> None:
     chain = make_chain(7)
     for gap in (3, 7, 10**15):
-        header = make_child(chain.engine.header)
+        header = make_child(chain.engine.state.header)
         chain.engine.begin(replace(header, view=header.view + gap), [])
         chain.engine.complete()
     assert [chain.get_service(owner).missed for owner in range(7)] == [0] * 7

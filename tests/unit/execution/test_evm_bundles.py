@@ -11,8 +11,9 @@ import pytest
 from msgspec import structs
 
 from sequencer.execution.atomicity.state_quota import LARGE_WITHDRAWAL_GWEI
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.execution.proofs import build_receipt
 from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE, enable_withdrawals
 from sequencer.node.store.encoding import decode_executed_block, encode_executed_block
@@ -72,7 +73,7 @@ def get_results(block: ExecutedBlock) -> list[tuple[Status, str]]:
 
 def get_entries(harness: EvmHarness, chain_id: int) -> set[tuple[str, object]]:
     """Return a rollup's state without the entries that every sealed block changes."""
-    entries = harness.engine.get_state(ROLLUPS[chain_id]).get_entries()
+    entries = harness.engine.state.latest.get_state(ROLLUPS[chain_id]).get_entries()
     return {(key, value) for key, value in entries if not key.startswith("h")}
 
 
@@ -164,10 +165,10 @@ def test_A30_lifted_reordered_spliced_and_wrapped_legs_are_refused(harness: EvmH
     ],
 )
 def test_A29_A31_invalid_transaction_changes_nothing(harness: EvmHarness, fields: Any, reason: Reason) -> None:
-    before = harness.engine.get_state(ROLLUPS[CHAIN_A]).root
+    before = harness.engine.state.latest.get_state(ROLLUPS[CHAIN_A]).root
     block = harness.run(encode_plain(structs.replace(harness.make(), **fields)))
     assert get_results(block) == [(Status.INADMISSIBLE, reason.value)]
-    assert (harness.engine.get_state(ROLLUPS[CHAIN_A]).root, block.evm_blocks) == (before, ())
+    assert (harness.engine.state.latest.get_state(ROLLUPS[CHAIN_A]).root, block.evm_blocks) == (before, ())
 
 
 def test_A29_bundle_of_operations_cannot_address_an_evm_rollup(harness: EvmHarness) -> None:
@@ -177,7 +178,7 @@ def test_A29_bundle_of_operations_cannot_address_an_evm_rollup(harness: EvmHarne
 
 
 def test_A31_bundle_is_inadmissible_after_its_last_second(harness: EvmHarness) -> None:
-    now = harness.engine.time_ms // 1_000
+    now = harness.engine.state.time_ms // 1_000
     items = [harness.encode_bundle(harness.make(nonce=0), valid_until=second) for second in (now - 1, now)]
     assert get_results(harness.run(*items)) == [(Status.INADMISSIBLE, "EXPIRED"), (Status.COMMIT, "")]
 
@@ -227,12 +228,12 @@ def test_A32_receipt_proves_the_outcome_and_the_transaction_hashes(
 
 
 def test_A33_rollup_seals_a_block_per_height_with_transactions_and_after_two_idle_seconds(harness: EvmHarness) -> None:
-    genesis_hash = read_head(harness.engine.get_state(ROLLUPS[CHAIN_A])).hash
+    genesis_hash = read_head(harness.engine.state.latest.get_state(ROLLUPS[CHAIN_A])).hash
     blocks = [harness.run(encode_plain(harness.make())), harness.run(step_ms=1_900), harness.run(step_ms=100)]
     assert [[each.header.number for each in block.evm_blocks] for block in blocks] == [[1], [], [2, 1]]
     assert blocks[0].evm_blocks[0].header.parent_hash == genesis_hash
     assert blocks[2].evm_blocks[0].header.parent_hash == blocks[0].evm_blocks[0].hash
-    history = harness.engine.evm_histories[ROLLUPS[CHAIN_A]]
+    history = harness.engine.state.evm_histories.by_rollup[ROLLUPS[CHAIN_A]]
     assert [read_head(state).number for number in range(-1, 4) if (state := history.get(number))] == [0, 1, 2]
 
 
@@ -257,15 +258,15 @@ def test_A33_result_depends_neither_on_the_step_size_nor_on_a_restore() -> None:
             )
             if step_work == 64:
                 engine = harness.engine
-                harness.engine = ExecutionEngine.restore(harness.genesis, engine.take_snapshot(), engine.header)
+                harness.engine = restore_engine(harness.genesis, take_snapshot(engine.state), engine.state.header)
         assert harness.get_storage(CHAIN_A, COUNTER) == 40
-        commitments.add(harness.engine.commitment)
+        commitments.add(harness.engine.state.commitment)
     assert len(commitments) == 1
 
 
 def test_A34_long_transaction_runs_in_many_steps_and_is_invisible_until_it_ends(harness: EvmHarness) -> None:
     item = encode_plain(harness.make(to=LOOP, gas=1_021_000))
-    harness.engine.begin(make_child(harness.engine.header), [(item, harness.check_item(item))])
+    harness.engine.begin(make_child(harness.engine.state.header), [(item, harness.check_item(item))])
     steps = 0
     while not harness.engine.step(1):
         steps += 1
@@ -281,7 +282,7 @@ def test_A34_items_are_inadmissible_until_the_gas_budgets_of_their_own_rollups_h
     other = harness.make(CHAIN_B, BOB)
     block = harness.run(first, second, third, both, encode_plain(other))
     assert [reason for _, reason in get_results(block)] == ["", "", "GAS_FULL", "GAS_FULL", ""]
-    assert list(map(harness.engine.meters.get_available_gas, ROLLUPS.values())) == [-12_000, 9_000]
+    assert list(map(harness.engine.state.meters.get_available_gas, ROLLUPS.values())) == [-12_000, 9_000]
     assert get_results(harness.run(third, step_ms=1_200)) == [(Status.INADMISSIBLE, "GAS_FULL")]
     assert get_results(harness.run(third, step_ms=1)) == [(Status.COMMIT, "")]
 
@@ -293,23 +294,23 @@ def make_full_harness() -> EvmHarness:
     state = enable_withdrawals(genesis.get_rollup(full).state)
     rollups = tuple(replace(each, state=state) if each.id == full else each for each in genesis.rollups)
     genesis = replace(genesis, rollups=rollups)
-    quota = EvmHarness(genesis).engine.get_state_bytes(full)
+    quota = EvmHarness(genesis).engine.state.system.get_state_bytes(full)
     rollups = tuple(replace(each, state_quota=quota) if each.id == full else each for each in genesis.rollups)
     return EvmHarness(replace(genesis, rollups=rollups))
 
 
 def test_A28_A32_transaction_that_would_overfill_its_rollup_aborts_and_other_rollups_go_on() -> None:
     harness = make_full_harness()
-    size = harness.engine.get_state_bytes(ROLLUPS[CHAIN_A])
+    size = harness.engine.state.system.get_state_bytes(ROLLUPS[CHAIN_A])
     block = harness.run(*(encode_plain(harness.make(chain_id, to=COUNTER)) for chain_id in (CHAIN_A, CHAIN_B)))
     assert [reason for _, reason in get_results(block)] == ["STATE_FULL", ""]
-    assert harness.engine.get_state_bytes(ROLLUPS[CHAIN_A]) == size
+    assert harness.engine.state.system.get_state_bytes(ROLLUPS[CHAIN_A]) == size
 
 
 def test_A28f_small_withdrawals_exceed_a_quota_by_a_sixteenth_and_large_ones_always_commit() -> None:
     harness = make_full_harness()
     rollup = ROLLUPS[CHAIN_A]
-    quota = harness.engine.get_state_bytes(rollup)
+    quota = harness.engine.state.system.get_state_bytes(rollup)
     payees = (number.to_bytes(20) for number in range(1, 100))
 
     def withdraw(gwei: int, tip: int = 0) -> str:
@@ -322,7 +323,7 @@ def test_A28f_small_withdrawals_exceed_a_quota_by_a_sixteenth_and_large_ones_alw
 
     reasons = [withdraw(1) for _ in range(20)]
     assert (reasons[0], reasons[-1]) == ("", "STATE_FULL")
-    assert quota < harness.engine.get_state_bytes(rollup) <= quota + quota // 16
+    assert quota < harness.engine.state.system.get_state_bytes(rollup) <= quota + quota // 16
     assert withdraw(LARGE_WITHDRAWAL_GWEI - 1) == "STATE_FULL"
     assert withdraw(LARGE_WITHDRAWAL_GWEI, tip=1) == ""
 
@@ -344,17 +345,20 @@ def test_A32_authorization_takes_effect_even_if_its_transaction_reverts(
 ) -> None:
     assert harness.run(encode_plain(harness.make(to=to, **authorize(BOB, COUNTER, 0)))).results[0].status is status
     account = harness.get_account(CHAIN_A, BOB)
-    assert read_code(harness.engine.get_state(ROLLUPS[CHAIN_A]), account.code_hash) == b"\xef\x01\x00" + COUNTER
+    assert (
+        read_code(harness.engine.state.latest.get_state(ROLLUPS[CHAIN_A]), account.code_hash)
+        == b"\xef\x01\x00" + COUNTER
+    )
     assert get_results(harness.run(encode_plain(harness.make(sender=BOB, nonce=1)))) == [(Status.COMMIT, "")]
     assert harness.get_storage(CHAIN_A, BOB) == 1 + (to == BOB)
 
 
 def test_A32_authorization_of_a_reverting_transaction_cannot_exceed_the_state_limit() -> None:
     harness = make_full_harness()
-    size = harness.engine.get_state_bytes(ROLLUPS[CHAIN_A])
+    size = harness.engine.state.system.get_state_bytes(ROLLUPS[CHAIN_A])
     harness.run(encode_plain(harness.make(to=REVERTER, **authorize(BOB, COUNTER, 0))))
     assert [harness.get_account(CHAIN_A, each).nonce for each in (ALICE, BOB)] == [1, 0]
-    assert harness.engine.get_state_bytes(ROLLUPS[CHAIN_A]) == size
+    assert harness.engine.state.system.get_state_bytes(ROLLUPS[CHAIN_A]) == size
 
 
 def test_A29_bundle_cannot_contain_an_authorization(harness: EvmHarness) -> None:
@@ -407,7 +411,7 @@ def make_boundary_transaction(harness: EvmHarness, rng: Random) -> Transaction:
     sender = rng.choice([ALICE, BOB, CAROL])
     chain_id = rng.choice([CHAIN_A, CHAIN_B])
     account = harness.get_account(chain_id, sender)
-    base_fee = harness.engine.get_base_fee(ROLLUPS[chain_id])
+    base_fee = harness.engine.admission.get_base_fee(ROLLUPS[chain_id])
     fee = rng.choice([base_fee] * 8 + [3 * base_fee] * 8 + [base_fee - 1, 2**64, 2**96 - 1, 2**96, 2**128, 2**256 - 1])
     fields: dict[str, Any] = {"type": rng.choice([0, 1, 2, 2, 2]), "max_fee_per_gas": fee, "nonce": account.nonce}
     if rng.random() < 0.3:

@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 
 from sequencer.execution.engine import evm_history
+from sequencer.execution.engine.capture import capture_states
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import EvmBlock
@@ -85,7 +86,7 @@ def replay(chain: ClaimsHarness, *rollups: int, **changes: object) -> tuple[list
     parts = []
     has_run = []
     for block in (each for each in chain.blocks[-1].evm_blocks if each.rollup in rollups):
-        history = chain.engine.evm_histories[block.rollup]
+        history = chain.engine.state.evm_histories.by_rollup[block.rollup]
         rollup = chain.genesis.get_rollup(block.rollup)
         state = history.get(block.header.number - 1)
         inputs = history.get_inputs(block.header.number)
@@ -134,9 +135,9 @@ def test_replay_reproduces_chains_whose_calls_deposits_and_aborts_interleave() -
     with pytest.raises(InvariantViolation, match="replays with"):
         replay(chain, ROLLUP)
 
-    inputs = chain.engine.capture_states().evm_inputs[ROLLUP]
+    inputs = capture_states(chain.engine.state).evm_inputs[ROLLUP]
     assert inputs is not None
-    assert inputs.linkage == Linkage(chain.engine.height, chain.engine.time_ms, frozenset(ROLLUPS))
+    assert inputs.linkage == Linkage(chain.engine.state.height, chain.engine.state.time_ms, frozenset(ROLLUPS))
     assert BlockInputs.from_bytes(inputs.to_bytes()) == inputs
 
 
@@ -148,14 +149,14 @@ def test_B11_replay_stores_an_l1_message_between_the_same_transactions() -> None
     results = chain.run_bytes(early, certify_range(chain.genesis, entries), timely, repeated)
     assert [result == "COMMIT" for result in results[-2:]] == [True, False]
 
-    inputs = chain.engine.capture_states().evm_inputs[ROLLUP]
+    inputs = capture_states(chain.engine.state).evm_inputs[ROLLUP]
     assert inputs is not None
     replayed, _ = replay(chain, ROLLUP, deposits=BlockInputs.from_bytes(inputs.to_bytes()).deposits)
     assert replayed == [chain.blocks[-1].evm_blocks[0]]
 
 
 def test_inputs_count_towards_the_size_of_the_history_and_leave_with_the_parent_state() -> None:
-    state = EvmHarness().engine.get_state(ROLLUP)
+    state = EvmHarness().engine.state.latest.get_state(ROLLUP)
     history = EvmHistory(state, 0)
     large = BlockInputs(messages={BOB: {BOB: (0, bytes(evm_history.MAX_BYTES // 10))}})
     for height in range(2, 42, 2):
@@ -168,7 +169,7 @@ def test_inputs_count_towards_the_size_of_the_history_and_leave_with_the_parent_
 
 
 def test_restored_history_does_not_take_the_height_of_its_snapshot_for_that_of_its_block() -> None:
-    state = EvmHarness().engine.get_state(ROLLUP)
+    state = EvmHarness().engine.state.latest.get_state(ROLLUP)
     history = EvmHistory(state, 7, is_restored=True)
     assert (history.get_height(0), history.get_at(6), history.get_at(7)) == (None, None, state)
 
@@ -181,11 +182,11 @@ def test_empty_blocks_evict_no_state_and_have_the_states_that_execution_produced
     monkeypatch.setattr(evm_history, "MAX_EMPTY_RUN", 280)
     harness = EvmHarness()
     harness.run(encode_plain(harness.make()))
-    history = harness.engine.evm_histories[ROLLUP]
+    history = harness.engine.state.evm_histories.by_rollup[ROLLUP]
     roots = {}
     for _ in range(300):
         harness.run(step_ms=2_000)
-        roots[history.numbers[-1]] = harness.engine.get_state(ROLLUP).root
+        roots[history.numbers[-1]] = harness.engine.state.latest.get_state(ROLLUP).root
 
     assert history.numbers == range(302)
     for number in (2, 3, 257, 258, 281, 282, 283, 301):
@@ -199,7 +200,7 @@ def test_empty_blocks_evict_no_state_and_have_the_states_that_execution_produced
 
 
 def test_inputs_survive_their_encoding(chain: ClaimsHarness) -> None:
-    history = chain.engine.evm_histories[ROLLUP]
+    history = chain.engine.state.evm_histories.by_rollup[ROLLUP]
     inputs = history.get_inputs(history.numbers[-1])
     assert inputs is not None
     assert all((inputs.deposits, inputs.messages, inputs.aborted, inputs.steps))

@@ -46,7 +46,7 @@ def test_A8_bundle_has_no_effect_until_its_external_verdict_is_certified() -> No
         RollupVerdict(DELTA, Verdict.YES, "", VerdictSource.CERTIFICATE),
     )
     assert [leaf.bundle_id for leaf in second.outcomes] == [bundle.id]
-    assert chain.engine.pending == ()
+    assert chain.engine.state.latest.pending == ()
 
 
 def test_A8_embedded_bundle_waits_only_if_it_has_an_undecided_ancestor() -> None:
@@ -57,10 +57,13 @@ def test_A8_embedded_bundle_waits_only_if_it_has_an_undecided_ancestor() -> None
     block = chain.run(external, embedded, other)
     assert [result.status for result in block.results] == [Status.PENDING, Status.PENDING, Status.COMMIT]
     assert chain.get_pending(embedded).deadline == chain.get_pending(external).deadline == 11
-    assert chain.engine.get_resolved_height(GAMMA) == 0
+    assert chain.engine.state.latest.get_resolved_height(GAMMA) == 0
     chain.run(yes_verdict(external))
     assert (chain.get_reasons(), chain.get(GAMMA, "kv/k")) == (["COMMIT", "COMMIT"], 7)
-    assert (chain.engine.get_resolved_height(GAMMA), chain.blocks[-1].exec_entries[GAMMA].resolved_height) == (2, 2)
+    assert (
+        chain.engine.state.latest.get_resolved_height(GAMMA),
+        chain.blocks[-1].exec_entries[GAMMA].resolved_height,
+    ) == (2, 2)
 
 
 def test_A8_commitments_do_not_depend_on_which_rollups_a_node_executes() -> None:
@@ -74,9 +77,13 @@ def test_A8_commitments_do_not_depend_on_which_rollups_a_node_executes() -> None
         chain.run(bundle)
         chain.run(yes_verdict(bundle))
         chain.run()
-    assert len({chain.engine.commitment for chain in chains}) == 1
+    assert len({chain.engine.state.commitment for chain in chains}) == 1
     assert chains[1].get(DELTA, "kv/m") == 1
-    assert [chain.engine.local_rollups for chain in chains] == [{1, 2, 3}, {1, 2, 3, DELTA}, {1, 2, 3, DELTA, EPSILON}]
+    assert [chain.engine.state.latest.local_rollups for chain in chains] == [
+        {1, 2, 3},
+        {1, 2, 3, DELTA},
+        {1, 2, 3, DELTA, EPSILON},
+    ]
 
 
 def test_A8_restart_before_every_block_gives_the_same_commitments() -> None:
@@ -113,7 +120,7 @@ def test_A8d_bundles_released_by_one_certificate_are_decided_in_bounded_steps() 
     first = chain.bundle(write_leg(DELTA, "k"), write_leg(GAMMA, "k"))
     dependents = [chain.bundle(write_leg(GAMMA, "k", add=True)) for _ in range(20)]
     chain.run(first, *dependents)
-    chain.engine.begin(make_child(chain.engine.header), [chain.make_item(yes_verdict(first))])
+    chain.engine.begin(make_child(chain.engine.state.header), [chain.make_item(yes_verdict(first))])
     steps = 1
     while not chain.engine.step(4):
         steps += 1
@@ -124,7 +131,7 @@ def test_A8f_timeouts_of_one_block_are_processed_in_bounded_steps() -> None:
     chain = ExternalHarness()
     chain.run(*[chain.bundle(write_leg(DELTA, f"k{number}")) for number in range(20)])
     chain.run_until(10)
-    chain.engine.begin(make_child(chain.engine.header), [])
+    chain.engine.begin(make_child(chain.engine.state.header), [])
     steps = 1
     while not chain.engine.step(4):
         steps += 1
@@ -137,10 +144,10 @@ def test_A11b_compacted_history_preserves_resolved_heights() -> None:
     chain.run(*[chain.bundle(write_leg(DELTA, f"b{number}"), write_leg(ALPHA, f"b{number}")) for number in range(20)])
     chain.run()
     engine = chain.engine
-    resolved = [engine.read_state(height, DELTA, "kv/a").resolved_height for height in range(4)]
+    resolved = [engine.state.history.read(height, DELTA, "kv/a").resolved_height for height in range(4)]
     assert resolved == [0, 0, 0, 0]
-    assert [engine.read_state(height, ALPHA, "kv/a").resolved_height for height in range(4)] == [0, 1, 1, 1]
-    assert [len(version.pending) for version in engine._history.iterate_back(3)] == [21, 0, 0, 0]
+    assert [engine.state.history.read(height, ALPHA, "kv/a").resolved_height for height in range(4)] == [0, 1, 1, 1]
+    assert [len(version.pending) for version in engine.state.history.iterate_back(3)] == [21, 0, 0, 0]
 
 
 def test_A9_embedded_legs_run_at_most_twice_when_their_rollups_become_ready_in_turn(

@@ -33,7 +33,7 @@ SEND = make_leg(ALPHA, Operation("send", (BETA, "USD", UNFUNDED_ACCOUNT, 1)))
 def make_chain(room: int = 1 << 20, fee_balance: int = FEE_BALANCE) -> ComparedHarness:
     """Return a chain on which Alice has opened a nonce key and each namespace has `room` bytes left."""
     genesis = replace(GENESIS, fee_balances=((ALICE, fee_balance),))
-    get_size = ExternalHarness(genesis).engine.get_state_bytes
+    get_size = ExternalHarness(genesis).engine.state.system.get_state_bytes
     rollups = tuple(replace(each, state_quota=get_size(each.id) + room) for each in genesis.rollups)
     parameters = replace(PRICES, system_state_quota=get_size(0) + NONCE_KEY_BYTES + room)
     chain = ComparedHarness(replace(genesis, rollups=rollups, parameters=parameters))
@@ -44,7 +44,7 @@ def make_chain(room: int = 1 << 20, fee_balance: int = FEE_BALANCE) -> ComparedH
 def run(chain: ExternalHarness, *legs: Leg, nonce_key: int = 0) -> tuple[str, int]:
     """Execute a bundle, check that a dry run predicted it, and return its reason and fee."""
     bundle = chain.bundle(*legs, nonce_key=nonce_key)
-    predicted = chain.engine.dry_run(bundle)
+    predicted = chain.engine.predictor.dry_run(bundle)
     (result,) = chain.run(bundle).results
     assert (predicted.reason, predicted.fee) == (result.reason, result.fee)
     return result.reason, result.fee
@@ -69,8 +69,8 @@ def test_A28_new_balance_or_nonce_key_is_paid_for_once(to: bytes, nonce_key: int
 def test_O8_header_check_includes_the_price_of_a_new_nonce_key() -> None:
     chain = make_chain(fee_balance=20_000)
     used, new = (BundleHeader(chain.genesis.network_id, ALICE, *place, 0, 2**40) for place in ((0, 1), (1, 0)))
-    assert chain.engine.check_header(used, 250, 0) is None
-    rejection = chain.engine.check_header(new, 250, 0)
+    assert chain.engine.admission.check_header(used, 250, 0) is None
+    rejection = chain.engine.admission.check_header(new, 250, 0)
     assert rejection is not None
     assert rejection.reason == "UNFUNDED"
 
@@ -86,7 +86,9 @@ def test_A17_references_and_conditions_cost_more_than_their_bytes() -> None:
 def test_A28_paying_the_whole_fee_balance_to_oneself_creates_no_state() -> None:
     chain = make_chain()
     fee = compute_fee(chain.make_bundle(make_leg(0, Operation("pay", (ALICE, FEE_BALANCE))), sequence=1), PRICES)
-    assert run(chain, make_leg(0, Operation("pay", (ALICE, chain.engine.get_fee_balance(ALICE) - fee)))) == ("", fee)
+    assert run(
+        chain, make_leg(0, Operation("pay", (ALICE, chain.engine.state.system.get_fee_balance(ALICE) - fee)))
+    ) == ("", fee)
 
 
 def test_A28c_legs_on_an_external_rollup_need_no_state_deposit() -> None:
@@ -117,7 +119,7 @@ def test_A28_full_state_refuses_growth_but_allows_transfers_and_deletions() -> N
     assert [run(chain, leg)[0] for leg in legs] == ["", "STATE_FULL", ""]
     assert [run(chain, leg)[0] for leg in (make_leg(GAMMA, set_key("kv/a", 0)), second)] == ["", ""]
     assert run(chain, make_leg(ALPHA), nonce_key=1) == run(chain, SEND) == ("STATE_FULL", 0)
-    rejection = chain.engine.check_admission(chain.bundle(make_leg(ALPHA), nonce_key=2), 9, 0, 0)
+    rejection = chain.engine.admission.check_admission(chain.bundle(make_leg(ALPHA), nonce_key=2), 9, 0, 0)
     assert rejection is not None
     assert rejection.reason == "STATE_FULL"
 

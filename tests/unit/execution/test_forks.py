@@ -7,7 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
+from sequencer.execution.engine.state_proofs import prove_state
 from sequencer.protocol.chain.genesis import Genesis, Predecessor
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -51,7 +52,7 @@ class ForkHarness(EvmHarness):
         self._delay = delay
         self.reads = Counter[str]()
         self.upstream = Upstream(self.rollup, self._look_up)
-        self.engine = ExecutionEngine(self.genesis, frozenset(), load_node_vms(self.genesis, (), [self.upstream]))
+        self.engine = start_engine(self.genesis, frozenset(), load_node_vms(self.genesis, (), [self.upstream]))
 
     def _look_up(self, key: str) -> bytes | None:
         self.reads[key] += 1
@@ -73,7 +74,7 @@ def test_A56_result_does_not_depend_on_when_values_arrive(last: bytes, counts: l
         assert [each.get_storage(chain, COUNTER) for chain in (CHAIN_A, CHAIN_B)] == counts
         assert each.get_account(CHAIN_B, ALICE).nonce == 2
     assert len(set(cold.misses)) > (COLD_SLOTS if last == READER else 1)
-    assert warm.engine.commitment == cold.engine.commitment
+    assert warm.engine.state.commitment == cold.engine.state.commitment
 
 
 def test_A56_transaction_goes_on_after_a_miss_without_reading_earlier_slots_again() -> None:
@@ -105,7 +106,7 @@ def test_A56_storage_falls_through_even_if_its_account_is_in_the_genesis() -> No
 
 def test_A56_blocks_and_clock_continue_from_the_pin() -> None:
     harness = ForkHarness()
-    state = harness.engine.get_state(harness.rollup.id)
+    state = harness.engine.state.latest.get_state(harness.rollup.id)
     first = layout.read_head(state)
     assert (layout.read_head_hash(state), first.number, first.timestamp) == (PIN.hash, 1_000, 500)
     harness.run(step_ms=10**6)
@@ -118,16 +119,16 @@ def test_A56_covered_key_has_a_proof_only_once_it_is_written() -> None:
     harness = ForkHarness()
     harness.run()
     harness.run(encode_plain(harness.make(CHAIN_B, to=COUNTER)))
-    assert harness.engine.prove_state(2, harness.rollup.id, SLOT)
+    assert prove_state(harness.engine.state, 2, harness.rollup.id, SLOT)
     with pytest.raises(LocalError, match="forked chain"):
-        harness.engine.prove_state(1, harness.rollup.id, SLOT)
+        prove_state(harness.engine.state, 1, harness.rollup.id, SLOT)
 
 
 def test_A56_malformed_pin_and_continuation_are_refused() -> None:
     with pytest.raises(DecodeError, match="pin"):
         make_genesis(b"\1").validate()
     genesis = make_genesis()
-    commitment = ForkHarness().engine.commitment
+    commitment = ForkHarness().engine.state.commitment
     predecessor = Predecessor(
         commitment,
         (genesis.committee.validators, genesis.committee.validators),

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.execution.proofs import build_receipt
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -159,9 +159,9 @@ def test_B5_genesis_with_an_l1_and_unbacked_ether_is_rejected() -> None:
     genesis = add_l1(evm.make_evm_genesis())
     funded = replace(genesis.rollups[0], state=((f"balance/eth/{ALICE.hex()}", 1),))
     for rollups in ((funded,), evm.make_evm_genesis().rollups):
-        ExecutionEngine(replace(genesis, rollups=rollups, l1=None))
+        start_engine(replace(genesis, rollups=rollups, l1=None))
         with pytest.raises(LocalError, match="must hold no ether"):
-            ExecutionEngine(replace(genesis, rollups=rollups))
+            start_engine(replace(genesis, rollups=rollups))
 
 
 def test_B8_invalid_bytes_are_consumed_without_effect() -> None:
@@ -184,7 +184,7 @@ def test_B5_deposit_to_an_evm_rollup_credits_wei_and_seals_a_block() -> None:
     harness = evm.EvmHarness(add_l1(evm.make_evm_genesis()))
     entries = (deposit(EVM_ROLLUP, 5, EVM_ALICE), deposit(EVM_ROLLUP, 2, b"\1" + EVM_ALICE[1:]))
     assert enter_evm(harness, *entries) == ["COMMIT", "BAD_DESTINATION"]
-    state = harness.engine.get_state(EVM_ROLLUP)
+    state = harness.engine.state.latest.get_state(EVM_ROLLUP)
     assert (read_head(state).number, read_account(state, evm.ALICE).balance) == (1, 5 * 10**9)
     assert harness.get(0, f"reserve/{EVM_ROLLUP}/eth") == 5
 

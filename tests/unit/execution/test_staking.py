@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.execution.staking import candidates, ledger, unbonding
 from sequencer.execution.staking.slashing import read_slashings
 from sequencer.protocol.chain.l1 import L1Config
@@ -19,7 +19,7 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import recover_address, recover_public_key, sign_digest
 from sequencer.protocol.items.accusation import L1Offence, SignedCheckpoint, make_l1_offence
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.interface import BlockContext
@@ -53,7 +53,7 @@ def five() -> StakingChain:
 
 
 def get_elected(chain: StakingChain, name: str) -> Validator:
-    committee = chain.engine.committees.get_committee(chain.epoch + 1)
+    committee = chain.engine.state.committees.get_committee(chain.epoch + 1)
     return committee.validators[committee.get_index(name)]
 
 
@@ -61,7 +61,7 @@ def get_elected(chain: StakingChain, name: str) -> Validator:
 def test_K1_network_in_which_nobody_stakes_keeps_its_genesis_committee(powers: tuple[int, ...]) -> None:
     chain = StakingChain(make_staking_genesis(powers))
     chain.close_epochs(4)
-    assert chain.engine.committees.get_committee(5).validators == chain.genesis.committee.validators
+    assert chain.engine.state.committees.get_committee(5).validators == chain.genesis.committee.validators
 
 
 def test_K1_genesis_with_a_shared_stake_account_or_too_much_supply_is_invalid() -> None:
@@ -69,7 +69,7 @@ def test_K1_genesis_with_a_shared_stake_account_or_too_much_supply_is_invalid() 
     with pytest.raises(DecodeError, match=r"validators\.account"):
         replace(GENESIS, validators=validators).verify()
     with pytest.raises(LocalError, match="fee_balances"):
-        ExecutionEngine(replace(GENESIS, fee_balances=((get_account(0), 2**64 - 4 * UNIT),)))
+        start_engine(replace(GENESIS, fee_balances=((get_account(0), 2**64 - 4 * UNIT),)))
 
 
 def test_K1_stake_with_keys_serves_from_the_epoch_after_the_next(chain: StakingChain) -> None:
@@ -77,7 +77,7 @@ def test_K1_stake_with_keys_serves_from_the_epoch_after_the_next(chain: StakingC
     chain.set_keys(6, KeyNames.of("v6"))
     chain.join(4)
     assert chain.close_epochs() == FOUR | {"v4": 1}
-    assert chain.engine.committees.get_committee(1).size == 4
+    assert chain.engine.state.committees.get_committee(1).size == 4
     assert get_elected(chain, "v4").id == 5
 
 
@@ -117,7 +117,7 @@ def test_K1_bonds_that_fill_the_table_and_leave_again_do_not_remove_incumbents(
         monkeypatch.setattr(module, "MAX_CANDIDATES", 5)
     for owner in range(5, 10):
         five.join(owner, 2)
-    assert set(candidates.read_candidates(five.engine.get_system_value)) == set(map(get_account, range(5, 10)))
+    assert set(candidates.read_candidates(five.engine.state.system.get)) == set(map(get_account, range(5, 10)))
     for owner in range(5, 10):
         five.run(owner, "unbond", 2 * UNIT)
     assert five.close_epochs() == FOUR | {"v4": 1}
@@ -177,7 +177,7 @@ def test_K3_equivocation_takes_all_stake_and_pays_the_accuser_five_percent(chain
     offence = make_offence(GENESIS, "v0", 0, kind)
     assert chain.accuse(offence) == ""
     assert (chain.get_stake(0), chain.get_balance(9)) == (ledger.Stake(is_slashed=True), balance + 4 * UNIT // 20)
-    (record,) = read_slashings(chain.engine.get_system_value, 0, 10)
+    (record,) = read_slashings(chain.engine.state.system.get, 0, 10)
     assert (record.account, record.rule, record.amount) == (get_account(0), f"X{kind}", 4 * UNIT)
     assert chain.accuse(offence) == "DUPLICATE"
 
@@ -266,9 +266,9 @@ def test_K4_stake_stays_slashable_until_its_last_epoch_is_anchored_or_the_bridge
         ("anchored_epochs", 2, [UNIT]),
         ("bridge_frozen", 1, [UNIT]),
     ):
-        system = Journal(chain.engine.get_state(0))
+        system = Journal(chain.engine.state.latest.get_state(0))
         system.set(key, value)
-        block = BlockContext(chain.engine.height, chain.engine.time_ms)
+        block = BlockContext(chain.engine.state.height, chain.engine.state.time_ms)
         assert [each.amount for each in unbonding.release_stakes(system, block, rules, {})] == amounts
     assert chain.accuse(make_offence(chain.genesis, "v0", 1)) == ""
 
@@ -290,7 +290,7 @@ def test_K1_random_operations_conserve_fee_units_and_match_the_specification(see
             case "e":
                 chain.close_epochs(epoch_ms=rng.choice((EPOCH_MS, UNBONDING_MS)))
             case "s":
-                committee = chain.engine.committees.get_committee(chain.epoch)
+                committee = chain.engine.state.committees.get_committee(chain.epoch)
                 names = sorted({committee.validators[index].name for index in committee.schedule})
                 chain.serve_epochs(offline=rng.sample(names, min(2, len(names) - 1)), blocks=6)
             case "j":

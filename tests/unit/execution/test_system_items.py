@@ -59,13 +59,16 @@ PAYMENT = pay(BOB, 1)
 def test_A27_failed_or_self_payment_costs_only_the_predicted_fee(leg: Leg, code: str) -> None:
     harness = EngineHarness(PRICED_GENESIS)
     bundle = harness.make_bundle(leg)
-    predicted = harness.engine.dry_run(bundle)
+    predicted = harness.engine.predictor.dry_run(bundle)
     block = harness.execute(bundle)
     (result,) = block.results
     assert code in result.reason
     assert result.status is (Status.ABORT if code else Status.COMMIT)
     assert (predicted.reason, predicted.fee) == (result.reason, result.fee)
-    assert list(map(harness.engine.get_fee_balance, (ALICE, BOB))) == [FEE_BALANCE - result.fee, FEE_BALANCE]
+    assert list(map(harness.engine.state.system.get_fee_balance, (ALICE, BOB))) == [
+        FEE_BALANCE - result.fee,
+        FEE_BALANCE,
+    ]
     assert ReferenceInterpreter(PRICED_GENESIS).apply(block.header, [harness.check(bundle)]) == block.results
 
 
@@ -106,7 +109,7 @@ def test_A27_payment_that_creates_an_account_pays_for_its_state() -> None:
 
     def execute(leg: Leg) -> None:
         bundle = harness.make_bundle(leg)
-        predicted = harness.engine.dry_run(bundle)
+        predicted = harness.engine.predictor.dry_run(bundle)
         block = harness.execute(bundle)
         assert reference.apply(block.header, [harness.check(bundle)]) == block.results
         assert (predicted.reason, predicted.fee) == (block.results[0].reason, block.results[0].fee)
@@ -116,6 +119,6 @@ def test_A27_payment_that_creates_an_account_pays_for_its_state() -> None:
         execute(pay(to, 100_000))
     assert results[1].fee > results[2].fee
     for to in (bytes(32), BOB):  # Nothing would be left to pay for a new account.
-        execute(pay(to, harness.engine.get_fee_balance(ALICE) - results[2].fee))
+        execute(pay(to, harness.engine.state.system.get_fee_balance(ALICE) - results[2].fee))
     assert [result.status for result in results[3:]] == [Status.ABORT, Status.COMMIT]
-    assert harness.engine.get_fee_balance(ALICE) == 0
+    assert harness.engine.state.system.get_fee_balance(ALICE) == 0

@@ -38,8 +38,10 @@ def assert_conserved(chain: ExternalHarness) -> None:
     """Assert that the supply is unchanged. A rollup that the node does not execute counts with its genesis state."""
     found: Counter[str] = Counter()
     for rollup in EXTERNAL_GENESIS.rollups:
-        is_local = rollup.id in chain.engine.local_rollups
-        found.update(sum_assets(chain.engine.get_state(rollup.id).get_entries() if is_local else rollup.state))
+        is_local = rollup.id in chain.engine.state.latest.local_rollups
+        found.update(
+            sum_assets(chain.engine.state.latest.get_state(rollup.id).get_entries() if is_local else rollup.state)
+        )
     found["USD"] += int(chain.get(SYSTEM_NAMESPACE, "in_transit/USD") or 0)
     assert found == TOTALS
 
@@ -65,8 +67,8 @@ def test_A19_system_state_is_as_large_after_10_000_deliveries_as_after_ten() -> 
     sizes = []
     for bundles in (1, *[99] * 10, 9):
         chain.run(*(chain.bundle(send(BETA, 10)) for _ in range(bundles)))
-        system = dict(chain.engine.get_state(SYSTEM_NAMESPACE).get_entries())
-        sizes.append((len(system), chain.engine.get_state_bytes(SYSTEM_NAMESPACE)))
+        system = dict(chain.engine.state.latest.get_state(SYSTEM_NAMESPACE).get_entries())
+        sizes.append((len(system), chain.engine.state.system.get_state_bytes(SYSTEM_NAMESPACE)))
     assert (chain.get_balance(BETA, BOB), set(sizes)) == (BALANCE + 10_000, {sizes[0]})
 
 
@@ -79,9 +81,9 @@ def test_A25_sends_that_wait_for_a_dead_rollup_exclude_others_only_for_the_block
     bundles = (chain.bundle(leg, within=256, deps=(dep.id,)) for leg in legs)
     chain.run(dep, *(declare_access(each, EXTERNAL_GENESIS) for each in bundles))
     victim = chain.bundle(send(BETA), make_leg(DELTA))
-    assert chain.engine.dry_run(victim).reason == "TRANSFERS_FULL"
+    assert chain.engine.predictor.dry_run(victim).reason == "TRANSFERS_FULL"
     chain.run_until(2 + EXTERNAL_GENESIS.blocking_ticks)
-    assert chain.engine.dry_run(victim).status is Status.PENDING
+    assert chain.engine.predictor.dry_run(victim).status is Status.PENDING
 
 
 def test_A19b_dead_and_full_destination_delays_no_other_and_is_served_after_a_restart() -> None:
@@ -93,7 +95,10 @@ def test_A19b_dead_and_full_destination_delays_no_other_and_is_served_after_a_re
     unrelated = chain.bundle(send(BETA))
     excess = chain.bundle(send(DELTA))
     assert [each.reason for each in chain.run(unrelated, excess).results] == ["", "TRANSFERS_FULL", ""]
-    assert (chain.get_balance(BETA, BOB), chain.engine.dry_run(excess).reason) == (BALANCE + 1, "TRANSFERS_FULL")
+    assert (chain.get_balance(BETA, BOB), chain.engine.predictor.dry_run(excess).reason) == (
+        BALANCE + 1,
+        "TRANSFERS_FULL",
+    )
     chain.restart()
     chain.run_until(1 + DECIDE_WITHIN)
     chain.run(excess)
@@ -119,7 +124,7 @@ def test_A19_invalid_send_fails_on_an_executor_and_credits_nothing_after_a_false
 ) -> None:
     pair = NodePair()
     bundle = pair.executor.bundle(make_leg(DELTA, Operation("send", arguments)))
-    assert pair.executor.engine.dry_run(bundle).reason.startswith("NO:delta:BAD_")
+    assert pair.executor.engine.predictor.dry_run(bundle).reason.startswith("NO:delta:BAD_")
     pair.run(bundle, yes_verdict(bundle))
     assert (pair.validator.get_reasons(), pair.validator.get(SYSTEM_NAMESPACE, "in_transit/USD")) == (["COMMIT"], None)
 
@@ -192,10 +197,10 @@ def test_A19d_delivery_to_a_frozen_rollup_still_commits() -> None:
     failing = pair.executor.bundle(make_leg(DELTA, transfer(BOB, 2**63)))
     pair.run(bundle, failing)
     pair.run(yes_verdict(failing))
-    assert pair.executor.engine.is_frozen(DELTA)
+    assert pair.executor.engine.state.is_frozen(DELTA)
     pair.run(pair.bundle(DELTA, ALPHA))
     assert pair.get_results() == ["COMMIT", "COMMIT"]
-    assert pair.executor.engine.local_rollups == pair.validator.engine.local_rollups
+    assert pair.executor.engine.state.latest.local_rollups == pair.validator.engine.state.latest.local_rollups
 
 
 def test_A19d_delayed_delivery_commits_without_verdicts_or_fee() -> None:

@@ -13,6 +13,7 @@ from sequencer.execution.continuation.genesis import verify_continuation
 from sequencer.execution.continuation.plan import UpgradePlan, check_plan, derive_genesis
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_genesis_states
+from sequencer.execution.engine.startup import restore_engine, start_engine
 from sequencer.execution.security.uploads import DEPOSITS_KEY, Uploads
 from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.chain.epoch_change import EpochChange
@@ -43,12 +44,12 @@ def make_plan(genesis: Genesis = GENESIS, **changes: Any) -> UpgradePlan:
 
 def halt(engine: ExecutionEngine) -> Export:
     """Close the first epoch with one block, and export it."""
-    engine.begin(replace(make_child(engine.header), flags=FLAG_CLOSING), [])
+    engine.begin(replace(make_child(engine.state.header), flags=FLAG_CLOSING), [])
     engine.complete()
-    certificate = sign_certificate(engine.commitment, genesis=engine.amended_genesis)
-    following = engine.committees.get_committee(engine.header.epoch + 1)
-    change = EpochChange(engine.commitment, certificate, following.validators)
-    return make_export(engine, certificate, [change], keep_external_states=True)
+    certificate = sign_certificate(engine.state.commitment, genesis=engine.state.amended_genesis)
+    following = engine.state.committees.get_committee(engine.state.header.epoch + 1)
+    change = EpochChange(engine.state.commitment, certificate, following.validators)
+    return make_export(engine.state, certificate, [change], keep_external_states=True)
 
 
 def verify(export: Export, genesis: Genesis = GENESIS) -> VerifiedExport:
@@ -56,24 +57,24 @@ def verify(export: Export, genesis: Genesis = GENESIS) -> VerifiedExport:
 
 
 def upgrade(engine: ExecutionEngine, **changes: Any) -> ExecutionEngine:
-    export = verify(halt(engine), engine.amended_genesis)
-    genesis = Genesis.from_bytes(derive_genesis(make_plan(engine.amended_genesis, **changes), export).to_bytes())
+    export = verify(halt(engine), engine.state.amended_genesis)
+    genesis = Genesis.from_bytes(derive_genesis(make_plan(engine.state.amended_genesis, **changes), export).to_bytes())
     verify_continuation(genesis, export)
-    return ExecutionEngine.restore(genesis, bytes(export.snapshot), genesis.header)
+    return restore_engine(genesis, bytes(export.snapshot), genesis.header)
 
 
 def test_U3_two_upgrades_keep_the_validators_and_the_earlier_changes() -> None:
-    engine = upgrade(ExecutionEngine(GENESIS), parameters={"fee_base": 7}, state_quotas={"alpha": 9_000})
-    genesis = upgrade(engine).amended_genesis
+    engine = upgrade(start_engine(GENESIS), parameters={"fee_base": 7}, state_quotas={"alpha": 9_000})
+    genesis = upgrade(engine).state.amended_genesis
     assert genesis.committee.validators == genesis.founders.validators == GENESIS.committee.validators
     assert genesis.allowed_accounts == frozenset(FOUNDERS)
     assert (genesis.parameters.fee_base, genesis.get_rollup_by_name("alpha").state_quota) == (7, 9_000)
-    assert (genesis.first_epoch, genesis.time_ms, genesis.network_id) == (2, engine.time_ms, GENESIS.hash)
+    assert (genesis.first_epoch, genesis.time_ms, genesis.network_id) == (2, engine.state.time_ms, GENESIS.hash)
     assert is_seeded(genesis)
 
 
 def test_U3_plans_change_who_may_validate_and_register() -> None:
-    engine = upgrade(ExecutionEngine(GENESIS), add_validators=(BOB,), remove_validators=FOUNDERS[:1])
+    engine = upgrade(start_engine(GENESIS), add_validators=(BOB,), remove_validators=FOUNDERS[:1])
     engine = upgrade(
         engine,
         registration_accounts=(BOB,),
@@ -81,13 +82,16 @@ def test_U3_plans_change_who_may_validate_and_register() -> None:
         registration_state_bytes=0,
         registration_places=300,
     )
-    assert engine.amended_genesis.allowed_accounts == frozenset((BOB, *FOUNDERS[1:]))
-    assert engine.amended_genesis.registration == replace(
+    assert engine.state.amended_genesis.allowed_accounts == frozenset((BOB, *FOUNDERS[1:]))
+    assert engine.state.amended_genesis.registration == replace(
         GENESIS.registration, accounts=(BOB,), call_groups=(1, 2), state_bytes=0, places=300
     )
     engine = upgrade(engine, open_staking=True, open_registration=True)
-    assert (engine.amended_genesis.allowed_accounts, engine.amended_genesis.registration.accounts) == (None, None)
-    closed = upgrade(engine, open_staking=False, open_registration=False).amended_genesis
+    assert (engine.state.amended_genesis.allowed_accounts, engine.state.amended_genesis.registration.accounts) == (
+        None,
+        None,
+    )
+    closed = upgrade(engine, open_staking=False, open_registration=False).state.amended_genesis
     assert (closed.allowed_accounts, closed.registration.accounts) == (frozenset(FOUNDERS), ())
 
 
@@ -127,7 +131,7 @@ def test_U3_largest_batches_are_refused_only_if_a_large_committee_could_be_elect
 def test_U3_plan_of_a_later_epoch_or_release_is_accepted_but_not_applied(changes: dict[str, Any]) -> None:
     check_plan(make_plan(**changes), GENESIS)
     with pytest.raises(VerificationError, match=next(iter(changes))):
-        derive_genesis(make_plan(**changes), verify(halt(ExecutionEngine(GENESIS))))
+        derive_genesis(make_plan(**changes), verify(halt(start_engine(GENESIS))))
 
 
 def test_W8_upload_gets_back_the_deposit_that_it_paid_before_an_upgrade() -> None:
@@ -140,14 +144,14 @@ def test_W8_upload_gets_back_the_deposit_that_it_paid_before_an_upgrade() -> Non
 
 
 def test_U2_export_of_an_executor_has_its_rollup_and_yields_the_same_genesis() -> None:
-    own = verify(halt(ExecutionEngine(GENESIS, frozenset({DELTA}))))
+    own = verify(halt(start_engine(GENESIS, frozenset({DELTA}))))
     assert [state.rollup for state in own.snapshot.external_states] == [DELTA]
-    assert derive_genesis(make_plan(), own) == derive_genesis(make_plan(), verify(halt(ExecutionEngine(GENESIS))))
+    assert derive_genesis(make_plan(), own) == derive_genesis(make_plan(), verify(halt(start_engine(GENESIS))))
 
 
 @pytest.mark.parametrize("prefix", [b"ssq-export-", b"ssq-snapshot-"])
 def test_U2_export_of_an_unknown_format_is_refused_by_name(prefix: bytes) -> None:
-    data = bytearray(halt(ExecutionEngine(GENESIS)).to_bytes())
+    data = bytearray(halt(start_engine(GENESIS)).to_bytes())
     data[data.index(prefix) + len(prefix)] = ord("9")
     with pytest.raises(VerificationError, match=f"{prefix.decode()}9"):
         Export.from_bytes(bytes(data))
@@ -168,7 +172,7 @@ def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_conti
     earlier = Genesis.from_predecessor_bytes(data)
     assert earlier.to_bytes() == data
     assert make_genesis_states(earlier)[0].root == make_genesis_states(GENESIS)[0].root
-    assert upgrade(ExecutionEngine(earlier)).amended_genesis.network_id == earlier.hash != GENESIS.hash
+    assert upgrade(start_engine(earlier)).state.amended_genesis.network_id == earlier.hash != GENESIS.hash
 
 
 def test_genesis_of_release_0_4_0_is_refused_and_names_the_release_that_can_continue_it() -> None:

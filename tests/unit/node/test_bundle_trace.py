@@ -60,7 +60,7 @@ def test_trace_and_receipt_of_a_late_decision_survive_a_restart(tmp_path: Path) 
     run_stored(chain, store)
     run_stored(chain, store, yes_verdict(bundle))
     unproven = build_stored_receipt(store.reader, bundle.id)
-    certificate = sign_certificate(chain.engine.commitment, genesis=EXTERNAL_GENESIS)
+    certificate = sign_certificate(chain.engine.state.commitment, genesis=EXTERNAL_GENESIS)
     store.perform([StoreCommitmentCertificate(certificate)])
     store.close()
 
@@ -88,7 +88,9 @@ def test_receipt_omits_the_position_if_the_node_lacks_the_block_that_ordered_the
     bundle = chain.bundle(write_leg(DELTA, "m"))
     chain.run(bundle)
     run_stored(chain, store, yes_verdict(bundle))
-    store.perform([StoreCommitmentCertificate(sign_certificate(chain.engine.commitment, genesis=EXTERNAL_GENESIS))])
+    store.perform(
+        [StoreCommitmentCertificate(sign_certificate(chain.engine.state.commitment, genesis=EXTERNAL_GENESIS))]
+    )
     receipt = build_stored_receipt(store.reader, bundle.id)
     store.close()
     assert receipt is not None
@@ -115,7 +117,7 @@ def test_executor_certificate_has_no_receipt(tmp_path: Path) -> None:
     bundle = chain.bundle(write_leg(DELTA, "m"))
     run_stored(chain, store, bundle)
     run_stored(chain, store, yes_verdict(bundle))
-    certificate = sign_certificate(chain.engine.commitment, genesis=EXTERNAL_GENESIS)
+    certificate = sign_certificate(chain.engine.state.commitment, genesis=EXTERNAL_GENESIS)
     store.perform([StoreCommitmentCertificate(certificate)])
     item_id = chain.blocks[-1].results[0].item_id
     assert build_stored_receipt(store.reader, item_id) is None

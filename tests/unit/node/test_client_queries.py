@@ -57,7 +57,7 @@ class Reads(ClientReads):
     sealed_number = 0
 
     def __init__(self, executor: Executor) -> None:
-        self.state = Mock(height=1, get_resolved_height=lambda rollup: 1)
+        self.state = Mock(height=1, latest=Mock(get_resolved_height=lambda rollup: 1))
         self.updates, received = trio.open_memory_channel[int](1)
         super().__init__(Mock(), executor.client, lambda: self.state, lambda seen: received.receive())
 

@@ -20,7 +20,8 @@ from sequencer.protocol.host.effects import CheckItems, SubmissionResult, Submis
 from sequencer.protocol.host.events import ItemsChecked
 from sequencer.protocol.items import deferred_checks
 from sequencer.protocol.items.bundle import Bundle, Leg
-from sequencer.protocol.items.item import SignedBundle, begin_check, check_items
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import begin_check, check_items
 from sequencer.protocol.items.outcome import Rejection
 from tests.support.core.committee import TOKEN_SCHEME, VERIFY, make_genesis
 from tests.support.core.replicas import make_bundle

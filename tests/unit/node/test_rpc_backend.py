@@ -13,6 +13,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.api.results.status import RollupStatus
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.node_backend import DRY_RUN_TIMEOUT_SECONDS, NodeBackend, describe_rollups
 from sequencer.node.runtime.publisher import Publisher
@@ -31,18 +32,18 @@ class Node:
         heavy = [write_leg(DELTA, f"{n}", read=[f"{m:03}" for m in range(255)]) for n in range(130)]
         self.chain.run(*[self.chain.bundle(leg) for leg in heavy])
         self.engine: ExecutionEngine = self.chain.engine
-        self.engine.begin(make_child(self.engine.header), [])
+        self.engine.begin(make_child(self.engine.state.header), [])
         stub = Mock()
         self.publisher = Publisher(
             stub,
             stub,
             stub,
             stub,
-            self.engine.commitment,
+            self.engine.state.commitment,
             CollectorRegistry(),
             stub,
             retain_heights=100,
-            get_failures=self.engine.get_failures,
+            get_failures=self.engine.state.items.explanations.get_failures,
         )
         self.statistics = Mock(peers=(), faulty_snapshot_peers={})
         replica: Any = SimpleNamespace(engine=self.engine, get_statistics=lambda: self.statistics)
@@ -85,7 +86,7 @@ async def test_certificate_is_not_served_before_its_block() -> None:
     node.publisher.on_certified(ahead)
     assert await node.backend.get_certificate(2) is None
     assert await node.backend.get_certificate(3) is None
-    node.engine.begin(make_child(node.engine.header), [])
+    node.engine.begin(make_child(node.engine.state.header), [])
     node.publisher.on_executed(node.engine.complete())
     assert await node.backend.get_certificate(2) == ahead
 
@@ -101,8 +102,8 @@ async def test_status_names_only_a_height_that_has_its_own_certificate() -> None
 
 
 def test_only_executors_report_their_own_resolved_height_of_an_external_rollup() -> None:
-    validator = describe_rollups(EXTERNAL_GENESIS, ExecutionEngine(EXTERNAL_GENESIS), 0)
-    executor = describe_rollups(EXTERNAL_GENESIS, ExecutionEngine(EXTERNAL_GENESIS, frozenset({DELTA})), 0)
+    validator = describe_rollups(EXTERNAL_GENESIS, start_engine(EXTERNAL_GENESIS).state, 0)
+    executor = describe_rollups(EXTERNAL_GENESIS, start_engine(EXTERNAL_GENESIS, frozenset({DELTA})).state, 0)
     assert RollupStatus("delta", RollupKind.EXTERNAL, False, None, 0, False, False) in validator
     assert RollupStatus("delta", RollupKind.EXTERNAL, True, 0, 0, False, False) in executor
     embedded = [status for status in validator if status.certified_resolved_height is None]

@@ -18,7 +18,8 @@ from sequencer.protocol.items.attestation import (
     Verdict,
 )
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, NonceIs, Operation, OutputReference
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import CheckedItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.transfer import Transfer
 from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, make_leg

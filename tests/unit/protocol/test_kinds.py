@@ -11,7 +11,7 @@ import pytest
 
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.node.genesis.rollups import RollupConfig
 from sequencer.node.genesis.vaults import install_vaults
 from sequencer.protocol.chain.directory import QUOTA_UNIT, Listing, RollupRequest, make_listing_key
@@ -20,11 +20,13 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.state import sum_balances
 from sequencer.protocol.items.bundle import Bundle, Leg
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.control import EditChain, make_control_leg
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.inbox import Deposit
-from sequencer.protocol.items.item import SignedBundle, check_item, check_plaintext
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.items.plaintext_checks import check_plaintext
 from sequencer.protocol.items.secured_bundle import is_escape
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.share_allocation import allocate_shares
@@ -65,7 +67,7 @@ class Network:
         network = generate_network(config)
         self.genesis = genesis = replace(network.genesis, l1=L1 if has_l1 else None)
         self.rollup, self.peer = genesis.rollups
-        self.engine = ExecutionEngine(genesis, vms=discovery.load_node_vms(genesis))
+        self.engine = start_engine(genesis, vms=discovery.load_node_vms(genesis))
         self.account = Account(network.accounts[0].seed)
         self.sender = EthereumSender(derive_key(0))
         self.payer = TrafficPayer(self.account, 0, 0)
@@ -78,7 +80,7 @@ class Network:
         """Execute a block with one item, and return whether everything in it has committed."""
         data = item if isinstance(item, bytes) else SignedBundle(item, (bytes(64),)).item_bytes
         checked = check_item(data, self.genesis.item_rules, accept_signature)
-        self.engine.begin(make_child(self.engine.header, 1_000), [(data, checked)])
+        self.engine.begin(make_child(self.engine.state.header, 1_000), [(data, checked)])
         while not self.engine.step(1_000):
             pass
         return all(each.status is Status.COMMIT for each in self.engine.finish().results)
@@ -96,7 +98,7 @@ def try_registration(example: str) -> bool:
         return False
     if not network.commits(bundle):
         return False
-    listing = network.engine.get_system_value(make_listing_key(3))
+    listing = network.engine.state.system.get(make_listing_key(3))
     assert isinstance(listing, bytes)
     return decode(listing, Listing, "listing").to_entry(3).rollup.security is model.security
 

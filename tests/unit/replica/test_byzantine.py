@@ -113,7 +113,7 @@ def test_X5_L8b_replicas_agree_and_progress_after_a_lane_fork_is_proven(depth: i
         cluster.inject(make_have(left[2]), index)
     cluster.run(12_000)
     assert {evidence.kind.rule for index in HONEST for evidence in cluster.replicas[index].get_evidence()} == {"X5"}
-    assert min(replica.engine.height for replica in cluster.replicas.values()) >= 5
+    assert min(replica.engine.state.height for replica in cluster.replicas.values()) >= 5
     assert_prefixes(cluster)
 
 

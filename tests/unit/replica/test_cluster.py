@@ -213,7 +213,7 @@ def test_R2h_syncing_validator_saves_every_scheduled_snapshot() -> None:
         if isinstance(effect, out.SaveSnapshot)
     ]
     assert len(saved) > 1
-    assert saved == list(range(10, cluster.replicas[3].engine.height + 1, 10))
+    assert saved == list(range(10, cluster.replicas[3].engine.state.height + 1, 10))
 
 
 def test_D1_observer_follows_the_chain_without_signing() -> None:
@@ -234,8 +234,8 @@ def test_E2c_stored_certificate_that_contradicts_execution_stops_signing_after_a
     cluster = ReplicaCluster()
     cluster.run(3_000, lambda: min(cluster.heights) >= 2)
     executed = cluster.replicas[3].engine
-    digest = ZERO_DIGEST if is_conflicting else executed.commitment.digest
-    certificate = SigningCommittee(cluster.genesis).commitment_certificate(executed.height, digest, (0, 1, 2))
+    digest = ZERO_DIGEST if is_conflicting else executed.state.commitment.digest
+    certificate = SigningCommittee(cluster.genesis).commitment_certificate(executed.state.height, digest, (0, 1, 2))
     before = len(cluster.find(3, out.PersistVote))
     cluster.restart(3, commitment=certificate)
     cluster.run(cluster.now_ms + 3_000)

@@ -28,7 +28,8 @@ from sequencer.protocol.host.peer_messages import (
 )
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.host.stored_data import StoredBlocks
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
@@ -296,9 +297,9 @@ def test_validator_without_a_lane_gets_transactions_executed_through_gossip() ->
     cluster.start(0, is_lane_enabled=False)
     bundle = make_bundle(GENESIS, 0)
     cluster.submit(0, bundle)
-    cluster.run(10_000, lambda: cluster.replicas[3].engine.get_sequence(bundle.bundle.payer, 0) == 1)
+    cluster.run(10_000, lambda: cluster.replicas[3].engine.admission.get_sequence(bundle.bundle.payer, 0) == 1)
     responses = [s.status for response in cluster.find(0, out.RespondToSubmission) for s in response.submissions]
-    assert (responses, cluster.replicas[3].engine.get_sequence(bundle.bundle.payer, 0)) == (
+    assert (responses, cluster.replicas[3].engine.admission.get_sequence(bundle.bundle.payer, 0)) == (
         [out.SubmissionStatus.HELD],
         1,
     )

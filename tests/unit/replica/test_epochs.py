@@ -99,7 +99,9 @@ def test_E5_all_validators_are_replaced_under_load_and_no_transaction_is_lost() 
     run_to_epoch(cluster, 6)
     cluster.run(
         cluster.now_ms + 20_000,
-        lambda: all(each.engine.get_sequence(bundle.bundle.payer, 0) == 140 for each in cluster.replicas.values()),
+        lambda: all(
+            each.engine.admission.get_sequence(bundle.bundle.payer, 0) == 140 for each in cluster.replicas.values()
+        ),
     )
     cluster.run(cluster.now_ms + 500)
     assert is_executed(cluster, *ids)
@@ -168,7 +170,7 @@ def test_B1_epoch_ends_only_with_a_quorum_of_l1_signatures(signing: int) -> None
 
 def test_D1_proposal_that_a_late_peers_hello_enables_is_logged_before_it_is_repeated_to_that_peer() -> None:
     cluster = ReplicaCluster(GENESIS)
-    leader = cluster.replicas[0].engine.committees.get_committee(1).get_leader(1)
+    leader = cluster.replicas[0].engine.state.committees.get_committee(1).get_leader(1)
     late = (leader + 1) % 4
     cluster.is_dropped = lambda source, _, message: source == late and isinstance(message, Hello) and message.epoch == 1
     run_to_epoch(cluster, 1)

@@ -9,7 +9,7 @@ import pytest
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.host import events
 from sequencer.protocol.host.recovery import RecordKind
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from tests.support.core.evm import CHAIN_A, CHAIN_B, MAX_ITEM_GAS, EvmHarness, encode_plain, make_evm_genesis
 from tests.support.core.executor_cluster import ExecutorCluster

@@ -11,13 +11,14 @@ from random import Random
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import take_snapshot
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.items.attestation import BundleVerdict, RootAttestation, Verdict
 from sequencer.protocol.items.bundle import AtLeast
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Height
@@ -53,7 +54,7 @@ def test_A14_each_waiting_bundle_of_a_list_pays_for_a_few_revisions(cluster: Exe
     bundles = sign_pairs(cluster, 3)
     validator = cluster.replicas[0]
     cluster.submit_all(*bundles[:2])
-    cluster.run(2_000, lambda: len(validator.engine.pending) == 2)
+    cluster.run(2_000, lambda: len(validator.engine.state.latest.pending) == 2)
     verdicts = [BundleVerdict(GAMMA, bundle.id, Verdict.YES, "", (), EMPTY_ASSUMPTION) for bundle in bundles]
     paid = {validator.find_paid_work(make_list(*verdicts, revision=revision)) for revision in range(100)}
     assert len(paid) == 2 * PAID_REVISIONS
@@ -72,11 +73,13 @@ def test_A9_bundles_commit_with_at_most_one_executor_missing(cluster: ExecutorCl
     assert max(waited) <= 8
     cluster.run(cluster.now_ms + 2_000)
     engines = [cluster.replicas[EXECUTOR + index].engine for index in present]
-    assert {engine.get_state_value(GAMMA, "kv/hot") for engine in engines} == {1}
+    assert {engine.state.latest.get_state(GAMMA).get("kv/hot") for engine in engines} == {1}
     with pytest.raises(LocalError):
-        cluster.replicas[0].engine.get_state_value(GAMMA, "kv/hot")
-    assert len({engine.get_local_entry(GAMMA) for engine in engines}) == 1
-    assert get_commitments(e for e in engines if e.height == engines[0].height) == {engines[0].commitment.digest}
+        cluster.replicas[0].engine.state.latest.get_state(GAMMA).get("kv/hot")
+    assert len({engine.state.latest.local_entries.get(GAMMA) for engine in engines}) == 1
+    assert get_commitments(e for e in engines if e.state.height == engines[0].state.height) == {
+        engines[0].state.commitment.digest
+    }
     cluster.run_until_drained()
 
 
@@ -105,12 +108,12 @@ def test_A9_executor_signs_each_heights_own_roots_when_one_slice_finishes_severa
 def compute_roots(cluster: ExecutorCluster, last: Height) -> dict[Height, ExecutionEntry]:
     """Return gamma's roots at each height by executing the blocks one at a time."""
     config = ReplicaConfig(cluster.genesis, (), VERIFY)
-    engine = ExecutionEngine(cluster.genesis, frozenset({GAMMA}))
+    engine = start_engine(cluster.genesis, frozenset({GAMMA}))
     entries = {}
     for block in cluster.disks[0].blocks:
         if block.header.height <= last:
             execute_block(config, engine, block)
-            entry = engine.get_local_entry(GAMMA)
+            entry = engine.state.latest.local_entries.get(GAMMA)
             assert entry is not None
             entries[block.header.height] = entry
     return entries
@@ -136,7 +139,7 @@ def test_A14_no_verdict_from_an_external_rollup_aborts_the_embedded_leg(cluster:
     cluster.submit_all(bundle)
     (decision,) = cluster.run_until_decided(bundle)
     assert decision.reason == "NO:gamma:TOO_LOW@legs[1].conditions[0]"
-    assert cluster.replicas[0].engine.get_state_value(ALPHA, "kv/a0") is None
+    assert cluster.replicas[0].engine.state.latest.get_state(ALPHA).get("kv/a0") is None
 
 
 def test_A13_rollup_is_suspended_after_a_timeout_and_resumes_when_its_executors_return(
@@ -151,7 +154,7 @@ def test_A13_rollup_is_suspended_after_a_timeout_and_resumes_when_its_executors_
     assert cluster.run_until_decided(second)[0].reason == "SUSPENDED:gamma"
     cluster.start_executor(0)
     cluster.start_executor(1)
-    cluster.run(cluster.now_ms + 20_000, lambda: not cluster.replicas[0].engine.is_suspended(GAMMA))
+    cluster.run(cluster.now_ms + 20_000, lambda: not cluster.replicas[0].engine.state.system.is_suspended(GAMMA))
     third = cluster.chain.sign(put(ALPHA, "a"), put(GAMMA, "x"), decide_within=64)
     cluster.submit_all(third)
     assert cluster.run_until_decided(third, until_ms=cluster.now_ms + 20_000)[0].status is Status.COMMIT
@@ -171,7 +174,7 @@ def test_A55_fast_blocks_do_not_time_out_distant_executors(cluster: ExecutorClus
     for _ in range(100):
         cluster.submit_all(cluster.chain.sign(put(GAMMA, "short"), decide_within=6))
         cluster.run(cluster.now_ms + 50)
-        assert not cluster.replicas[0].engine.is_suspended(GAMMA)
+        assert not cluster.replicas[0].engine.state.system.is_suspended(GAMMA)
     bundle = cluster.chain.sign(put(ALPHA, "a"), put(GAMMA, "x"), decide_within=64)
     cluster.submit_all(bundle)
     assert cluster.run_until_decided(bundle, until_ms=cluster.now_ms + 5_000)[0].status is Status.COMMIT
@@ -205,10 +208,10 @@ def test_A11_idle_network_certifies_the_final_roots_and_then_orders_nothing(clus
     cluster.run(cluster.now_ms + 5_000)
     engine = cluster.replicas[0].engine
     decided = cluster.decisions[bundle.id][0]
-    before = engine.height
-    assert decided <= engine.get_certified_height(GAMMA) < before
+    before = engine.state.height
+    assert decided <= engine.state.system.get_certified_height(GAMMA) < before
     cluster.run(cluster.now_ms + 10_000)
-    assert engine.height - before <= 10_000 // GENESIS.parameters.idle_ms + 1
+    assert engine.state.height - before <= 10_000 // GENESIS.parameters.idle_ms + 1
     blocks = [effect.block for effect in cluster.find(0, out.StoreExecution)]
     assert not any(block.results for block in blocks if block.header.height > before)
 
@@ -262,7 +265,7 @@ def test_A8_bundles_stay_atomic_under_lost_votes_and_executor_crashes(cluster: E
     cluster.run(cluster.now_ms + 3_000)
     for number, decision in enumerate(decided):
         shown = [
-            cluster.replicas[node].engine.get_state_value(rollup, f"kv/m{number}") is not None
+            cluster.replicas[node].engine.state.latest.get_state(rollup).get(f"kv/m{number}") is not None
             for node, rollup in ((0, ALPHA), *((EXECUTOR + index, GAMMA) for index in range(3)))
         ]
         assert shown == [decision.status is Status.COMMIT] * 4, (seed, number, decision)
@@ -284,7 +287,7 @@ def test_I11_executor_prunes_its_vote_when_the_bundle_is_decided(cluster: Execut
     assert status is not None
     assert (status.rollup, status.seat, status.is_suspended, status.is_frozen) == (GAMMA, 0, False, False)
     assert cluster.replicas[EXECUTOR].get_bounds(at(cluster.now_ms))["bundles_voted"][0] == 0
-    assert DELTA not in cluster.replicas[EXECUTOR].engine.local_rollups
+    assert DELTA not in cluster.replicas[EXECUTOR].engine.state.latest.local_rollups
 
 
 def test_R1_validator_and_executor_restart_from_snapshots_with_pending_bundles(cluster: ExecutorCluster) -> None:
@@ -295,8 +298,13 @@ def test_R1_validator_and_executor_restart_from_snapshots_with_pending_bundles(c
     cluster.submit_all(*first)
     cluster.run_until_decided(*first)
     cluster.submit_all(*then)
-    cluster.run(cluster.now_ms + 5_000, lambda: all(cluster.replicas[n].engine.pending for n in (1, EXECUTOR)))
-    saved = {n: (cluster.replicas[n].engine.take_snapshot(), cluster.replicas[n].engine.header) for n in (1, EXECUTOR)}
+    cluster.run(
+        cluster.now_ms + 5_000, lambda: all(cluster.replicas[n].engine.state.latest.pending for n in (1, EXECUTOR))
+    )
+    saved = {
+        n: (take_snapshot(cluster.replicas[n].engine.state), cluster.replicas[n].engine.state.header)
+        for n in (1, EXECUTOR)
+    }
     cluster.run_until_decided(*then)
     for number, (snapshot, header) in saved.items():
         blocks = tuple(cluster.disks[number].blocks[header.height :])
@@ -308,9 +316,11 @@ def test_R1_validator_and_executor_restart_from_snapshots_with_pending_bundles(c
     cluster.run_until_decided(last)
     cluster.run(cluster.now_ms + 2_000)
     engines = [cluster.replicas[EXECUTOR + index].engine for index in range(3)]
-    assert len({engine.get_state(GAMMA).root for engine in engines}) == 1
+    assert len({engine.state.latest.get_state(GAMMA).root for engine in engines}) == 1
     newest = [cluster.replicas[n].engine for n in (0, 1, EXECUTOR)]
-    assert get_commitments(e for e in newest if e.height == newest[0].height) == {newest[0].commitment.digest}
+    assert get_commitments(e for e in newest if e.state.height == newest[0].state.height) == {
+        newest[0].state.commitment.digest
+    }
 
 
 def test_A3_consensus_orders_a_batch_with_an_undecodable_item() -> None:

@@ -30,13 +30,13 @@ def start(recovery: RecoveredState = EMPTY_RECOVERY) -> Replica:
 def test_K2_key_that_arrives_during_a_block_takes_the_seat_and_keeps_the_executed_state(height: int) -> None:
     replica = start()
     for _ in range(height):
-        replica.engine.begin(make_child(replica.engine.header), [])
+        replica.engine.begin(make_child(replica.engine.state.header), [])
         replica.engine.complete()
-    commitment = replica.engine.commitment
-    replica.engine.begin(make_child(replica.engine.header), [])
+    commitment = replica.engine.state.commitment
+    replica.engine.begin(make_child(replica.engine.state.header), [])
     effects = replica.handle(KeysAdded(PrivateKeys(make_signer(1))), NOW)
     assert [each.membership.index for each in effects if isinstance(each, UpdateMembership)] == [1]
-    assert (replica.get_statistics().role, replica.engine.commitment) == ("validator", commitment)
+    assert (replica.get_statistics().role, replica.engine.state.commitment) == ("validator", commitment)
     assert not replica.engine.is_busy
 
 

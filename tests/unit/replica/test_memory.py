@@ -8,7 +8,9 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.execution.engine.admission_checks import AdmissionChecks
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.ordering.consensus import block_tree
 from sequencer.ordering.lanes import state
 from sequencer.ordering.mempool import tables
@@ -33,6 +35,8 @@ from tests.support.core.committee import SigningCommittee, at, make_genesis, nam
 from tests.support.core.replicas import ReplicaCluster, make_bundle
 
 GROUP = SigningCommittee()
+EXECUTION = ExecutionEngine | ExecutedState | AdmissionChecks
+"""The engine, and those of its parts that other components hold."""
 SKIPPED = (
     "_config",
     "_committee",
@@ -48,7 +52,7 @@ def count_elements(root: object) -> int:
     total = 0
     while waiting:
         value = waiting.pop()
-        if id(value) in seen or isinstance(value, bytes | str | int | type | ExecutionEngine):
+        if id(value) in seen or isinstance(value, bytes | str | int | type | EXECUTION):
             continue
         seen.add(id(value))
         if isinstance(value, dict):

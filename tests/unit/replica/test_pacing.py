@@ -94,7 +94,7 @@ def test_L2b_L6_batch_dropped_on_an_open_connection_is_ordered_with_one_validato
     )
     cluster.submit(0, make_bundle(cluster.genesis, 0))
     cluster.run(5_000)
-    assert [replica.engine.header.cut[0].position for replica in cluster.replicas.values()] == [1, 1, 1]
+    assert [replica.engine.state.header.cut[0].position for replica in cluster.replicas.values()] == [1, 1, 1]
 
 
 class SlowCluster(LoadedCluster):

@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.batch import encode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -81,22 +82,22 @@ def test_L7_snapshot_interval_follows_state_size_and_bytes(
 ) -> None:
     first, *others = GENESIS.rollups
     first = replace(first, state=(*first.state, *((f"kv/{key}", 1) for key in range(entries))))
-    engine = ExecutionEngine(replace(GENESIS, rollups=(first, *others)))
-    engine.begin(make_child(engine.header), [])
+    engine = start_engine(replace(GENESIS, rollups=(first, *others)))
+    engine.begin(make_child(engine.state.header), [])
     engine.complete()
     (block,) = ChainBuilder().grow(payload=bytes(50_000))
     executed = make_executed(block, ItemResult(0, bytes(32), Status.COMMIT, "", 0))
-    schedule = SnapshotSchedule(engine, 1_000, limits if entries == 0 else replace(limits, max_bytes=2**40))
+    schedule = SnapshotSchedule(engine.state, 1_000, limits if entries == 0 else replace(limits, max_bytes=2**40))
     for _ in range(2):
         blocks = 0
-        while not schedule.is_due(engine):
+        while not schedule.is_due(engine.state):
             schedule.record(block, executed)
             blocks += 1
         assert blocks in expected
-        schedule.reset(engine)
+        schedule.reset(engine.state)
 
 
 def test_L7_retained_outcomes_count_towards_the_size_of_a_snapshot() -> None:
-    empty = ExecutionEngine(GENESIS).capture_snapshot()
+    empty = capture_snapshot(start_engine(GENESIS).state)
     decided = empty.decided[0]._replace(outcomes=(OutcomeLeaf(bytes(32), Status.COMMIT, "", 1_000),) * 100)
     assert replace(empty, decided=(decided, decided)).estimate_entry_count() == empty.estimate_entry_count() + 200

@@ -87,7 +87,7 @@ def test_D3b_byzantine_peer_that_claims_newer_batches_stops_neither_votes_nor_th
     cluster.handle(RESTORED, MessageReceived(0, replace(hello, have=replace(hello.have, delivered=(0, 0, 0, 9)))))
     send(cluster, 0)
     assert replica.get_statistics().role == "validator"
-    assert replica.engine.header.cut[RESTORED].position == 1
+    assert replica.engine.state.header.cut[RESTORED].position == 1
 
 
 def test_D3b_restored_validator_signs_nothing_new_while_it_hears_no_quorum() -> None:

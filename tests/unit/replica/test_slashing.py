@@ -46,12 +46,12 @@ def test_K3_validators_slash_and_remove_an_equivocator_even_if_one_of_them_is_do
     witness = cluster.replicas[(stopped + 1) % 4]
     message = EvidenceMessage(equivocate(GENESIS, 0, 500))
     cluster.handle((stopped + 1) % 4, events.MessageReceived(OFFENDER, message))
-    cluster.run(60_000, lambda: witness.engine.get_system_value("slashings") is not None)
-    (slashing,) = read_slashings(witness.engine.get_system_value, 0, 10)
+    cluster.run(60_000, lambda: witness.engine.state.system.get("slashings") is not None)
+    (slashing,) = read_slashings(witness.engine.state.system.get, 0, 10)
     accounts = [each.account for each in GENESIS.committee.validators]
     assert (slashing.account, slashing.rule) == (accounts[OFFENDER], "X1")
     assert slashing.accuser in set(accounts[:OFFENDER]) - {accounts[stopped]}
-    assert witness.engine.get_fee_balance(slashing.accuser) == GENESIS.parameters.stake_unit // 20
+    assert witness.engine.state.system.get_fee_balance(slashing.accuser) == GENESIS.parameters.stake_unit // 20
     cluster.run(120_000, lambda: witness.committee.size == 4)
     assert [each.account for each in witness.committee.validators] == accounts[:OFFENDER]
 

@@ -11,7 +11,7 @@ from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.items.assets import make_balance_key, sum_assets
 from sequencer.protocol.items.bundle import Leg, Operation
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest
 from tests.support.core.committee import make_payer
@@ -73,11 +73,15 @@ class TransferHarness:
         results = Counter(result.reason or result.status.name for result in self.get_results(validator))
         assert results["COMMIT"] == 1
         witness = self.cluster.replicas[max(self.cluster.replicas)].engine
-        assert witness.get_state_value(self.destination, make_balance_key("USD", RECIPIENT)) == 5
+        assert witness.state.latest.get_state(self.destination).get(make_balance_key("USD", RECIPIENT)) == 5
         total = sum(
-            (sum_assets(witness.get_state(rollup).get_entries()) for rollup in sorted(witness.local_rollups)), Counter()
+            (
+                sum_assets(witness.state.latest.get_state(rollup).get_entries())
+                for rollup in sorted(witness.state.latest.local_rollups)
+            ),
+            Counter(),
         )
-        assert total == {"USD": BALANCE * len(witness.local_rollups)}
+        assert total == {"USD": BALANCE * len(witness.state.latest.local_rollups)}
 
 
 @pytest.mark.parametrize(("source", "destination"), [(ALPHA, GAMMA), (GAMMA, ALPHA)])

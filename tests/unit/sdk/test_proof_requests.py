@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from sequencer.api.encoding import to_hex
+from sequencer.execution.engine.state_proofs import prove_fee_balance, prove_sequence, prove_state
 from sequencer.execution.proofs import build_state_proof_file
 from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.protocol.items.attestation import RootAttestation
@@ -41,9 +42,9 @@ def make_cases() -> dict[str, tuple[bytes, dict[str, Any]]]:
     harness = EngineHarness()
     commitment, engine, bundle_id = harness.execute().commitment, harness.engine, PROOF_FIXTURE.committed.id
     key_proofs = (
-        engine.prove_state(1, ALPHA, "a"),
-        engine.prove_sequence(1, ALICE, 0),
-        engine.prove_fee_balance(1, ALICE),
+        prove_state(engine.state, 1, ALPHA, "a"),
+        prove_sequence(engine.state, 1, ALICE, 0),
+        prove_fee_balance(engine.state, 1, ALICE),
     )
     state, sequence, balance = (
         build_state_proof_file(proof, (commitment,), sign_certificate(commitment)) for proof in key_proofs

@@ -12,7 +12,8 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.state import read_account, read_head, read_storage
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20
 from sequencer.testing.bench.bare_vm import BLOCK_TRANSACTIONS, BareVm

@@ -11,7 +11,8 @@ from sequencer.node.genesis.rollups import BUILTIN_ROLLUPS
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import check_item
 from sequencer.sdk.builder import Account
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.load.mixed import MixedTraffic, TxKind, get_kind

@@ -14,8 +14,9 @@ from sequencer.protocol.host.effects import PersistBatch
 from sequencer.protocol.host.events import Event, ItemsSubmitted, MessageReceived, TimerFired
 from sequencer.protocol.host.peer_messages import DecryptionShares
 from sequencer.protocol.items.bundle import Operation
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.encrypted_bundle import compute_label
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Instant
 from sequencer.protocol.private_keys import PrivateKeys

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from sequencer.cli.main import main
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.genesis import Genesis, Plugin
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import AccessMode, Leg
@@ -93,7 +93,7 @@ def test_A40_only_executors_need_the_plugin_of_an_external_rollup(site: Path) ->
     genesis = make_genesis("mine:counter:executors=1,alpha")
     assert ("counter/visits", AccessMode.WRITE) in (build_leg(genesis).access or ())
     uninstall(site)
-    assert ExecutionEngine(genesis, vms=plugins.load_node_vms(genesis)).height == 0
+    assert start_engine(genesis, vms=plugins.load_node_vms(genesis)).state.height == 0
     assert build_leg(genesis).access is None
     with pytest.raises(plugins.PluginError):
         plugins.load_node_vms(genesis, {1})

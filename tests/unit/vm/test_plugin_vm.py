@@ -13,7 +13,7 @@ import pytest
 from msgspec.structs import replace
 
 from sequencer import vm
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.bundle import Bundle, Operation
 from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, get_reason, make_leg, set_key, transfer
@@ -41,7 +41,7 @@ def start(definition: vm.VMDefinition) -> ExternalHarness:
         rollups=(replace(alpha, vm="mine", plugin=definition.describe()), *others),
         parameters=dataclasses.replace(EXTERNAL_GENESIS.parameters, fee_per_state_byte=STATE_BYTE_FEE),
     )
-    harness.engine = ExecutionEngine(harness.genesis, vms={**BUILTIN_VMS, "mine": definition})
+    harness.engine = start_engine(harness.genesis, vms={**BUILTIN_VMS, "mine": definition})
     return harness
 
 
@@ -83,10 +83,10 @@ MISTAKES: dict[str, Callable[[Any], object]] = {
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_A40_mistake_aborts_the_bundle_on_every_rollup(mistake: str, is_dynamic: bool) -> None:
     harness = start_with(MISTAKES[mistake], is_dynamic=is_dynamic)
-    roots = [harness.engine.get_state(rollup).root for rollup in (ALPHA, BETA)]
+    roots = [harness.engine.state.latest.get_state(rollup).root for rollup in (ALPHA, BETA)]
     reason = get_reason(harness, make_leg(BETA, transfer(BOB, 1)), make_leg(ALPHA, RUN))
     assert reason.startswith("NO:alpha:VM_ERROR@legs[1]")
-    assert [harness.engine.get_state(rollup).root for rollup in (ALPHA, BETA)] == roots
+    assert [harness.engine.state.latest.get_state(rollup).root for rollup in (ALPHA, BETA)] == roots
     assert get_reason(harness, make_leg(ALPHA, transfer(BOB, 1))) == ""
 
 
@@ -103,7 +103,7 @@ def test_exception_is_explained_with_the_last_line_of_the_plugin(run: Callable[[
     harness = start_with(run)
     bundle = harness.bundle(make_leg(ALPHA, RUN))
     harness.run(bundle)
-    (failure,) = harness.engine.get_failures(bundle.id)
+    (failure,) = harness.engine.state.items.explanations.get_failures(bundle.id)
     assert failure.actual.endswith(f"test_plugin_vm.py, line {run.__code__.co_firstlineno + 1})")
     assert "(/" not in failure.actual  # Clients must not learn the node's directories.
 
@@ -116,7 +116,7 @@ def test_A40_operation_can_hold_funds_in_a_pool_and_read_the_block() -> None:
 
     harness = start_with(deposit)
     assert get_reason(harness, make_leg(ALPHA, RUN)) == ""
-    assert (harness.get(ALPHA, "pool/escrow/USD"), harness.get(ALPHA, "at")) == (5, 1 + harness.engine.time_ms)
+    assert (harness.get(ALPHA, "pool/escrow/USD"), harness.get(ALPHA, "at")) == (5, 1 + harness.engine.state.time_ms)
 
 
 def test_A40_builtin_operations_move_assets_to_and_from_a_plugin() -> None:

@@ -9,7 +9,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.attestation.speculation import Speculation
 from sequencer.vm import run_cache
@@ -54,7 +54,7 @@ def test_decided_bundle_does_not_run_again_and_equals_a_fresh_run(
     replaying.run(certificate)
     assert runs.call_count == 2
     assert replaying.block == speculating.block
-    assert replaying.engine.get_state(LEFT).root == speculating.engine.get_state(LEFT).root
+    assert replaying.engine.state.latest.get_state(LEFT).root == speculating.engine.state.latest.get_state(LEFT).root
 
 
 def test_each_bundle_of_a_growing_chain_runs_once_on_the_state_of_its_predecessor(runs: Mock) -> None:
@@ -71,7 +71,7 @@ def test_bundle_runs_again_on_another_state_or_at_another_time(runs: Mock) -> No
     network = InitNetwork(ATTESTED, executes=[LEFT])
     bundle = wrap(network).bundle
     for time_ms in (1_000, 2_000):
-        vm = network.engine.create_vms()[LEFT]
+        vm = network.engine.state.create_vms()[LEFT]
         assert vm.execute_leg(bundle, 0, (), BlockContext(1, time_ms)) == {}
         assert vm.execute_leg(bundle, 0, (), BlockContext(1, time_ms)) != {}
     assert runs.call_count == 4
@@ -92,7 +92,7 @@ def test_I11_cache_of_runs_stays_within_its_bytes(monkeypatch: pytest.MonkeyPatc
     tracemalloc.start()
     try:
         for height in range(100):
-            assert network.engine.create_vms()[LEFT].execute_leg(bundle, 0, (), BlockContext(height, 0)) == {}
+            assert network.engine.state.create_vms()[LEFT].execute_leg(bundle, 0, (), BlockContext(height, 0)) == {}
         gc.collect()
         used, _ = tracemalloc.get_traced_memory()
     finally:

@@ -10,6 +10,7 @@ import trio
 
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.development.settings import read_settings
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.node.fork.loader import RemoteUpstream
 from sequencer.node.health import HealthMonitor
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
@@ -67,8 +68,13 @@ class EvmBackend:
         """Limits the calls and traces that run at once on all rollups."""
 
     @property
+    def _executed(self) -> ExecutedState:
+        """The current executed state. It is not stored here, because state sync replaces it."""
+        return self._replica.engine.state
+
+    @property
     def item_rules(self) -> ItemRules:
-        return self._replica.engine.amended_genesis.item_rules
+        return self._executed.amended_genesis.item_rules
 
     def get_head(self, rollup: RollupId) -> Header:
         """Return the latest block that is on disk. The other queries can be ahead of it."""
@@ -86,23 +92,23 @@ class EvmBackend:
 
     def _read_durable(self, namespace: RollupId, key: str) -> StateValue | None:
         try:
-            return self._replica.engine.read_state(self.get_durable_height(), namespace, key).value
+            return self._executed.history.read(self.get_durable_height(), namespace, key).value
         except LocalError:
             raise UnavailableError("the node's disk is far behind its execution; retry later") from None
 
     def report_console(self, rollup: Rollup, method: str, output: ConsoleOutput) -> None:
         """Pass a call's output to `console.log` to the devnet that runs this node, if there is one."""
-        self._on_console(self._replica.engine.amended_genesis, rollup, method, output)
+        self._on_console(self._executed.amended_genesis, rollup, method, output)
 
     def get_recent_header(self, rollup: RollupId, number: int) -> Header | None:
         """Return the header of a block whose state is in memory, or else None."""
-        return self._replica.engine.evm_histories[rollup].get_header(number)
+        return self._executed.evm_histories.by_rollup[rollup].get_header(number)
 
     async def read_state(self, rollup: RollupId, number: int) -> StateTree | None:
         """Return the state after a block, or None if it is not retained. An archived one supports only `get`."""
-        state = self._replica.engine.evm_histories[rollup].get(number)
+        state = self._executed.evm_histories.by_rollup[rollup].get(number)
         if state is None and number == self.get_head(rollup).number:  # An executor can seal many blocks at one height.
-            state = self._replica.engine.find_evm_state(rollup, self.get_durable_height())
+            state = self._executed.find_evm_state(rollup, self.get_durable_height())
         if state is not None or self._archive is None:
             return state
         return await run_metered_thread(
@@ -123,18 +129,18 @@ class EvmBackend:
 
     def get_durable_height(self) -> Height:
         """Return the sequencer's height at which every rollup has the block that `get_head` returns."""
-        return min(self._publisher.height, self._replica.engine.height)
+        return min(self._publisher.height, self._executed.height)
 
     async def find_height(self, rollup: RollupId, number: int) -> Height | None:
         """Return the sequencer's height that produced a block's state, or None if that state is not retained."""
-        height = self._replica.engine.evm_histories[rollup].get_height(number)
+        height = self._executed.evm_histories.by_rollup[rollup].get_height(number)
         if height is not None or self._archive is None:
             return height
         return await run_metered_thread(partial(self._archive.get_evm_height, rollup, number), self._limiter)
 
     async def find_genesis(self, rollup: RollupId, number: int) -> Genesis | None:
         """Return the genesis under which a block with a retained state was sealed, or None if the node lacks it."""
-        amended_genesis = self._replica.engine.amended_genesis
+        amended_genesis = self._executed.amended_genesis
         if amended_genesis.predecessor is None:
             return amended_genesis
         if number == 0:
@@ -147,16 +153,16 @@ class EvmBackend:
 
     async def read_state_at(self, rollup: RollupId, height: Height) -> StateTree | None:
         """Return a rollup's state after one of the sequencer's heights, or None if that state is not retained."""
-        if height + 1 < self._replica.engine.amended_genesis.get_first_height(rollup):
+        if height + 1 < self._executed.amended_genesis.get_first_height(rollup):
             return None
-        state = self._replica.engine.find_evm_state(rollup, height)
+        state = self._executed.find_evm_state(rollup, height)
         if state is not None or self._archive is None:
             return state
         return await run_metered_thread(partial(self._archive.get_state, rollup, height), self._limiter)
 
     async def read_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
         """Return what a replay of a block needs, or None if its parent's state is not retained."""
-        inputs = self._replica.engine.evm_histories[rollup].get_inputs(number)
+        inputs = self._executed.evm_histories.by_rollup[rollup].get_inputs(number)
         if inputs is not None or self._archive is None:
             return inputs
         return await run_metered_thread(partial(self._archive.get_evm_inputs, rollup, number), self._limiter)
@@ -182,7 +188,7 @@ class EvmBackend:
         read = partial(self._reader.get_evm_blocks, rollup, numbers, is_wanted)
         blocks, end = await run_metered_thread(read, self._limiter)
         if end == numbers.start:  # The store lacks the first block, but the engine may still hold it.
-            for head in self._replica.engine.list_heads(rollup):
+            for head in self._executed.evm_histories.list_heads(rollup):
                 if head.header.number == end:
                     wanted = [head] if is_wanted(int.from_bytes(head.header.logs_bloom)) else []
                     return wanted, end + 1
@@ -199,7 +205,7 @@ class EvmBackend:
         A block that a test control has replaced counts only if it `may_be_discarded`.
         """
         await cpu_checkpoint()
-        for block in chain(self._walk_recent_blocks(rollup), self._replica.engine.list_heads(rollup)):
+        for block in chain(self._walk_recent_blocks(rollup), self._executed.evm_histories.list_heads(rollup)):
             if block.hash == digest or block.find_transaction(digest) is not None:
                 return block
         find = partial(self._reader.find_evm_block, rollup, digest, may_be_discarded)
@@ -207,7 +213,7 @@ class EvmBackend:
 
     async def wait_until_stored(self) -> None:
         """Wait until the blocks that have been executed so far are on disk."""
-        await self._publisher.wait_for_height(self._replica.engine.height)
+        await self._publisher.wait_for_height(self._executed.height)
 
     async def wait_until_executed(self, item_ids: Set[Digest]) -> None:
         """Wait until these items have left the mempool, and the blocks executed by then are on disk."""
@@ -225,11 +231,11 @@ class EvmBackend:
 
     def is_undecided(self, item_id: Digest) -> bool:
         """Return whether an item is in the mempool, or is ordered and pending."""
-        return self._replica.is_pending(item_id) or self._replica.engine.get_pending(item_id) is not None
+        return self._replica.is_pending(item_id) or self._executed.items.get_pending(item_id) is not None
 
     def get_latest_state(self, rollup: RollupId) -> StateTree:
         """Return the state after the latest executed block, which may not be on disk yet."""
-        return self._replica.engine.get_state(rollup)
+        return self._executed.latest.get_state(rollup)
 
     def get_pending_nonce(self, rollup: RollupId, address: bytes) -> int:
         """Return the account's lowest nonce that is neither executed nor in the mempool."""
@@ -252,4 +258,4 @@ class EvmBackend:
 
     def make_runner(self) -> EvmRunner:
         """Return a runner for simulating the next block of all EVM rollups at the node's current time."""
-        return self._replica.engine.make_evm_runner(self.get_time_ns() // 1_000_000)
+        return self._executed.make_evm_runner(self.get_time_ns() // 1_000_000)

@@ -17,8 +17,8 @@ from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.simulation.embedded import run_on_copy
 from sequencer.protocol.ethereum.state import make_account_key, make_storage_key
+from sequencer.protocol.items.control import check_mined_item
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmConditionKind
-from sequencer.protocol.items.item import check_mined_item
 
 _ACCOUNT_CONDITIONS = EvmConditionKind.BALANCE, EvmConditionKind.NONCE, EvmConditionKind.CODE_HASH
 

@@ -24,7 +24,7 @@ async def get_bridge_status(call: CallContext, params: NoParams) -> BridgeStatus
     if (l1 := call.backend.amended_genesis.l1) is None:
         raise RpcError(ErrorCode.UNSUPPORTED, "this network has no L1; create one with `sequencer devnet --l1 anvil`")
     height = call.backend.stored_height
-    inbox_hash = call.backend.get_executed_state().read_state(height, SYSTEM_NAMESPACE, inbox.INBOX_HASH_KEY).value
+    inbox_hash = call.backend.get_executed_state().history.read(height, SYSTEM_NAMESPACE, inbox.INBOX_HASH_KEY).value
     return BridgeStatusResponse(
         l1_chain_id=l1.chain_id,
         contract=l1.contract,
@@ -61,11 +61,11 @@ def _read_backings(call: CallContext) -> dict[str, Amount]:
     for rollup in amended_genesis.rollups:
         if rollup.has_vault:
             key = make_storage_key(VAULT_ADDRESS, compute_backing_slot(rollup.chain_id))
-            if isinstance(wei := state.read_state(call.backend.stored_height, escrow.id, key).value, bytes):
+            if isinstance(wei := state.history.read(call.backend.stored_height, escrow.id, key).value, bytes):
                 backings[rollup.name] = Amount(int.from_bytes(wei) // inbox.WEI_PER_GWEI)
     return backings
 
 
 def _read_amount(call: CallContext, key: str) -> int:
-    value = call.backend.get_executed_state().read_state(call.backend.stored_height, SYSTEM_NAMESPACE, key).value
+    value = call.backend.get_executed_state().history.read(call.backend.stored_height, SYSTEM_NAMESPACE, key).value
     return value if isinstance(value, int) else 0

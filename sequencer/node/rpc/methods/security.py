@@ -9,6 +9,7 @@ from sequencer.api import methods
 from sequencer.api.methods import NoParams
 from sequencer.api.security import MAX_LISTED_WINDOWS, SecurityInfo, WindowClockInfo, WindowInfo
 from sequencer.execution.engine.executed_state import ExecutedState
+from sequencer.execution.engine.secured_queries import lacks_bond
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.genesis import Rollup
@@ -30,7 +31,7 @@ async def get_security(call: CallContext, _: NoParams) -> list[SecurityInfo]:
 
 
 def _describe(rollup: Rollup, state: ExecutedState) -> SecurityInfo:
-    read = state.get_system_value
+    read = state.system.get
     progress = records.read_progress(read, rollup.id)
     final_height = records.read_final_height(read, rollup.id, state.height)
     oldest = records.read_segment(read, rollup.id, progress.final)
@@ -53,14 +54,14 @@ def _describe(rollup: Rollup, state: ExecutedState) -> SecurityInfo:
         queued_challenges=progress.queued_challenges,
         proven_frauds=progress.frauds,
         unbonded_seats=tuple(
-            executor.name for seat, executor in enumerate(rollup.executors) if state.lacks_bond(rollup.id, seat)
+            executor.name for seat, executor in enumerate(rollup.executors) if lacks_bond(state, rollup.id, seat)
         ),
     )
 
 
 def describe_window_clock(state: ExecutedState) -> WindowClockInfo:
     """Return whether challenge windows advance after the latest block, and why not."""
-    clock = read_window_clock(state.get_system_value)
+    clock = read_window_clock(state.system.get)
     price = round_price(state.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS))
     clock_state: Literal["running", "expensive", "cooldown"] = "running"
     if price > MAX_CHALLENGE_PRICE:
@@ -76,7 +77,7 @@ def describe_window_clock(state: ExecutedState) -> WindowClockInfo:
 
 
 def _list_windows(state: ExecutedState, rollup: Rollup, numbers: range) -> Iterator[WindowInfo]:
-    read = state.get_system_value
+    read = state.system.get
     now_ms = read_window_clock(read).get_time(state.time_ms)
     for number in numbers[:MAX_LISTED_WINDOWS]:
         segment = records.read_segment(read, rollup.id, number)
@@ -95,7 +96,7 @@ async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, 
     if proof is None or not amended_genesis.item_rules.secured_kinds:
         return {}
     receipt = Receipt.from_bytes(proof)
-    read = backend.get_executed_state().get_system_value
+    read = backend.get_executed_state().system.get
     if receipt.outcome.status is not Status.COMMIT:
         return {}
     height = receipt.chain.commitments[receipt.decided_after].height

@@ -21,7 +21,7 @@ async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
     amended_genesis = call.backend.amended_genesis
     executed = call.backend.get_executed_state()
     height = executed.height
-    state = executed.get_state(SYSTEM_NAMESPACE)
+    state = executed.latest.get_state(SYSTEM_NAMESPACE)
     epoch = ledger.read_amount(state.get, ledger.EPOCH_KEY)
     powers, next_powers = (
         {
@@ -63,7 +63,7 @@ async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
 @handles(methods.GET_SLASHINGS)
 async def get_slashings(call: CallContext, params: SlashingsParams) -> list[SlashingInfo]:
     """Return a page of slashings, oldest first."""
-    state = call.backend.get_executed_state().get_state(SYSTEM_NAMESPACE)
+    state = call.backend.get_executed_state().latest.get_state(SYSTEM_NAMESPACE)
     start = params.start or 0
     limit = params.limit or MAX_SLASHINGS_PER_QUERY
     seats = {

@@ -222,7 +222,7 @@ async def _read_receipt(call: CallContext, bundle_id: Digest) -> ReceiptResponse
     return ReceiptResponse(
         **asdict(info),
         failures=make_failure_infos(
-            call.backend.get_executed_state().get_failures(bundle_id), call.backend.amended_genesis
+            call.backend.get_executed_state().items.explanations.get_failures(bundle_id), call.backend.amended_genesis
         ),
         is_final=proof is not None,
         legs=None if proof is None else _get_leg_positions(Receipt.from_bytes(proof), call.backend.amended_genesis),

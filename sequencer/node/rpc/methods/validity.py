@@ -14,6 +14,7 @@ from sequencer.api.validity import (
     UnprovenStepsParams,
     UnprovenStepsResponse,
 )
+from sequencer.execution.engine.secured_queries import find_final_state
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
@@ -26,7 +27,7 @@ async def get_unproven_steps(call: CallContext, params: UnprovenStepsParams) -> 
     """Return what the next proof should cover, from the latest system state."""
     rollup = _read_validity_rollup(call, params.rollup)
     return UnprovenStepsResponse.from_unproven_steps(
-        read_unproven_steps(call.backend.get_executed_state().get_system_value, rollup.id)
+        read_unproven_steps(call.backend.get_executed_state().system.get, rollup.id)
     )
 
 
@@ -35,14 +36,14 @@ async def get_proven_balances(call: CallContext, params: ProvenBalancesParams) -
     """Return a page of the balances that this executor had after the last final step."""
     rollup = _read_validity_rollup(call, params.rollup)
     executed = call.backend.get_executed_state(rollup.id)
-    if (state := executed.find_final_state(rollup.id)) is None:
+    if (state := find_final_state(executed, rollup.id)) is None:
         message = "this executor has not run all the steps that await a proof; retry, or ask another executor"
         raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "pruned"})
     start = params.start or 0
     count = count_balances(rollup, state)
     end = min(start + MAX_BALANCES_PER_QUERY, count)
     balances = (BalanceInfo(key, Amount(amount)) for key, amount in iterate_balances(rollup, state, range(start, end)))
-    proven_steps = read_validity(executed.get_system_value, rollup.id).proven_steps
+    proven_steps = read_validity(executed.system.get, rollup.id).proven_steps
     return ProvenBalancesResponse(proven_steps, tuple(balances), end if end < count else None)
 
 

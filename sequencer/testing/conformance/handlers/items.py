@@ -10,19 +10,14 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_batch
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.deferred_checks import DeferredChecks
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.fees import compute_step_fee, list_usage
-from sequencer.protocol.items.item import (
-    CheckedItem,
-    SignedBundle,
-    check_forced_item,
-    check_item,
-    check_plaintext,
-    compute_item_id,
-    get_item_kind,
-)
+from sequencer.protocol.items.inbox_checks import check_forced_item
+from sequencer.protocol.items.item import CheckedItem, check_item, compute_item_id, get_item_kind
 from sequencer.protocol.items.outcome import Rejection
+from sequencer.protocol.items.plaintext_checks import check_plaintext
 from sequencer.protocol.pricing import Resource
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree

@@ -27,9 +27,9 @@ from sequencer.protocol.host.peer_messages import StreamKind, decode_message, en
 from sequencer.protocol.items.accusation import Offence
 from sequencer.protocol.items.attestation import Attestation, ExecutorVote
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, hash_conditions
 from sequencer.protocol.items.inbox import InboxBody, InboxRange, cut_ranges
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import OutcomeLeaf
 from sequencer.protocol.items.steps import Step

@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import count
 
 from p2p.addresses import compute_peer_id
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.node.genesis.network import GenesisOptions, NetworkSpec, create_network
 from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.node.home.home import VALIDATOR_HOSTS
@@ -82,7 +82,7 @@ class ScriptedChain:
         self.changes: list[EpochChange] = []
         self._certificates: list[Certificate] = []
         """The head's finalization, unless it is a base header, and the nullifications above it."""
-        self._engine = ExecutionEngine(genesis)
+        self._engine = start_engine(genesis)
         self._batches: dict[Digest, Batch] = {}
         self._signers = {
             key_set.public_key: Ed25519Signer(key_set.consensus) for own in network.keys for key_set in own.key_sets
@@ -220,7 +220,7 @@ class ScriptedChain:
         self.blocks.append(FinalizedBlock(header, finalization, batches))
         self._certificates = [] if header.is_closing else [finalization]
         if header.is_closing:
-            self.committee = engine.committees.get_committee(header.epoch + 1)
+            self.committee = engine.state.committees.get_committee(header.epoch + 1)
             self.changes.append(EpochChange(commitment, certificate, self.committee.validators))
             self.closing_time_ms = header.time_ms + self.genesis.parameters.epoch_ms
         self.head = header.get_base(self.committee.size)

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client

@@ -68,7 +68,7 @@ class PayingAttacker:
 
     def _note_prices(self, nodes: Sequence[SimulatedNode]) -> None:
         if replica := self._rng.choice(nodes).replica:
-            for _, resource, _ in replica.engine.meters.list_raised_prices():
+            for _, resource, _ in replica.engine.state.meters.list_raised_prices():
                 self.counts[f"raised_price_of_{resource}"] = 1
         self._scheduler.call_after(SECOND, self._note_prices, nodes)
 

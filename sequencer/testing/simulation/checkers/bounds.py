@@ -34,7 +34,7 @@ class BoundsChecker:
                 try:
                     node.replica.check_mempool()  # Its bounds mean nothing if it miscounts its entries.
                 except InvariantViolation as error:
-                    self._history.report("I11", node.replica.engine.height, node.index, str(error), "")
+                    self._history.report("I11", node.replica.engine.state.height, node.index, str(error), "")
 
     def check_tables(self, node: int, bounds: TableBounds) -> None:
         """Check one replica's tables, given as a map from name to (size, bound)."""
@@ -67,5 +67,5 @@ class LeakChecker:
                     self._drained.add((node.index, name))
                 elif (node.index, name) not in self._drained:
                     detail = f"queue {name} still has size {size}"
-                    obligations.append(OwedProgress("I11", detail, node.replica.engine.height, node.index))
+                    obligations.append(OwedProgress("I11", detail, node.replica.engine.state.height, node.index))
         return obligations

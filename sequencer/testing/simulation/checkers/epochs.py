@@ -60,7 +60,9 @@ class EpochChecker(Observer):
 
     def on_started(self, node: SimulatedNode) -> None:
         assert node.replica is not None
-        self._states[node.index] = _NodeState(-1, node.replica.engine.height, len(node.store.durable.epoch_changes))
+        self._states[node.index] = _NodeState(
+            -1, node.replica.engine.state.height, len(node.store.durable.epoch_changes)
+        )
         self._on_membership(node, node.replica.membership)
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:

@@ -140,7 +140,7 @@ class RunHistory(Observer):
         assert isinstance(effect, StoreExecution)
         closing = effect.block.header
         if closing.is_closing and closing.epoch + 1 not in self.epochs and node.replica is not None:
-            committee = node.replica.engine.committees.get_committee(closing.epoch + 1)
+            committee = node.replica.engine.state.committees.get_committee(closing.epoch + 1)
             self._add_epoch(committee, closing.get_base(committee.size))
 
     def _add_epoch(self, committee: Committee, base: BlockHeader) -> None:

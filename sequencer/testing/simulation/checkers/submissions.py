@@ -13,7 +13,8 @@ from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.host.effects import RespondToSubmission, SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
+from sequencer.protocol.items.client_item import ClientItem
+from sequencer.protocol.items.item import CheckedItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason
 from sequencer.protocol.pricing import MIN_PRICE
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height
@@ -109,11 +110,11 @@ class SubmissionChecker(Observer):
         """Return whether the rejection reason applies (A3). QUEUE_FULL cannot be verified and is always allowed."""
         match reason:
             case Reason.SEQUENCE_USED:
-                return bundle.sequence < engine.get_sequence(bundle.payer, bundle.nonce_key)
+                return bundle.sequence < engine.admission.get_sequence(bundle.payer, bundle.nonce_key)
             case Reason.NOT_YET_VALID:  # The workload uses only distant or past heights, so no margin is needed.
-                return bundle.valid_from > engine.height
+                return bundle.valid_from > engine.state.height
             case Reason.EXPIRED:
-                return bundle.valid_until < engine.time_ms // 1_000
+                return bundle.valid_until < engine.state.time_ms // 1_000
             case Reason.UNFUNDED:
                 return bundle.payer not in self._funded
             case Reason.UNDERPRICED:
@@ -121,7 +122,7 @@ class SubmissionChecker(Observer):
                 namespaces = {SYSTEM_NAMESPACE, *bundle.rollups, *destinations}
                 return any(
                     namespace in namespaces and price > bundle.max_price * MIN_PRICE
-                    for namespace, _, price in engine.meters.list_raised_prices()
+                    for namespace, _, price in engine.state.meters.list_raised_prices()
                 )
             case _:
                 return reason is Reason.QUEUE_FULL

@@ -80,9 +80,9 @@ class EvmChecker(Observer):
         if self._unexplained:
             self._history.report_shared("A46", self._height, "a system transaction belongs to no committed leg")
             self._unexplained.clear()
-        if node.replica is not None and (engine := node.replica.engine).height == self._height:
+        if node.replica is not None and (engine := node.replica.engine).state.height == self._height:
             # One item can overdraw a budget for half a minute, during which mempools give blocks nothing to reject.
-            if min(map(engine.meters.get_available_gas, engine.meters.rules)) <= 0:
+            if min(map(engine.state.meters.get_available_gas, engine.state.meters.rules)) <= 0:
                 self.last_full_us = self._history.now_us
             if block.decisions:
                 self._check_state(engine)
@@ -136,16 +136,16 @@ class EvmChecker(Observer):
         markers = self._markers
         self._markers = []
         for item_id, rollup, address, slot, is_committed in markers:
-            if bool(read_storage(engine.get_state(rollup), address, slot)) != is_committed:
+            if bool(read_storage(engine.state.latest.get_state(rollup), address, slot)) != is_committed:
                 problem = "committed, but lacks" if is_committed else "aborted, but has left"
-                name = engine.amended_genesis.get_rollup(rollup).name
+                name = engine.state.amended_genesis.get_rollup(rollup).name
                 detail = f"bundle {item_id.hex()[:8]} {problem} its writes on {name}"
                 self._history.report_shared("A32", self._height, detail)
         supply = (len(FUNDED_KEYS) + (self._history.genesis.l1 is not None)) * BALANCE
-        if self._history.genesis.l1 is not None and not engine.get_system_value(INBOX_COUNT_KEY):
+        if self._history.genesis.l1 is not None and not engine.state.system.get(INBOX_COUNT_KEY):
             supply = 0  # An idle rollup can seal a block before the first deposits arrive.
         for rollup, burned in self._burned.items():
-            state = engine.get_state(rollup)
+            state = engine.state.latest.get_state(rollup)
             addresses = (bytes.fromhex(key[2:]) for key, _ in state.get_entries() if key.startswith("a/"))
             surplus = sum(read_account(state, address).balance for address in addresses) + burned - supply
             if surplus:

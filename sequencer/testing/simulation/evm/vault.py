@@ -112,25 +112,29 @@ class VaultTransfers(Observer):
     def check_executors(self, executors: Iterable[Executor]) -> None:
         """Check the attested rollups at the end of a run."""
         for executor in executors:
-            if executor.replica is not None and set(self._rollups) & set(executor.replica.engine.local_rollups):
+            if executor.replica is not None and set(self._rollups) & executor.replica.engine.state.latest.local_rollups:
                 self._check_engine(executor)
             if isinstance(executor.client, SimulatedGeth):
                 self._check_geth(executor.index, executor.client)
 
     def _check_engine(self, node: SimulatedNode) -> None:
-        if node.replica is None or node.replica.engine.height > self._height:
+        if node.replica is None or node.replica.engine.state.height > self._height:
             return
         engine = node.replica.engine
-        height = engine.height
+        height = engine.state.height
         backings = Counter[RollupId]()
         for decided_height, transfer in self._committed:
             if decided_height <= height:
                 backings[transfer.rollup] += transfer.backing_change
-        held = _read_vault_balance(engine.get_state(ESCROW_ROLLUP))
+        held = _read_vault_balance(engine.state.latest.get_state(ESCROW_ROLLUP))
         self._compare(height, node.index, "the escrow chain holds", held, backings.total())
         for rollup in self._rollups:
-            if rollup != GETH_ROLLUP and rollup in engine.local_rollups and not engine.is_frozen(rollup):
-                issued = FUNDED_WEI - _read_vault_balance(engine.get_state(rollup))
+            if (
+                rollup != GETH_ROLLUP
+                and rollup in engine.state.latest.local_rollups
+                and not engine.state.is_frozen(rollup)
+            ):
+                issued = FUNDED_WEI - _read_vault_balance(engine.state.latest.get_state(rollup))
                 self._compare(height, node.index, f"rollup {rollup} has issued", issued, backings[rollup])
                 self._counts["evm_backings_checked"] += bool(issued)
 

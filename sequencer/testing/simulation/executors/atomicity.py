@@ -116,16 +116,16 @@ class ExecutorChecker(Observer):
         if node.replica is None or node.has_state_from_forgers:
             return
         engine = node.replica.engine
-        has_started = rollup in engine.amended_genesis.item_rules.executor_sets
-        if engine.height != height or not has_started:
+        has_started = rollup in engine.state.amended_genesis.item_rules.executor_sets
+        if engine.state.height != height or not has_started:
             return
-        if engine.is_frozen(rollup):
+        if engine.state.is_frozen(rollup):
             if rollup not in self._compromised:
                 self._history.report("A12", height, node.index, f"froze rollup {rollup}, which has an honest majority")
             return
 
         self.counts["executor_states_checked"] += 1
-        state = dict(engine.get_state(rollup).get_entries())
+        state = dict(engine.state.latest.get_state(rollup).get_entries())
         if rollup in expected.states:
             self._check_markers(node, state, expected)
         else:

@@ -74,7 +74,7 @@ class Executor(SimulatedNode):
         peers = (other.client for other in self.others if other.client and other.is_running)
         assert self.replica is not None
         try:
-            result = self.client.perform(effect.call, self.replica.engine.amended_genesis.item_rules, peers)
+            result = self.client.perform(effect.call, self.replica.engine.state.amended_genesis.item_rules, peers)
         except LocalError as error:
             result = ExecutionCallError(str(error))
         if self._scheduler.now_us < HEAL_US and self._rng.random() < self.client_error_share:
@@ -100,7 +100,7 @@ class Executor(SimulatedNode):
         return self._sign_offer(stored[0], state), state
 
     def _sign_offer(self, height: Height, state: StateTree) -> StateOffer:
-        genesis = self.config.genesis if self.replica is None else self.replica.engine.amended_genesis
+        genesis = self.config.genesis if self.replica is None else self.replica.engine.state.amended_genesis
         signer = self.identity.get_offer_signer(genesis)
         return StateOffer.sign(genesis.hash, self.identity.rollup, height, state.root, signer)
 

@@ -9,7 +9,9 @@ from pathlib import Path
 
 from sequencer.api.errors import explain_abort
 from sequencer.protocol.items.attestation import ExecutorCertificate
-from sequencer.protocol.items.item import ItemKind, SignedBundle, decode_certificate_item
+from sequencer.protocol.items.certificate_checks import decode_certificate_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.items.leaves import get_envelope_kind
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAME, Digest, Epoch, RollupId, View

@@ -51,8 +51,8 @@ class Transcript(Observer):
 
     def _record_action(self, node: SimulatedNode, message: PeerMessage | None) -> None:
         points = self.heights[node.index]
-        if node.replica is not None and (not points or points[-1][1] != node.replica.engine.height):
-            points.append((self.seconds, node.replica.engine.height))
+        if node.replica is not None and (not points or points[-1][1] != node.replica.engine.state.height):
+            points.append((self.seconds, node.replica.engine.state.height))
         if isinstance(message, ConsensusMessage):
             self._observe(node.index, message)
 
@@ -76,13 +76,17 @@ class Transcript(Observer):
         self.blocks.setdefault(block.header.height, (self.seconds, node.index, block))
         if node.index in self._simulation.roles.unreliable and not self._simulation.history.has_failed:
             return  # Reading its state would fill its cache, and so change when it notices damage on its disk.
-        if node.replica and node.replica.engine.height == self._simulation.reference.height and not self.differences:
+        if (
+            node.replica
+            and node.replica.engine.state.height == self._simulation.reference.height
+            and not self.differences
+        ):
             with suppress(DamagedStateError):
                 self.differences = self._compare(node.replica.engine)
 
     def _compare(self, engine: ExecutionEngine) -> list[StateDifference]:
         actual = read_states(engine)
-        return list_differences(engine.height, self._simulation.reference.read_states(actual), actual)
+        return list_differences(engine.state.height, self._simulation.reference.read_states(actual), actual)
 
 
 class _Listener(Observer):

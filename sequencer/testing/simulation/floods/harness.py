@@ -13,7 +13,7 @@ from sequencer.protocol.host.events import ExecutorVotesReceived
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.items.attestation import Attestation, ExecutorVote, compute_attestation_signing_bytes
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import ValidatorIndex, View
 from sequencer.testing.byzantine.behaviour import Behaviour
@@ -96,7 +96,7 @@ class FloodHarness:
     def head(self) -> BlockHeader:
         """The header of the latest block that the victim has executed."""
         assert self.victim.replica is not None
-        return self.victim.replica.engine.header
+        return self.victim.replica.engine.state.header
 
     def attacker_leads(self, view: View) -> bool:
         """Return whether the attacker leads the view."""

@@ -117,7 +117,7 @@ class LedgerChecker(Observer):
         """
         for node, client in self._ledgers.items():
             # An executor that follows a Byzantine validator can be ahead of the interpreter.
-            if node.replica is None or node.replica.engine.height > self._height:
+            if node.replica is None or node.replica.engine.state.height > self._height:
                 continue
             if node.has_state_from_forgers:
                 continue

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.execution.engine.startup import restore_engine, start_engine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.outcome import ItemResult
@@ -40,7 +41,7 @@ class ExecutionNode:
     def __init__(self, genesis: Genesis, runs: Iterable[RollupId]) -> None:
         self.genesis = genesis
         self.own_external_rollups = frozenset(runs)
-        self.engine = ExecutionEngine(genesis, self.own_external_rollups)
+        self.engine = start_engine(genesis, self.own_external_rollups)
 
     def execute(self, header: BlockHeader, items: Items, slice_size: int = 3) -> ExecutedBlock:
         """Execute one block, in slices."""
@@ -52,16 +53,18 @@ class ExecutionNode:
 
     def restart(self) -> None:
         """Replace the engine with one restored from a snapshot."""
-        snapshot = self.engine.take_snapshot()
-        header = self.engine.header
+        snapshot = take_snapshot(self.engine.state)
+        header = self.engine.state.header
         if not self.own_external_rollups:
-            verify_snapshot(snapshot, self.engine.commitment)  # State sync verifies snapshots in the same way (R2g).
-        self.engine = ExecutionEngine.restore(self.genesis, snapshot, header, self.own_external_rollups)
+            # State sync verifies snapshots in the same way (R2g).
+            verify_snapshot(snapshot, self.engine.state.commitment)
+        self.engine = restore_engine(self.genesis, snapshot, header, self.own_external_rollups)
 
     def get_states(self) -> dict[RollupId, State]:
         """Return the full state of each rollup that this node executes."""
         return {
-            rollup: dict(self.engine.get_state(rollup).get_entries()) for rollup in sorted(self.engine.local_rollups)
+            rollup: dict(self.engine.state.latest.get_state(rollup).get_entries())
+            for rollup in sorted(self.engine.state.latest.local_rollups)
         }
 
 
@@ -127,19 +130,25 @@ class NodeChecker:
             is_running = listed.id in states or listed.id not in node.own_external_rollups
             require(is_running or listed.id in reference.frozen, "A12", f"rollup {listed.name} is frozen without cause")
             suspended = listed.id in reference.suspended
-            require(node.engine.is_suspended(listed.id) == suspended, "A13", f"wrong suspension of {listed.name}")
+            require(
+                node.engine.state.system.is_suspended(listed.id) == suspended,
+                "A13",
+                f"wrong suspension of {listed.name}",
+            )
             height = reference.get_resolved_height(listed.id)
             require(
-                node.engine.get_resolved_height(listed.id) == height, "A11", f"wrong resolved height of {listed.name}"
+                node.engine.state.latest.get_resolved_height(listed.id) == height,
+                "A11",
+                f"wrong resolved height of {listed.name}",
             )
-        for dispute in node.engine.disputes:
+        for dispute in node.engine.state.audits.disputes:
             for verdict in dispute.certificate.verdicts:
                 is_false = (verdict.bundle_id, verdict.rollup) in reference.false_verdicts
                 require(is_false, "A12", f"a true verdict on {verdict.bundle_id.hex()} is disputed")
-        system = dict(node.engine.get_state(SYSTEM_NAMESPACE).get_entries())
+        system = dict(node.engine.state.latest.get_state(SYSTEM_NAMESPACE).get_entries())
         _require_none(reference.compare(BlockExecution("the node", {SYSTEM_NAMESPACE: system})))
         try:
-            node.engine.check_pending_table()
+            node.engine.working.table.check_invariants()
         except AssertionError as error:
             require(False, "A8", str(error))
 
@@ -150,7 +159,7 @@ def _require_none(divergence: Divergence | None, rule: str = "") -> None:
 
 
 def _require_same_commitment(first: ExecutionNode, other: ExecutionNode) -> None:
-    if first.engine.commitment != other.engine.commitment:
+    if first.engine.state.commitment != other.engine.state.commitment:
         expected = read_execution("the first node", first.block, first.engine)
         actual = read_execution("another node", other.block, other.engine)
-        _require_none(find_divergence(first.engine.height, expected, actual, first.genesis), rule="E2")
+        _require_none(find_divergence(first.engine.state.height, expected, actual, first.genesis), rule="E2")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
+from sequencer.execution.engine.secured_queries import make_security_context
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.host.effects import StoreExecution
 from sequencer.protocol.items.attestation import Assertion, Attestation, BundleVerdict, Verdict
@@ -87,7 +88,7 @@ class PricingForger(TransferForger):
     """Lies only while its accomplice keeps the price of uploads beyond what watchers pay."""
 
     def rewrite(self, attestation: Attestation) -> Attestation:
-        price = self.engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)
+        price = self.engine.state.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)
         if price > 1.5 * MAX_CHALLENGE_PRICE * MIN_PRICE:
             return super().rewrite(attestation)
         return attestation
@@ -104,7 +105,7 @@ class VoidForger(TransferForger):
     """Asserts that a step is void, which would slash the signers of its YES."""
 
     def forge_result(self, assertion: Assertion, index: int) -> StepResult:
-        steps = self.engine.get_step_log(assertion.rollup).segments.get(assertion.segment, [])
+        steps = self.engine.state.audits.get_step_log(assertion.rollup).segments.get(assertion.segment, [])
         return Void(steps[index].step.item_id if len(steps) == len(assertion.results) else assertion.start_root)
 
 
@@ -115,8 +116,8 @@ class RepeatingForger(TransferForger):
         if not isinstance(effect, StoreExecution):
             return super().on_effect(effect)
         rollup = self.identity.rollup
-        log = self.engine.get_step_log(rollup)
-        context = self.engine.make_security_context(rollup)
+        log = self.engine.state.audits.get_step_log(rollup)
+        context = make_security_context(self.engine.state, rollup)
         if log.fraud is not None and (number := context.progress.asserted) < context.progress.closed:
             true = log.make_assertion(rollup, log.fraud.height, number, len(context.get_segment(number).steps))
             if true is not None:

@@ -35,7 +35,7 @@ class SimulatedDiscovery:
             is_follower = other.directory.knows(node.index) and not node.directory.knows(other.index)
             if is_follower and other.replica is not None and not self._network.is_partitioned(node.index, other.index):
                 reachable.append(str(other.index))
-                choice.on_block(str(other.index), other.replica.engine.height)
+                choice.on_block(str(other.index), other.replica.engine.state.height)
         choice.update(
             self._scheduler.now_us / SECOND,
             is_needed=is_cut_off,

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.secured_queries import find_final_state
 from sequencer.node.prover.folding import Folded, SavedFold, fold_unproven_steps, make_ledger
 from sequencer.protocol.items.bundle import Argument, HeightWindow, Leg, Operation, OutputReference
 from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
@@ -40,7 +41,9 @@ def find_engines(executors: Sequence[Executor], rollup: RollupId) -> list[Execut
     """Return the engines of the running executors that can serve a rollup's proven balances."""
     engines = [node.replica.engine for node in executors if node.is_running and node.replica is not None]
     return [
-        engine for engine in engines if rollup in engine.local_rollups and engine.find_final_state(rollup) is not None
+        engine
+        for engine in engines
+        if rollup in engine.state.latest.local_rollups and find_final_state(engine.state, rollup) is not None
     ]
 
 
@@ -118,11 +121,11 @@ class ValidityClients:
         is_healed = self._scheduler.now_us > HEAL_US
         definition = self._genesis.get_rollup(rollup)
         if is_healed:
-            engine = max(engines, key=lambda engine: engine.height)
+            engine = max(engines, key=lambda engine: engine.state.height)
         else:
             engine = self._rng.choice(engines)
-        unproven = read_unproven_steps(engine.get_system_value, rollup)
-        state = engine.find_final_state(rollup)
+        unproven = read_unproven_steps(engine.state.system.get, rollup)
+        state = find_final_state(engine.state, rollup)
         if not unproven.payments or state is None:
             return None
         balances = iterate_balances(definition, state, range(count_balances(definition, state)))

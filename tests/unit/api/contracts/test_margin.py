@@ -280,7 +280,7 @@ def copy_market(chains: Chains, storage: dict[int, int]) -> ClientHarness:
     """Return new chains whose genesis has the market's contract, with this storage on the home chain."""
     address = chains.address
     chain_ids = list(chains.market.collateral_tokens)
-    code = read_code(chains.engine.get_state(ROLLUPS[HOME]), chains.get_account(HOME, address).code_hash)
+    code = read_code(chains.engine.state.latest.get_state(ROLLUPS[HOME]), chains.get_account(HOME, address).code_hash)
     storage = storage | {6: len(chain_ids)} | dict(enumerate(chain_ids, int.from_bytes(keccak((6).to_bytes(32)))))
     entries = {make_storage_key(address, slot): value.to_bytes(32) for slot, value in storage.items()}
     genesis = add_chains(make_evm_genesis({address: code}), chain_ids)

@@ -90,7 +90,7 @@ class Chains(EvmHarness):
         return next(filter(None, reasons), block.results[0].reason)
 
     def list_entries(self, chain_id: int) -> list[object]:
-        entries = self.engine.get_state(ROLLUPS[chain_id]).get_entries()
+        entries = self.engine.state.latest.get_state(ROLLUPS[chain_id]).get_entries()
         return [entry for entry in entries if not entry[0].startswith("h")]
 
 
@@ -106,7 +106,7 @@ def test_the_proxy_initcode_has_the_hash_from_which_aliases_are_derived() -> Non
 def test_a_remote_frame_sees_aliases_its_own_block_and_the_price_that_the_sender_pays(chains: Chains) -> None:
     for _ in range(2):
         chains.send(chains.make(CHAIN_B))
-    parent = chains.engine.get_state(ROLLUPS[CHAIN_B]).get("head")
+    parent = chains.engine.state.latest.get_state(ROLLUPS[CHAIN_B]).get("head")
     assert isinstance(parent, bytes)
     call = chains.call(encode_remote(RECORDER), max_fee_per_gas=9 * MIN_BASE_FEE, max_priority_fee_per_gas=7)
     assert chains.send(call) == COMMITTED

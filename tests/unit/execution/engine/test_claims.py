@@ -8,10 +8,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.execution.engine.epoch_end import read_payable_epochs
+from sequencer.execution.engine.capture import capture_snapshot
+from sequencer.execution.engine.epoch_end import read_bridge_state, read_payable_epochs
 from sequencer.execution.engine.snapshot import iterate_omitted_states
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.node.store.states import StateStore
 from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
@@ -73,7 +74,7 @@ def test_S10_withdrawals_accumulate_under_one_id_and_leave_the_balance() -> None
 def test_S10_external_rollup_refuses_a_withdrawal() -> None:
     chain = ClaimsHarness(runs=frozenset([DELTA]))
     chain.enter(deposit(DELTA, 100))
-    (failure,) = chain.engine.dry_run(chain.bundle(make_leg(DELTA, withdraw(1)))).failures
+    (failure,) = chain.engine.predictor.dry_run(chain.bundle(make_leg(DELTA, withdraw(1)))).failures
     assert failure.code == "NO_BRIDGE"
 
 
@@ -101,7 +102,7 @@ def test_S2_account_that_delegates_to_a_contract_keeps_its_claim() -> None:
     fields = {"chain_id": evm.CHAIN_A, "gas": 100_000, "max_fee_per_gas": MIN_BASE_FEE, "to": PAYEE}
     sponsored = Transaction(sender=evm.ALICE, **fields, **evm.authorize(evm.BOB, PAYEE, nonce=0))  # type: ignore[arg-type]
     claims = chain.close(evm.encode_plain(sponsored))
-    assert read_account(chain.engine.get_state(EVM), evm.BOB).code_hash != EMPTY_CODE_HASH
+    assert read_account(chain.engine.state.latest.get_state(EVM), evm.BOB).code_hash != EMPTY_CODE_HASH
     assert list_payable(claims, evm.BOB) == [(BALANCE, 7)]
 
 
@@ -142,7 +143,7 @@ def test_S5_checkpoint_reports_the_ether_tree_also_after_a_restart() -> None:
     claims = chain.close()
     assert list_payable(claims, L1_SENDER) == [(WITHDRAWAL, 7)]
     chain.restart()
-    bridge = chain.engine.get_bridge_state()
+    bridge = read_bridge_state(chain.engine.state.system.get)
     assert {proof.compute_root() for proof in iterate_payable(claims, RECOVERY)} == {(bridge.ether_root, 12)}
     assert bridge.ether_total == 12
 
@@ -162,7 +163,7 @@ def test_S2_executor_and_validator_agree_while_a_bundle_and_a_deposit_wait() -> 
         assert list_payable(claims, PAYEE) == [(BALANCE, 92)]
         assert list_payable(claims, OTHER_PAYEE) == [(ClaimKind.BALANCE, 8), (IN_TRANSIT, 3)]
         assert list_payable(claims, RECOVERY) == [(REMAINDER, 20)]
-        roots.add(chain.engine.commitment.claims_root)
+        roots.add(chain.engine.state.commitment.claims_root)
     assert len(roots) == 1
 
 
@@ -172,7 +173,7 @@ def test_S9_payable_epochs_start_at_the_anchored_one_and_end_there_after_a_freez
 
     def list_payable_epochs() -> list[int]:
         return [
-            epoch for epoch in range(5) if epoch in read_payable_epochs(chain.genesis, chain.engine.get_system_value)
+            epoch for epoch in range(5) if epoch in read_payable_epochs(chain.genesis, chain.engine.state.system.get)
         ]
 
     assert list_payable_epochs() == [0, 1, 2, 3, 4]
@@ -180,7 +181,7 @@ def test_S9_payable_epochs_start_at_the_anchored_one_and_end_there_after_a_freez
     assert list_payable_epochs() == [2, 3, 4]
     chain.enter(Freeze())
     assert list_payable_epochs() == [2]
-    assert not read_payable_epochs(GENESIS, chain.engine.get_system_value)
+    assert not read_payable_epochs(GENESIS, chain.engine.state.system.get)
 
 
 def test_large_state_is_assigned_in_several_steps() -> None:
@@ -204,7 +205,7 @@ def test_S12_new_exit_address_redirects_unchanged_balances_and_deposits_across_r
         claims = chain.close()
         assert list_payable(claims, new) == [(BALANCE, on_beta), (BALANCE, 100), (IN_TRANSIT, 3)]
         assert list_payable(claims, old) == []
-    while chain.engine.pending:
+    while chain.engine.state.latest.pending:
         chain.run_bytes()
     assert list_payable(chain.close(), OTHER_PAYEE) == [(BALANCE, 22), (BALANCE, 103)]
 
@@ -213,8 +214,8 @@ def test_S12_epoch_end_after_state_sync_reads_only_what_has_changed(monkeypatch:
     chain = ClaimsHarness(make_genesis([ALICE, *(number.to_bytes(32) for number in range(2_000))]))
     chain.close()
     assert chain.send(make_leg(ALPHA, transfer(BOB, 1))) == "COMMIT"
-    data, states = chain.engine.capture_snapshot().split(0)
-    verify_snapshot(data, chain.engine.commitment)
+    data, states = capture_snapshot(chain.engine.state).split(0)
+    verify_snapshot(data, chain.engine.state.commitment)
     store = StateStore(database := SimulatedDatabase(), max_inline_bytes=0)
     served = {each.root: each for _, each in states}
     for namespace, root in iterate_omitted_states(data, chain.genesis, store):
@@ -222,10 +223,10 @@ def test_S12_epoch_end_after_state_sync_reads_only_what_has_changed(monkeypatch:
     synced = ClaimsHarness(chain.genesis)
     cold = StateStore(database, max_inline_bytes=0)
     monkeypatch.setattr(database, "read", read := Mock(wraps=database.read))
-    synced.engine = ExecutionEngine.restore(chain.genesis, data, chain.engine.header, storage=cold)
+    synced.engine = restore_engine(chain.genesis, data, chain.engine.state.header, storage=cold)
     synced.run_bytes(flags=FLAG_CLOSING)
     chain.close()
-    assert synced.engine.commitment == chain.engine.commitment
+    assert synced.engine.state.commitment == chain.engine.state.commitment
     assert 0 < read.call_count < len(database.records) / 20
 
 

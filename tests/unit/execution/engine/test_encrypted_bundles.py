@@ -11,7 +11,7 @@ from msgspec import structs
 
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.execution.proofs import build_receipt
 from sequencer.protocol.crypto import pvss
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -29,7 +29,7 @@ from sequencer.protocol.items.encrypted_bundle import (
     unpad,
 )
 from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS
-from sequencer.protocol.items.item import check_forced_item
+from sequencer.protocol.items.inbox_checks import check_forced_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light.receipts import verify_receipt
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
@@ -125,7 +125,7 @@ def test_stored_shares_replay_the_block_without_keys(harness: DecryptingHarness)
     block = harness.execute_items(items)
     assert harness.last_round is not None
     first, *rest = harness.last_round.shares
-    engine = ExecutionEngine(GENESIS)
+    engine = start_engine(GENESIS)
     engine.begin(block.header, items, verify_token)
     with pytest.raises(LocalError, match="lacks decryption shares"):
         engine.complete(rest)
@@ -137,8 +137,8 @@ def test_false_shares_are_refused_and_do_not_count(harness: DecryptingHarness) -
     harness.execute_items(items)
     assert harness.last_round is not None
     first, second, _ = harness.last_round.shares
-    engine = ExecutionEngine(GENESIS)
-    engine.begin(make_child(engine.header), items, verify_token)
+    engine = start_engine(GENESIS)
+    engine.begin(make_child(engine.state.header), items, verify_token)
     assert not engine.step(10_000)
     assert (pending := engine.decryption_round) is not None
     half = pvss.SHARE_BYTES
@@ -264,7 +264,7 @@ def test_admission_of_many_bundles_is_spread_over_several_steps(
 
     monkeypatch.setattr(system_state, "check_payer", count)
     item = harness.check(harness.encrypt(make_payment(harness, sequence=1)))
-    harness.engine.begin(make_child(harness.engine.header), [item] * 1_000, verify_token)
+    harness.engine.begin(make_child(harness.engine.state.header), [item] * 1_000, verify_token)
     assert not harness.engine.step(64)
     assert len(checks) == 64
     assert list_results(harness.engine.complete()) == ["SEQUENCE_GAP"] * 1_000
@@ -291,7 +291,7 @@ def test_A54_plaintext_that_frees_a_rollups_state_makes_no_room_in_the_systems_t
 ) -> None:
     initcode = bytes.fromhex("60015f55625f5f555f526003601df3")  # It sets a slot, which each call clears.
     harness.execute(encrypt_evm(harness, 0, to=b"", data=initcode)[0])
-    read = harness.engine.get_system_value
+    read = harness.engine.state.system.get
     contract = keccak(b"\xd6\x94" + evm.ALICE + b"\x80")[12:]
     keys = [make_size_key(rollup) for rollup in GENESIS.item_rules.embedded_evm_rollups]
     meter = read("meter/0/state")

@@ -10,9 +10,11 @@ import pytest
 
 from sequencer.execution.engine import history
 from sequencer.execution.engine.block_run import OUTCOMES_PER_WORK, WORK_PER_FLUSH
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.commitments import compute_namespace_entries, compute_outcome_root
-from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import PROOF_HEIGHTS
+from sequencer.execution.engine.startup import restore_engine, start_engine
+from sequencer.execution.engine.state_proofs import prove_fee_balance, prove_state
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.errors import LocalError
@@ -45,7 +47,7 @@ EMPTY_ROOT = compute_root(())
 
 
 def test_genesis_commitment_has_no_parent_and_empty_roots() -> None:
-    commitment = ExecutionEngine(GENESIS).commitment
+    commitment = start_engine(GENESIS).state.commitment
     assert (commitment.height, commitment.block_digest) == (0, GENESIS.header.digest)
     assert (commitment.parent, commitment.genesis_hash) == (ZERO_DIGEST, GENESIS.network_id)
     assert commitment.batch_root == commitment.outcome_root == commitment.pending_root == EMPTY_ROOT
@@ -76,10 +78,14 @@ def test_queries_do_not_see_an_unfinished_block() -> None:
     harness = EngineHarness()
     harness.engine.begin(make_child(GENESIS.header), [harness.check(harness.make_bundle(LEG))])
     harness.engine.step(1)
-    during = (harness.get_balance(ALPHA, BOB), harness.engine.get_sequence(ALICE, 0), harness.engine.height)
+    during = (
+        harness.get_balance(ALPHA, BOB),
+        harness.engine.admission.get_sequence(ALICE, 0),
+        harness.engine.state.height,
+    )
     harness.engine.complete()
     assert during == (BALANCE, 0, 0)
-    assert (harness.get_balance(ALPHA, BOB), harness.engine.height) == (BALANCE + 5, 1)
+    assert (harness.get_balance(ALPHA, BOB), harness.engine.state.height) == (BALANCE + 5, 1)
 
 
 def test_step_returns_true_once_all_items_are_applied() -> None:
@@ -120,7 +126,7 @@ def test_A16_dep_is_visible_across_steps_of_one_block() -> None:
 
 
 def test_block_with_the_wrong_height_or_parent_is_rejected() -> None:
-    engine = ExecutionEngine(GENESIS)
+    engine = start_engine(GENESIS)
     child = make_child(GENESIS.header)
     for wrong in (make_child(child), replace(child, parent_digest=bytes(32)), GENESIS.header):
         with pytest.raises(LocalError):
@@ -140,12 +146,12 @@ def test_begin_step_and_finish_out_of_order_raise() -> None:
 
 def test_embedded_rollup_configured_as_external_is_rejected() -> None:
     with pytest.raises(LocalError, match=f"rollup {ALPHA}"):
-        ExecutionEngine(GENESIS, frozenset({ALPHA}))
+        start_engine(GENESIS, frozenset({ALPHA}))
 
 
 def test_query_for_an_unknown_rollup_raises() -> None:
     with pytest.raises(LocalError, match="rollup 9"):
-        ExecutionEngine(GENESIS).get_state_value(9, "kv/a")
+        start_engine(GENESIS).state.latest.get_state(9).get("kv/a")
 
 
 def test_A2_namespace_lists_include_inadmissible_items() -> None:
@@ -187,15 +193,15 @@ def test_state_proofs_are_available_for_retained_heights_only() -> None:
     harness = EngineHarness()
     harness.execute(harness.make_bundle(LEG))
     harness.execute_empty(PROOF_HEIGHTS)
-    assert harness.engine.prove_fee_balance(1, ALICE)  # The blocks were fast.
+    assert prove_fee_balance(harness.engine.state, 1, ALICE)  # The blocks were fast.
     harness.execute(step_ms=history.PROOF_MS)
-    newest = harness.engine.height
+    newest = harness.engine.state.height
     oldest = newest - PROOF_HEIGHTS + 1
-    proof = KeyProof.from_bytes(harness.engine.prove_fee_balance(oldest, ALICE))
+    proof = KeyProof.from_bytes(prove_fee_balance(harness.engine.state, oldest, ALICE))
     assert proof.value == FEE_BALANCE - 1_000
     for height in (oldest - 1, newest + 1):
         with pytest.raises(LocalError, match=f"height {height}"):
-            harness.engine.prove_state(height, ALPHA, "kv/a")
+            prove_state(harness.engine.state, height, ALPHA, "kv/a")
 
 
 @pytest.mark.parametrize(("max_bytes", "retained"), [(0, history.MIN_PROOF_HEIGHTS), (40_000, 12)])
@@ -206,9 +212,9 @@ def test_history_over_its_byte_limit_evicts_the_oldest_heights(
     harness = EngineHarness()
     for number in range(40):
         harness.execute(harness.make_bundle(make_leg(GAMMA, set_key("kv/a", bytes([number]) * 1_000))))
-    assert harness.engine.read_state(41 - retained, GAMMA, "kv/a").value == bytes([40 - retained]) * 1_000
+    assert harness.engine.state.history.read(41 - retained, GAMMA, "kv/a").value == bytes([40 - retained]) * 1_000
     with pytest.raises(LocalError, match="height 10"):
-        harness.engine.read_state(10, GAMMA, "kv/a")
+        harness.engine.state.history.read(10, GAMMA, "kv/a")
 
 
 def test_flushes_within_a_block_do_not_change_its_result() -> None:
@@ -222,7 +228,7 @@ def test_outcomes_of_a_large_block_are_hashed_in_several_steps() -> None:
     harness = EngineHarness()
     count = 4 * OUTCOMES_PER_WORK
     engine = harness.engine
-    engine.begin(make_child(engine.header), [harness.check(harness.make_bundle(LEG)) for _ in range(count)])
+    engine.begin(make_child(engine.state.header), [harness.check(harness.make_bundle(LEG)) for _ in range(count)])
     engine.step(count)
     assert [engine.step(1) for _ in range(4)] == [False, False, False, True]
     block = engine.finish()
@@ -231,7 +237,7 @@ def test_outcomes_of_a_large_block_are_hashed_in_several_steps() -> None:
 
 def test_proof_of_an_invalid_key_raises() -> None:
     with pytest.raises(LocalError, match="key"):
-        ExecutionEngine(GENESIS).prove_state(0, ALPHA, "not a key")
+        prove_state(start_engine(GENESIS).state, 0, ALPHA, "not a key")
 
 
 def test_failures_report_expected_and_actual_values_for_each_rollup() -> None:
@@ -240,7 +246,7 @@ def test_failures_report_expected_and_actual_values_for_each_rollup() -> None:
         make_leg(BETA, transfer(BOB, BALANCE + 1)), make_leg(ALPHA, transfer(BOB, BALANCE + 2, "ETH"))
     )
     harness.execute(bundle)
-    failures = harness.engine.get_failures(bundle.id)
+    failures = harness.engine.state.items.explanations.get_failures(bundle.id)
     key = f"balance/ETH/{ALICE.hex()}"
     assert [failure.rollup for failure in failures] == [ALPHA, BETA]
     assert failures[0][1:] == (
@@ -249,7 +255,7 @@ def test_failures_report_expected_and_actual_values_for_each_rollup() -> None:
         f"{key} at least {BALANCE + 2}",
         str(BALANCE),
     )
-    assert harness.engine.get_failures(bytes(32)) == ()
+    assert harness.engine.state.items.explanations.get_failures(bytes(32)) == ()
 
 
 def test_dry_run_predicts_the_result_and_changes_nothing() -> None:
@@ -257,13 +263,13 @@ def test_dry_run_predicts_the_result_and_changes_nothing() -> None:
     good = harness.make_bundle(LEG)
     bad = harness.make_bundle(make_leg(ALPHA, transfer(BOB, 2**63)), sequence=0)
     gap = harness.make_bundle(LEG, sequence=5)
-    before = harness.engine.take_snapshot()
-    checks = [harness.engine.dry_run(bundle) for bundle in (good, bad, gap)]
+    before = take_snapshot(harness.engine.state)
+    checks = [harness.engine.predictor.dry_run(bundle) for bundle in (good, bad, gap)]
     assert [check.status for check in checks] == [Status.COMMIT, Status.ABORT, Status.INADMISSIBLE]
     assert [check.fee for check in checks] == [1_000, 1_000, 0]
     assert checks[1].failures[0].code == "INSUFFICIENT"
     assert checks[2].rejection is not None
-    assert harness.engine.take_snapshot() == before
+    assert take_snapshot(harness.engine.state) == before
 
 
 class CustomVM(BuiltinVM):
@@ -285,11 +291,11 @@ class CustomVM(BuiltinVM):
 def test_A8_custom_vm_commits_aborts_and_restores_together_with_builtin_ones() -> None:
     vms = {**BUILTIN_VMS, "key_value": VMDefinition(make_factory=lambda rollup, genesis: partial(CustomVM, {}, {}))}
     harness = EngineHarness()
-    harness.engine = ExecutionEngine(GENESIS, vms=vms)
+    harness.engine = start_engine(GENESIS, vms=vms)
     committed = harness.make_bundle(make_leg(GAMMA), LEG)
     aborted = harness.make_bundle(make_leg(GAMMA), make_leg(ALPHA, transfer(BOB, 2**63)))
     block = harness.execute(committed, aborted)
     assert (harness.get(GAMMA, "last_bundle"), harness.get(GAMMA, "sealed")) == (committed.id, 1)
-    harness.engine = ExecutionEngine.restore(GENESIS, harness.engine.take_snapshot(), block.header, vms=vms)
+    harness.engine = restore_engine(GENESIS, take_snapshot(harness.engine.state), block.header, vms=vms)
     harness.execute()
     assert (harness.get(GAMMA, "last_bundle"), harness.get(GAMMA, "sealed")) == (committed.id, 2)

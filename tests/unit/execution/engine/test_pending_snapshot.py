@@ -7,8 +7,10 @@ from typing import Any, cast
 import pytest
 
 from sequencer.execution.atomicity.pending_record import PendingRecord
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.protocol.codec import decode_untyped, encode
 from sequencer.protocol.errors import StoreError
 from tests.support.core.execution import ALPHA
@@ -38,18 +40,18 @@ def make_chain(runs: frozenset[int] = frozenset()) -> ExternalHarness:
 
 def decode_fields(engine: ExecutionEngine) -> list[Any]:
     """Return the snapshot's top-level fields, for a test to modify."""
-    return list(cast(tuple[Any, ...], decode_untyped(engine.take_snapshot(), "snapshot")))
+    return list(cast(tuple[Any, ...], decode_untyped(take_snapshot(engine.state), "snapshot")))
 
 
 def restore(chain: ExternalHarness, elements: list[Any]) -> ExecutionEngine:
-    return ExecutionEngine.restore(chain.genesis, encode(tuple(elements)), chain.engine.header, chain.runs)
+    return restore_engine(chain.genesis, encode(tuple(elements)), chain.engine.state.header, chain.runs)
 
 
 def test_R2g_pending_bundles_are_restored() -> None:
     chain = make_chain()
     restored = restore(chain, decode_fields(chain.engine))
-    assert restored.pending == chain.engine.pending
-    assert len(restored.pending) == 3
+    assert restored.state.latest.pending == chain.engine.state.latest.pending
+    assert len(restored.state.latest.pending) == 3
 
 
 @pytest.mark.parametrize(
@@ -90,14 +92,14 @@ def test_R2g_forged_root_of_an_external_rollup_is_rejected() -> None:
 
 def test_R1_external_state_is_restored_only_by_a_node_that_executes_the_rollup() -> None:
     chain = make_chain(frozenset({DELTA}))
-    snapshot = chain.engine.take_snapshot()
-    header = chain.engine.header
-    executor = ExecutionEngine.restore(chain.genesis, snapshot, header, frozenset({DELTA}))
-    validator = ExecutionEngine.restore(chain.genesis, snapshot, header)
-    assert executor.get_state(DELTA).root == chain.engine.get_state(DELTA).root
-    assert (DELTA in validator.local_rollups, validator.take_snapshot() == snapshot) == (False, False)
-    other = ExecutionEngine.restore(chain.genesis, snapshot, header, frozenset({EPSILON}))
-    assert (other.is_frozen(EPSILON), other.local_rollups) == (True, frozenset({1, 2, 3}))
+    snapshot = take_snapshot(chain.engine.state)
+    header = chain.engine.state.header
+    executor = restore_engine(chain.genesis, snapshot, header, frozenset({DELTA}))
+    validator = restore_engine(chain.genesis, snapshot, header)
+    assert executor.state.latest.get_state(DELTA).root == chain.engine.state.latest.get_state(DELTA).root
+    assert (DELTA in validator.state.latest.local_rollups, take_snapshot(validator.state) == snapshot) == (False, False)
+    other = restore_engine(chain.genesis, snapshot, header, frozenset({EPSILON}))
+    assert (other.state.is_frozen(EPSILON), other.state.latest.local_rollups) == (True, frozenset({1, 2, 3}))
 
 
 def test_R1_corrupt_external_state_is_rejected() -> None:
@@ -129,7 +131,7 @@ def test_R2g_embedded_rollup_with_a_root_but_no_state_is_rejected(namespace: int
     chain.run()
     elements = decode_fields(chain.engine)
     entries = list(elements[NAMESPACES])
-    root = chain.engine.get_state(namespace).root
+    root = chain.engine.state.latest.get_state(namespace).root
     entries[namespace] = (*entries[namespace][:-1], root)
     elements[NAMESPACES] = tuple(entries)
     with pytest.raises(StoreError, match=r"namespaces\.state"):
@@ -141,10 +143,10 @@ def test_R2g_repeated_key_is_rejected_before_a_tree_is_built() -> None:
     engine = ExternalHarness().engine
     elements = decode_fields(engine)
     system, *others = elements[NAMESPACES]
-    repeated = tuple(entry for entry in engine.get_state(0).get_entries() for _ in range(9))
+    repeated = tuple(entry for entry in engine.state.latest.get_state(0).get_entries() for _ in range(9))
     elements[NAMESPACES] = ((*system[:-1], (repeated,)), *others)
     with pytest.raises(StoreError, match=r"state\.key"):
-        verify_snapshot(encode(tuple(elements)), engine.commitment)
+        verify_snapshot(encode(tuple(elements)), engine.state.commitment)
 
 
 def test_R2g_pending_delivery_with_a_forged_amount_is_rejected() -> None:
@@ -168,5 +170,5 @@ def test_R2g_snapshot_with_a_pending_delivery_verifies() -> None:
     blocker = make_blocker(pair)
     pair.run(bundle, blocker)
     engine = pair.validator.engine
-    assert [entry.transfer is None for entry in engine.pending] == [True, False]
-    verify_snapshot(engine.take_snapshot(), engine.commitment)
+    assert [entry.transfer is None for entry in engine.state.latest.pending] == [True, False]
+    verify_snapshot(take_snapshot(engine.state), engine.state.commitment)

@@ -5,7 +5,10 @@ from __future__ import annotations
 import pytest
 
 from sequencer.execution.atomicity import decisions
+from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import restore_engine
+from sequencer.execution.engine.state_proofs import prove_state
 from sequencer.protocol.codec import decode_untyped, encode
 from sequencer.protocol.errors import StoreError
 from tests.support.core.execution import (
@@ -32,15 +35,15 @@ def make_harness(blocks: int = 3) -> EngineHarness:
 
 
 def restore(harness: EngineHarness, snapshot: bytes) -> ExecutionEngine:
-    return ExecutionEngine.restore(GENESIS, snapshot, harness.engine.header)
+    return restore_engine(GENESIS, snapshot, harness.engine.state.header)
 
 
 def test_R1_restored_engine_takes_the_same_snapshot() -> None:
     harness = make_harness()
-    snapshot = harness.engine.take_snapshot()
+    snapshot = take_snapshot(harness.engine.state)
     restored = restore(harness, snapshot)
-    assert restored.take_snapshot() == snapshot
-    assert (restored.commitment, restored.height) == (harness.engine.commitment, 3)
+    assert take_snapshot(restored.state) == snapshot
+    assert (restored.state.commitment, restored.state.height) == (harness.engine.state.commitment, 3)
 
 
 def test_R1_A16_restored_engine_resolves_deps_from_before_the_snapshot() -> None:
@@ -48,7 +51,7 @@ def test_R1_A16_restored_engine_resolves_deps_from_before_the_snapshot() -> None
     first = harness.make_bundle(LEG)
     harness.execute(first)
     other = EngineHarness()
-    other.engine = restore(harness, harness.engine.take_snapshot())
+    other.engine = restore(harness, take_snapshot(harness.engine.state))
     other.sequences = dict(harness.sequences)
     bundle = harness.make_bundle(LEG, deps=(first.id,))
     expected = harness.execute(bundle)
@@ -58,34 +61,34 @@ def test_R1_A16_restored_engine_resolves_deps_from_before_the_snapshot() -> None
 
 def test_restored_engine_proves_state_at_the_snapshot_height() -> None:
     harness = make_harness()
-    restored = restore(harness, harness.engine.take_snapshot())
-    assert restored.prove_state(3, ALPHA, "kv/a") == harness.engine.prove_state(3, ALPHA, "kv/a")
+    restored = restore(harness, take_snapshot(harness.engine.state))
+    assert prove_state(restored.state, 3, ALPHA, "kv/a") == prove_state(harness.engine.state, 3, ALPHA, "kv/a")
 
 
 def test_capture_is_unaffected_by_later_blocks() -> None:
     harness = make_harness()
-    capture = harness.engine.capture_snapshot()
-    expected = harness.engine.take_snapshot()
+    capture = capture_snapshot(harness.engine.state)
+    expected = take_snapshot(harness.engine.state)
     harness.execute(harness.make_bundle(LEG))
-    assert bytes(capture) == expected != harness.engine.take_snapshot()
+    assert bytes(capture) == expected != take_snapshot(harness.engine.state)
 
 
 def test_genesis_snapshot_can_be_restored() -> None:
     harness = EngineHarness()
-    assert restore(harness, harness.engine.take_snapshot()).commitment == harness.engine.commitment
+    assert restore(harness, take_snapshot(harness.engine.state)).state.commitment == harness.engine.state.commitment
 
 
 def test_snapshot_during_a_block_covers_the_previous_block() -> None:
     harness = make_harness()
-    before = harness.engine.take_snapshot()
-    harness.engine.begin(make_child(harness.engine.header), [harness.check(harness.make_bundle(LEG))])
+    before = take_snapshot(harness.engine.state)
+    harness.engine.begin(make_child(harness.engine.state.header), [harness.check(harness.make_bundle(LEG))])
     harness.engine.step(1)
-    assert harness.engine.take_snapshot() == before
+    assert take_snapshot(harness.engine.state) == before
 
 
 def test_R1_snapshot_with_a_flipped_bit_is_rejected() -> None:
     harness = make_harness(2)
-    snapshot = harness.engine.take_snapshot()
+    snapshot = take_snapshot(harness.engine.state)
     for offset in range(0, len(snapshot), 7):
         corrupt = snapshot[:offset] + bytes([snapshot[offset] ^ 1]) + snapshot[offset + 1 :]
         with pytest.raises(StoreError, match="height 2"):
@@ -94,18 +97,18 @@ def test_R1_snapshot_with_a_flipped_bit_is_rejected() -> None:
 
 def test_R1_snapshot_of_another_block_or_network_is_rejected() -> None:
     harness = make_harness()
-    snapshot = harness.engine.take_snapshot()
+    snapshot = take_snapshot(harness.engine.state)
     harness.execute()
     with pytest.raises(StoreError, match="commitment:"):
         restore(harness, snapshot)
     with pytest.raises(StoreError, match="commitment:"):
-        ExecutionEngine.restore(make_genesis(name="other"), snapshot, harness.blocks[2].header)
+        restore_engine(make_genesis(name="other"), snapshot, harness.blocks[2].header)
 
 
 @pytest.mark.parametrize("drop", [0, 1])
 def test_R1_snapshot_with_a_missing_height_is_rejected(drop: int) -> None:
     harness = make_harness()
-    fields = decode_untyped(harness.engine.take_snapshot(), "snapshot")
+    fields = decode_untyped(take_snapshot(harness.engine.state), "snapshot")
     assert isinstance(fields, tuple)
     head = fields[:2]
     decided = fields[2]
@@ -117,7 +120,7 @@ def test_R1_snapshot_with_a_missing_height_is_rejected(drop: int) -> None:
 def test_R1_truncated_snapshot_is_rejected() -> None:
     harness = make_harness()
     with pytest.raises(StoreError, match="height 3: snapshot:"):
-        restore(harness, harness.engine.take_snapshot()[:-1])
+        restore(harness, take_snapshot(harness.engine.state)[:-1])
 
 
 def test_R1_A16_snapshot_must_hold_exactly_the_unexpired_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -125,8 +128,8 @@ def test_R1_A16_snapshot_must_hold_exactly_the_unexpired_outcomes(monkeypatch: p
     for limit in (2, 5, 4):  # Each block has two outcomes, so these limits retain one, three and two heights.
         monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", limit)
         harness = make_harness(5)
-        snapshots[limit] = harness.engine.take_snapshot()
-    assert restore(harness, snapshots[4]).take_snapshot() == snapshots[4]
+        snapshots[limit] = take_snapshot(harness.engine.state)
+    assert take_snapshot(restore(harness, snapshots[4]).state) == snapshots[4]
     for limit in (2, 5):
         with pytest.raises(StoreError, match="decided:"):
             restore(harness, snapshots[limit])

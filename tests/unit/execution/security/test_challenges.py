@@ -8,7 +8,7 @@ from unittest.mock import sentinel
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import copy_engine, restore_engine
 from sequencer.execution.security import uploads
 from sequencer.execution.security.step_log import StepLog
 from sequencer.execution.staking.ledger import read_stake
@@ -81,7 +81,7 @@ def falsify(true: Assertion, lie: str) -> Assertion:
 
 
 def get_balance(log: SecuredLog) -> int:
-    return log.validator.get_fee_balance(ACCUSER.public_key)
+    return log.validator.state.system.get_fee_balance(ACCUSER.public_key)
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_W12_theft_succeeds_if_nobody_challenges_and_a_final_step_cannot_be_chal
     log.pass_window()
     log.deliver()
     assert (log.get_gold(THIEF), log.upload(challenge), log.list_slashed()) == (500, "UPLOAD_STALE", [])
-    assert read_upload(log.validator.get_system_value, ACCUSER.public_key) is None
+    assert read_upload(log.validator.state.system.get, ACCUSER.public_key) is None
 
 
 def make_false_challenges() -> tuple[SecuredLog, dict[str, Challenge]]:
@@ -158,11 +158,11 @@ def test_W12_challenge_of_a_later_segment_does_not_protect_an_earlier_lie() -> N
     log, true = start()
     log.attest(falsify(true, "changed transfer"))
     log.run(log.bundle(send(USER, 2)))
-    state = log.executor.get_state(GAMMA)
+    state = log.executor.state.latest.get_state(GAMMA)
     later = log.make_assertion()
     log.attest(false := replace(later, results=(Applied(FALSE_ROOT),)))
-    steps = StepLog(replace(log.executor.get_step_log(GAMMA).make_record(), fraud=false))
-    vm = log.executor.create_vms()[GAMMA]
+    steps = StepLog(replace(log.executor.state.audits.get_step_log(GAMMA).make_record(), fraud=false))
+    vm = log.executor.state.create_vms()[GAMMA]
     assert isinstance(vm, StepVM)
     assert (log.upload(steps.make_challenge(vm, state), THIEF), log.progress.asserted) == ("", 1)
     assert (log.upload(log.make_challenge()), log.progress.asserted) == ("", 0)
@@ -176,12 +176,12 @@ def test_W11_invalid_challenges_cannot_outlast_the_window() -> None:
         log.run(step_ms=(WINDOW_MS - 50) // WINDOW_HEIGHTS)
     spam = [part for each in (USER, THIEF, SEATS[0]) for part in log.make_upload(replace(valid, witness=()), each)]
     log.run(*spam, *log.make_upload(valid), *log.make_upload(valid, SEATS[2]))
-    balance = log.validator.get_fee_balance(SEATS[2].public_key)
+    balance = log.validator.state.system.get_fee_balance(SEATS[2].public_key)
     assert (log.progress.queued_challenges, log.upload(valid)) == (4, "UPLOAD_QUEUED")
     log.restart()
     log.pass_window()
     assert (log.progress.final, log.progress.queued_challenges, log.list_slashed()) == (0, 0, [0, 1])
-    assert log.validator.get_fee_balance(SEATS[2].public_key) == balance + DEPOSIT
+    assert log.validator.state.system.get_fee_balance(SEATS[2].public_key) == balance + DEPOSIT
 
 
 def make_part(size: int, offset: int, length: int) -> Leg:
@@ -195,15 +195,19 @@ def test_W8_parts_arrive_in_order_and_an_abandoned_upload_expires(monkeypatch: p
     before = get_balance(log)
     results = log.run(*[log.bundle(make_part(*each)) for each in parts])
     assert [each.reason for each in results] == ["UPLOAD_GAP", "", "UPLOAD_GAP", "UPLOAD_GAP", ""]
-    assert log.validator.get_system_value("upload_deposits") == DEPOSIT
+    assert log.validator.state.system.get("upload_deposits") == DEPOSIT
     for _ in range(3):
         log.run()
-    assert log.validator.get_system_value("upload_deposits") == DEPOSIT
+    assert log.validator.state.system.get("upload_deposits") == DEPOSIT
     log.run(step_ms=uploads.UPLOAD_MS)
-    assert log.validator.get_system_value("upload_deposits") == DEPOSIT, "a halt must not count"
+    assert log.validator.state.system.get("upload_deposits") == DEPOSIT, "a halt must not count"
     for _ in range(uploads.UPLOAD_MS // MAX_STEP_MS):
         log.run(step_ms=MAX_STEP_MS)
-    assert not [key for key, _ in log.validator.get_state(SYSTEM_NAMESPACE).get_entries() if key.startswith("upload")]
+    assert not [
+        key
+        for key, _ in log.validator.state.latest.get_state(SYSTEM_NAMESPACE).get_entries()
+        if key.startswith("upload")
+    ]
     assert get_balance(log) == before - DEPOSIT - sum(each.fee for each in results)
 
 
@@ -233,7 +237,7 @@ def test_W8_large_challenge_succeeds_although_the_system_state_is_full() -> None
     log.run(log.bundle(*legs))
     log.attest(replace(log.make_assertion(), results=(Applied(FALSE_ROOT),)))
     for node in log.nodes:
-        node._config.state_quotas[SYSTEM_NAMESPACE] = 1  # type: ignore[index]
+        node.state.config.state_quotas[SYSTEM_NAMESPACE] = 1  # type: ignore[index]
     parts = log.make_upload(log.make_challenge())
     assert [log.run(each)[0].reason for each in parts] == [""] * 4
     assert log.list_slashed() == [0, 1]
@@ -258,13 +262,13 @@ def count_mutations_without_effect(seed: int, count: int) -> int:
     witness_bytes = len(encode(challenges["correct step"].witness))
     for _ in range(count):
         mutated = bytearray(data)
-        before = log.validator.get_state(SYSTEM_NAMESPACE)
+        before = log.validator.state.latest.get_state(SYSTEM_NAMESPACE)
         for _ in range(chance.choice([1, 1, 3])):
             position = -1 - chance.randrange(chance.choice([witness_bytes, len(data)]))
             mutated[position] ^= 1 << chance.randrange(8)
         part = replace(make_part(len(mutated), 0, 1), entries=(bytes(mutated),))
         replayed += not log.run(log.bundle(part), step_ms=0)[0].reason
-        changed = [key for key, _ in iterate_changes(before, log.validator.get_state(SYSTEM_NAMESPACE))]
+        changed = [key for key, _ in iterate_changes(before, log.validator.state.latest.get_state(SYSTEM_NAMESPACE))]
         assert all(key.startswith((*allowed, "meter/", "assertion/", "window_clock")) for key in changed), changed
         assert log.progress.asserted == 1
     return replayed
@@ -277,8 +281,8 @@ def test_W12_corrupted_challenges_change_only_the_funds_of_their_sender() -> Non
 def run_watcher(log: SecuredLog, watcher: Watcher, heights: int) -> None:
     """Order whatever the watcher publishes."""
     for _ in range(heights):
-        watcher.on_executed(log.executor)
-        log.run(*[item for each in watcher.poll(log.executor.height) for item in each.items])
+        watcher.on_executed(log.executor.state)
+        log.run(*[item for each in watcher.poll(log.executor.state.height) for item in each.items])
 
 
 def test_W13_watcher_challenges_the_first_lie_and_then_asserts_alone() -> None:
@@ -287,7 +291,7 @@ def test_W13_watcher_challenges_the_first_lie_and_then_asserts_alone() -> None:
     assert log.make_challenge().index == 0
     run_watcher(log, Watcher(GAMMA, SEATS[2]), 2)
     assert (log.list_slashed(), log.progress.asserted, log.progress.asserted_root) == ([0, 1], 1, true.get_root(3))
-    assert log.executor.get_step_log(GAMMA).segments == {}
+    assert log.executor.state.audits.get_step_log(GAMMA).segments == {}
 
 
 def test_W10_key_of_a_seat_asserts_with_the_bond_of_the_seats_account() -> None:
@@ -298,7 +302,7 @@ def test_W10_key_of_a_seat_asserts_with_the_bond_of_the_seats_account() -> None:
     log.run(step_ms=WINDOW_MS)
     assert log.upload(AccountAssertion(falsify(true, "root")), SEATS[2]) == ""
     assert log.upload(log.make_challenge()) == ""
-    assert read_stake(log.validator.get_system_value, THIEF.public_key).is_slashed
+    assert read_stake(log.validator.state.system.get, THIEF.public_key).is_slashed
 
 
 def test_W13_watcher_without_a_seat_names_its_missing_deposit_and_challenges_once_it_is_paid() -> None:
@@ -316,10 +320,10 @@ def test_W13_watcher_reports_a_lie_that_has_become_final() -> None:
     log, true = start()
     log.attest(falsify(true, "hidden void"))
     watcher = Watcher(GAMMA, SEATS[2])
-    watcher.on_executed(log.executor)
+    watcher.on_executed(log.executor.state)
     assert watcher.problem is None
     log.pass_window()
-    watcher.on_executed(log.executor)
+    watcher.on_executed(log.executor.state)
     assert watcher.problem == "a false assertion on segment 0 has become final"
 
 
@@ -332,7 +336,7 @@ def test_W13_fallback_assertions_cannot_drain_what_the_watcher_needs_for_a_chall
     payment = log.bundle(leg(SEATS[2], "pay", USER.public_key, 10**8, rollup=SYSTEM_NAMESPACE))
     fee = log.run(payment)[0].fee
     needed = DEPOSIT + compute_max_upload_fee(log.genesis.parameters, MAX_CHALLENGE_PRICE * MIN_PRICE)
-    excess = log.validator.get_fee_balance(account) - fee - needed - 100
+    excess = log.validator.state.system.get_fee_balance(account) - fee - needed - 100
     log.run(log.bundle(leg(SEATS[2], "pay", USER.public_key, excess, rollup=SYSTEM_NAMESPACE)))
     log.run(log.bundle(send(USER, 1)))
     log.run(step_ms=WINDOW_MS)
@@ -371,7 +375,8 @@ def test_W13_lie_that_was_dropped_during_state_sync_does_not_hide_the_next_one()
     log, true = start()
     log.attest(false := falsify(true, "root"))
     log.upload(log.make_challenge())
-    log.executor.get_step_log(GAMMA).fraud = false  # The executor has skipped the block with the challenge.
+    # The executor has skipped the block with the challenge.
+    log.executor.state.audits.get_step_log(GAMMA).fraud = false
     log.run()
     assert log.upload(AccountAssertion(second := falsify(true, "hidden void")), SEATS[2]) == ""
     assert log.make_challenge().assertion == second
@@ -383,19 +388,19 @@ def test_W13_watcher_warns_while_an_assertion_that_it_could_not_check_is_open(
     skips_steps: bool, skips_assertion: bool
 ) -> None:
     log, true = start()
-    behind = SecuredLog().executor if skips_steps else log.executor.copy()
+    behind = SecuredLog().executor if skips_steps else copy_engine(log.executor)
     if skips_assertion:
         log.attest(true)
     config = ReplicaConfig(log.genesis, (), VERIFY, rollup_node=RollupNodeIdentity.from_executor_key(GAMMA, SEATS[2]))
-    recovery = RollupRecovery(config, sentinel.fetched, log.validator, behind)
-    snapshot = recovery.make_snapshot(log.executor.get_state(GAMMA) if skips_steps else None)
-    log.executor = ExecutionEngine.restore(log.genesis, bytes(snapshot), log.validator.header, frozenset({GAMMA}))
+    recovery = RollupRecovery(config, sentinel.fetched, log.validator.state, behind.state)
+    snapshot = recovery.make_snapshot(log.executor.state.latest.get_state(GAMMA) if skips_steps else None)
+    log.executor = restore_engine(log.genesis, bytes(snapshot), log.validator.state.header, frozenset({GAMMA}))
     log.restart()
     if not skips_assertion:
         log.attest(true)
     watcher = Watcher(GAMMA, SEATS[2])
-    watcher.on_executed(log.executor)
+    watcher.on_executed(log.executor.state)
     assert ("segment 0" in (watcher.problem or "")) is (skips_steps or skips_assertion)
     log.pass_window()
-    watcher.on_executed(log.executor)
+    watcher.on_executed(log.executor.state)
     assert watcher.problem is None

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from sequencer.execution.engine.secured_queries import lacks_bond
 from sequencer.execution.security import finality, segments
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.execution.staking.operations import pay_out_unbonded
@@ -18,7 +19,7 @@ from sequencer.protocol.items.attestation import (
     compute_assumption,
 )
 from sequencer.protocol.items.bundle import AccessMode, Leg, OutputReference
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.steps import Applied, Void
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
@@ -54,7 +55,7 @@ def test_W7_transfer_leaves_once_and_only_after_its_window(restarts: bool) -> No
     log.run(bundle := log.bundle(send(USER, 7), within=8))
     restart()
     certify(log, bundle)
-    height = log.validator.height
+    height = log.validator.state.height
     restart()
     assert log.attest(log.make_assertion()) == ""
     restart()
@@ -65,8 +66,8 @@ def test_W7_transfer_leaves_once_and_only_after_its_window(restarts: bool) -> No
     assert (log.get_gold(USER), log.get_gold(USER, GAMMA)) == (FUNDS + 7, FUNDS - 7)
     assert (log.get_step_status(bundle, height), log.list_slashed()) == (StepStatus.FINAL, [])
     assert log.deliver() == []
-    assert log.progress.final_root == log.executor.get_state(GAMMA).root
-    kinds = {key.split("/")[0] for key, _ in log.validator.get_state(SYSTEM_NAMESPACE).get_entries()}
+    assert log.progress.final_root == log.executor.state.latest.get_state(GAMMA).root
+    kinds = {key.split("/")[0] for key, _ in log.validator.state.latest.get_state(SYSTEM_NAMESPACE).get_entries()}
     assert kinds.isdisjoint({"segment", "assertion", "effect", "signers", "sender", "in_flight", "in_transit"})
 
 
@@ -95,10 +96,10 @@ def test_W7_false_yes_is_void_and_slashes_its_signers_only_once_it_is_final() ->
     log = SecuredLog()
     log.run(theft := log.bundle(send(THIEF, 500), within=8))
     certify(log, theft)
-    height = log.validator.height
+    height = log.validator.state.height
     log.run(log.bundle(send(USER, 7)))
-    assert not log.executor.is_frozen(GAMMA)
-    assert [each.offence for each in log.executor.disputes] == ["a false YES"]
+    assert not log.executor.state.is_frozen(GAMMA)
+    assert [each.offence for each in log.executor.state.audits.disputes] == ["a false YES"]
     assertion = log.make_assertion()
     assert assertion.results[0] == Void(theft.id)
     assert (log.attest(assertion, (1, 2)), log.list_slashed()) == ("", [])
@@ -129,7 +130,7 @@ def test_W7_unchallenged_false_transfer_creates_no_assets(change: dict[str, Any]
     log.attest(replace(assertion, results=(replace(result, transfer=replace(result.transfer, **change)),)))
     log.pass_window()
     assert (log.progress.final, log.deliver()) == (1, [])
-    assert log.validator.get_system_value(f"reserve/{GAMMA}/gold") == FUNDS
+    assert log.validator.state.system.get(f"reserve/{GAMMA}/gold") == FUNDS
 
 
 def test_W3_user_leaves_despite_false_noes_and_silence() -> None:
@@ -140,7 +141,7 @@ def test_W3_user_leaves_despite_false_noes_and_silence() -> None:
     assert log.run(log.bundle(send(USER, FUNDS)))[0].status is Status.PENDING
     for _ in range(8):
         log.run(step_ms=500)
-    assert log.validator.is_suspended(GAMMA)
+    assert log.validator.state.system.is_suspended(GAMMA)
     assertion = log.make_assertion()
     assert log.upload(AccountAssertion(assertion), SEATS[2]) == "UPLOAD_NOT_ALLOWED"
     log.run(step_ms=WINDOW_MS)
@@ -214,14 +215,14 @@ def test_W5_unbonded_seat_does_not_count_and_its_stake_waits_for_finality() -> N
     certify(log, bundle)
     log.run(log.bundle(leg(SEATS[0], "unbond", BOND, rollup=SYSTEM_NAMESPACE)))
     assertion = log.make_assertion()
-    assert (log.attest(assertion), log.validator.lacks_bond(GAMMA, 0)) == ("UNBONDED", True)
+    assert (log.attest(assertion), lacks_bond(log.validator.state, GAMMA, 0)) == ("UNBONDED", True)
 
     def release() -> int:
         """Return the stake that is still held after its unbonding period, 100,000 blocks from now."""
-        system = Journal(log.validator.get_state(SYSTEM_NAMESPACE))
+        system = Journal(log.validator.state.latest.get_state(SYSTEM_NAMESPACE))
         account = SEATS[0].public_key
         system.set("epoch", 100)
-        block = BlockContext(log.validator.height + 100_000, log.validator.time_ms)
+        block = BlockContext(log.validator.state.height + 100_000, log.validator.state.time_ms)
         pay_out_unbonded(system, block, get_staking_rules(log.genesis), {})
         return read_stake(system.get, account).unbonding
 

@@ -8,7 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.secured_queries import find_final_state
+from sequencer.execution.engine.startup import start_engine
 from sequencer.execution.security import segments
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.node.prover.folding import SavedFold, fold_unproven_steps, make_ledger
@@ -68,7 +69,7 @@ def circuits() -> Iterator[SimulatedCircuits]:
 
 
 def list_slashed(log: ValidityLog) -> list[int]:
-    read = log.validator.engine.get_system_value
+    read = log.validator.engine.state.system.get
     return [seat for seat, each in enumerate(EXECUTOR_SIGNERS) if read_stake(read, each.public_key).is_slashed]
 
 
@@ -82,7 +83,7 @@ def test_Z6_recorded_proofs_release_the_honest_transfer_and_slash_for_the_forged
     log.escape(pay("transfer", "USD", BOB, 100), pay("send", EPSILON, "USD", UNFUNDED_ACCOUNT, 70))
     log.run(forged := log.bundle(pay("send", ALPHA, "USD", BOB, 500_000, signer=BOB), within=10))
     log.run(yes_verdict(forged))
-    height = log.validator.engine.height
+    height = log.validator.engine.state.height
     log.escape()
     restart()
     assert log.get_unproven_steps().payments == FIRST_STEPS
@@ -106,7 +107,7 @@ def test_Z6_recorded_proofs_release_the_honest_transfer_and_slash_for_the_forged
     log.run()
     assert log.upload(proof) == "UPLOAD_STALE"
     assert (log.deliver(), log.deliver(), list_slashed(log)) == ([70], [], [0, 1])
-    assert read_step_status(log.validator.engine.get_system_value, DELTA, forged.id, height) is StepStatus.VOID
+    assert read_step_status(log.validator.engine.state.system.get, DELTA, forged.id, height) is StepStatus.VOID
 
     log.escape(
         pay("transfer", "USD", ALICE, 100_100, signer=BOB),
@@ -126,9 +127,9 @@ def test_Z6_recorded_proofs_release_the_honest_transfer_and_slash_for_the_forged
     )
     assert log.upload(ValidityProof(both, AGGREGATE_PATH.read_bytes())) == "accepted"
     assert (log.make_ledger().state, log.make_ledger(EPSILON).state) == (delta, epsilon)
-    keys = [key for key, _ in log.validator.engine.get_state(0).get_entries()]
+    keys = [key for key, _ in log.validator.engine.state.latest.get_state(0).get_entries()]
     assert [key for key in keys if key.startswith(("payment/", "effect/", "segment/", "upload/"))] == []
-    assert read_progress(log.validator.engine.get_system_value, DELTA).escapes == 0
+    assert read_progress(log.validator.engine.state.system.get, DELTA).escapes == 0
 
 
 @pytest.mark.parametrize(
@@ -161,7 +162,7 @@ def test_Z1_genesis_with_a_large_supply_or_other_keys_than_balances_is_refused(
 ) -> None:
     rollups = (replace(each, state=(entry,)) if each.id == rollup else each for each in VALIDITY_GENESIS.rollups)
     with pytest.raises(LocalError, match=r"genesis\.rollups"):
-        ExecutionEngine(replace(VALIDITY_GENESIS, rollups=tuple(rollups)))
+        start_engine(replace(VALIDITY_GENESIS, rollups=tuple(rollups)))
 
 
 def draw_legs(rng: random.Random) -> tuple[Leg, ...]:
@@ -207,14 +208,16 @@ def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: Simulat
     log.escape()
     ledger = log.make_ledger()
     unproven = log.get_unproven_steps()
-    logged = [each for steps in log.executor.engine.get_step_log(DELTA).segments.values() for each in steps]
+    logged = [
+        each for steps in log.executor.engine.state.audits.get_step_log(DELTA).segments.values() for each in steps
+    ]
     assert len(logged) == 40
     for payment, step in zip(unproven.payments, logged, strict=True):
         ledger.run(payment)
         is_void = payment.number in ledger.void_steps
         assert is_void == isinstance(step.result, Void)
         kinds.add((is_void, payment.payer == UNFUNDED))
-    entries = log.executor.engine.get_state(DELTA).get_entries()
+    entries = log.executor.engine.state.latest.get_state(DELTA).get_entries()
     balances = {hash_balance_key(key): value for key, value in entries if key.startswith("balance/")}
     assert {leaf.key: leaf.balance for leaf in ledger.tree.leaves if leaf.balance} == balances
     assert len(kinds) == 3
@@ -272,8 +275,8 @@ def test_Z9_new_prover_gets_the_order_of_emptied_and_refilled_leaves(circuits: S
 def test_Z9_executor_that_lacks_unproven_steps_serves_no_balances() -> None:
     log = ValidityLog()
     log.escape(TRANSFER, TRANSFER)
-    del log.executor.engine.get_step_log(DELTA).segments[0][0]  # State sync leaves such a log.
-    assert log.executor.engine.find_final_state(DELTA) is None
+    del log.executor.engine.state.audits.get_step_log(DELTA).segments[0][0]  # State sync leaves such a log.
+    assert find_final_state(log.executor.engine.state, DELTA) is None
 
 
 def test_Z9_prover_continues_after_its_last_saved_batch(circuits: SimulatedCircuits) -> None:
@@ -356,10 +359,10 @@ def test_Z6_proof_that_another_overtakes_in_the_queue_keeps_its_deposit(circuits
     log = ValidityLog()
     log.escape(pay("send", ALPHA, "USD", BOB, 5))
     folded = log.fold(circuits)
-    balance = log.validator.engine.get_fee_balance(BOB)
+    balance = log.validator.engine.state.system.get_fee_balance(BOB)
     assert log.run(*log.make_upload(folded), *log.make_upload(folded, BOB)) == ["COMMIT", "COMMIT"]
     assert (log.deliver(), log.deliver()) == ([5], [])
-    assert balance - log.validator.engine.get_fee_balance(BOB) < log.genesis.parameters.upload_deposit
+    assert balance - log.validator.engine.state.system.get_fee_balance(BOB) < log.genesis.parameters.upload_deposit
 
 
 def test_Z6_proof_with_a_repeated_rollup_or_void_step_or_an_unreduced_root_is_malformed() -> None:
@@ -385,7 +388,7 @@ def test_Z6_mutated_uploads_change_nothing_but_the_senders_deposit_and_fee(
     sender = ACCOUNTS[4]
 
     def read_other_keys() -> dict[str, object]:
-        entries = harness.engine.get_state(0).get_entries()
+        entries = harness.engine.state.latest.get_state(0).get_entries()
         own = (
             "burned",
             "state_bytes/0",

@@ -12,7 +12,7 @@ from trio.testing import MockClock
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.gateway.payer import Payer
 from sequencer.protocol.codec import decode
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from tests.support.core.geth_rollup import GENESIS, Network, make
 

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot
+from sequencer.execution.engine.startup import start_engine
 from sequencer.node.store import claims as claim_files
 from sequencer.node.store.claims import ClaimReader, ClaimStore, open_claims
 from sequencer.node.store.disk import Disk, Durability
@@ -62,12 +63,14 @@ def test_S9_oldest_payable_epochs_are_preferred_beyond_a_limit(
 @pytest.mark.parametrize("index_bytes", [1, 1 << 30])
 def test_S9_claims_of_a_frozen_contract_survive_pruning_and_restarts(tmp_path: Path, index_bytes: int) -> None:
     home = make_home(tmp_path)
-    engine = ExecutionEngine(GENESIS)
+    engine = start_engine(GENESIS)
     effects = [persist(epoch, range(1, 2), index_bytes) for epoch in range(8)]
     for group in effects[:3], effects[3:]:
         with closing(open_store(home)) as store:
             store.perform(group)
-            store.save_snapshot(SaveSnapshot(engine.header, engine.capture_snapshot(), engine.commitment))
+            store.save_snapshot(
+                SaveSnapshot(engine.state.header, capture_snapshot(engine.state), engine.state.commitment)
+            )
             with open_claims(home) as reader:
                 assert is_stored(reader, effects[1])
     with open_claims(home) as reader:

@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 
 from sequencer.execution.atomicity.decisions import DecidedHeight
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot
+from sequencer.execution.engine.startup import start_engine
 from sequencer.node.store.archive import Archive
 from sequencer.node.store.claims import open_claims
 from sequencer.node.store.continuation import continue_store, get_previous_store_directory
@@ -125,7 +126,7 @@ def proceed(
 ) -> None:
     """Continue the store from a snapshot with this commitment, by default the exported one."""
     assert genesis.predecessor is not None
-    snapshot = ExecutionEngine(FIRST).capture_snapshot()
+    snapshot = capture_snapshot(start_engine(FIRST).state)
     snapshot = replace(snapshot, decided=(DecidedHeight(commitment or genesis.predecessor.commitment, ()),))
     continue_store(home, DISK, genesis, snapshot, is_validator=True, options=options)
 

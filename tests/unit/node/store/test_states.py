@@ -12,7 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import restore_engine, start_engine
 from sequencer.node.store.database import Record, RocksDatabase
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.export_file import open_export_file, write_export_file
@@ -193,29 +195,29 @@ def open_store(home: Path) -> closing[NodeStore]:
 
 
 def save_engine(store: NodeStore, engine: ExecutionEngine) -> None:
-    store.save_snapshot(SaveSnapshot(engine.header, engine.capture_snapshot(), engine.commitment))
+    store.save_snapshot(SaveSnapshot(engine.state.header, capture_snapshot(engine.state), engine.state.commitment))
 
 
 def restore(store: NodeStore) -> ExecutionEngine:
     stored = store.load()
     assert stored.snapshot is not None
     assert stored.snapshot_header is not None
-    return ExecutionEngine.restore(GENESIS, stored.snapshot, stored.snapshot_header, storage=stored.storage)
+    return restore_engine(GENESIS, stored.snapshot, stored.snapshot_header, storage=stored.storage)
 
 
 def test_small_states_create_no_database(tmp_path: Path) -> None:
     with closing(NodeStore(tmp_path, Disk(), is_validator=False)) as store:
-        save_engine(store, ExecutionEngine(GENESIS))
-        assert restore(store).get_state(0).source is None
+        save_engine(store, start_engine(GENESIS))
+        assert restore(store).state.latest.get_state(0).source is None
     assert not (tmp_path / "state").exists()
 
 
 def test_snapshot_from_another_store_is_copied_in_full(tmp_path: Path) -> None:
     with open_store(tmp_path / "old") as old, open_store(tmp_path / "new") as new:
-        save_engine(old, engine := ExecutionEngine(GENESIS))
+        save_engine(old, engine := start_engine(GENESIS))
         save_engine(new, restore(old))
     with open_store(tmp_path / "new") as new:
-        assert restore(new).take_snapshot() == engine.take_snapshot()
+        assert take_snapshot(restore(new).state) == take_snapshot(engine.state)
 
 
 def test_failed_sync_of_the_database_leaves_the_previous_snapshot(
@@ -226,13 +228,13 @@ def test_failed_sync_of_the_database_leaves_the_previous_snapshot(
 
     with open_store(tmp_path) as store:
         save_engine(store, (harness := EngineHarness()).engine)
-        expected = harness.engine.take_snapshot()
+        expected = take_snapshot(harness.engine.state)
         harness.execute(harness.make_bundle(make_leg(ALPHA, transfer(BOB, 1))))
         monkeypatch.setattr(RocksDatabase, "sync", fail)
         with pytest.raises(StoreError):
             save_engine(store, harness.engine)
     with open_store(tmp_path) as store:
-        assert restore(store).take_snapshot() == expected
+        assert take_snapshot(restore(store).state) == expected
 
 
 def test_block_does_not_finish_if_a_vm_has_caught_the_error() -> None:
@@ -245,12 +247,12 @@ def test_block_does_not_finish_if_a_vm_has_caught_the_error() -> None:
 
     vms = {**BUILTIN_VMS, "key_value": VMDefinition(make_factory=lambda rollup, genesis: partial(CarelessVM, {}, {}))}
     harness = EngineHarness()
-    harness.engine = ExecutionEngine(GENESIS, vms=vms)
-    harness.engine.storage = store
+    harness.engine = start_engine(GENESIS, vms=vms)
+    harness.engine.state.storage = store
     del database.records[min(database.records)]
     with pytest.raises(DamagedStateError):
         harness.execute()
-    assert harness.engine.height == 0
+    assert harness.engine.state.height == 0
 
 
 def test_database_that_cannot_be_opened_is_reported_with_the_remedy(tmp_path: Path) -> None:

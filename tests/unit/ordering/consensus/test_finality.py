@@ -76,8 +76,8 @@ def test_I1_finalization_that_conflicts_with_the_head_raises_invariant_violation
 
 def test_R1_network_resumes_after_all_validators_lose_their_newest_finalizations() -> None:
     cluster = ReplicaCluster()
-    cluster.run(20_000, lambda: min(replica.engine.height for replica in cluster.replicas.values()) >= 6)
-    heads = {index: replica.engine.height for index, replica in cluster.replicas.items()}
+    cluster.run(20_000, lambda: min(replica.engine.state.height for replica in cluster.replicas.values()) >= 6)
+    heads = {index: replica.engine.state.height for index, replica in cluster.replicas.items()}
     for index in sorted(cluster.replicas):
         cluster.stop(index)
     for index in (0, 1, 2):
@@ -97,7 +97,7 @@ def test_R1_network_resumes_after_all_validators_lose_their_newest_finalizations
         )
     assert [replica.get_statistics().finalized_view for replica in cluster.replicas.values()] != [0, 0, 0]
     cluster.run(cluster.now_ms + 20_000)
-    grown = [replica.engine.height - heads[index] for index, replica in sorted(cluster.replicas.items())]
+    grown = [replica.engine.state.height - heads[index] for index, replica in sorted(cluster.replicas.items())]
     assert min(grown) >= 3
     for index in (0, 1, 2):
         heights = [block.header.height for block in cluster.disks[index].blocks]

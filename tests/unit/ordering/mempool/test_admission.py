@@ -12,8 +12,8 @@ from sequencer.ordering.mempool.responses import MAX_PENDING_REQUESTS, MAX_WAIT_
 from sequencer.ordering.mempool.tables import DroppedTx, DropReason, FeeReservations
 from sequencer.protocol.host.effects import SubmissionStatus
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.fees import compute_fee
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Address
 from tests.support.core.committee import PARAMETERS, make_payer

@@ -10,9 +10,11 @@ from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.ordering.mempool.queues import TransactionQueues
 from sequencer.ordering.mempool.tables import DropReason
 from sequencer.protocol.items.bundle import BundleHeader
+from sequencer.protocol.items.client_item import ClientItem
 from sequencer.protocol.items.encrypted_bundle import compute_payer_marker, make_encrypted_bundle
 from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS
-from sequencer.protocol.items.item import CheckedItem, ClientItem, check_plaintext
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.items.plaintext_checks import check_plaintext
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.replica.pipeline import map_consumed_sequences
 from tests.support.core import evm
@@ -29,7 +31,7 @@ class Node(DecryptingHarness):
     def __init__(self) -> None:
         super().__init__(add_encryption_keys(evm.make_evm_genesis()))
         self.lane: list[Digest] = []
-        self.mempool = CheckedMempool(self.genesis.parameters, 4, 0, self.engine, self._add_to_lane, False)
+        self.mempool = CheckedMempool(self.genesis.parameters, 4, 0, self.engine.admission, self._add_to_lane, False)
 
     def _add_to_lane(self, item_id: Digest, item: bytes, now: Instant) -> bool:
         self.lane.append(item_id)
@@ -67,7 +69,7 @@ class Node(DecryptingHarness):
         self.lane = []
         items = [item for item in map(self.mempool.get, ids) if item is not None]
         consumers = map_consumed_sequences(items, self.execute_items([(item.item_bytes, item) for item in items]))
-        self.mempool.on_executed([key for key, _ in consumers], ids, self.engine.height, at(0), consumers)
+        self.mempool.on_executed([key for key, _ in consumers], ids, self.engine.state.height, at(0), consumers)
         return ids
 
     def add(self, *items: CheckedItem) -> None:
@@ -76,7 +78,7 @@ class Node(DecryptingHarness):
 
 def test_O11_declared_gas_counts_in_full_towards_the_share_of_the_budget() -> None:
     node = Node()
-    gas = node.engine.meters.get_available_gas(0) // 8 + 1
+    gas = node.engine.state.meters.get_available_gas(0) // 8 + 1
     node.add(*(node.encrypt_transfer(sequence, gas)[0] for sequence in range(5)))
     assert (node.mempool.size, len(node.lane)) == (5, 2)
 
@@ -100,7 +102,7 @@ def test_O11_decrypted_transaction_replaces_a_pending_one_with_its_nonce() -> No
 def test_O11_declared_gas_of_encrypted_bundles_does_not_hold_up_plain_transactions() -> None:
     node = Node()
     node.add(*(node.encrypt_junk(nonce_key, MAX_ITEM_GAS) for nonce_key in range(20)))
-    plain = [node.make_plain(gas=node.engine.meters.get_available_gas(0) // 4) for _ in range(3)]
+    plain = [node.make_plain(gas=node.engine.state.meters.get_available_gas(0) // 4) for _ in range(3)]
     node.add(*plain)
     assert {each.id for each in plain} <= set(node.execute_lane())
 
@@ -108,7 +110,9 @@ def test_O11_declared_gas_of_encrypted_bundles_does_not_hold_up_plain_transactio
 def test_O11_plain_transactions_do_not_hold_up_encrypted_ones() -> None:
     node = Node()
     node.add(*(node.make_plain(gas=MAX_ITEM_GAS) for _ in range(3)))
-    node.add(*(node.encrypt_junk(nonce_key, node.engine.meters.get_available_gas(0) // 8) for nonce_key in range(3)))
+    node.add(
+        *(node.encrypt_junk(nonce_key, node.engine.state.meters.get_available_gas(0) // 8) for nonce_key in range(3))
+    )
     assert [len(node.execute_lane()) for _ in range(3)] == [5, 1, 0]
 
 

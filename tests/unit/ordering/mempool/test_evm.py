@@ -45,7 +45,7 @@ class Node(EvmHarness):
         super().__init__(make_evm_genesis(**parameters))
         self.lane: list[bytes] = []
         self.now_ms = 0
-        self.mempool = CheckedMempool(self.genesis.parameters, 4, 0, self.engine, self._add_to_lane, False)
+        self.mempool = CheckedMempool(self.genesis.parameters, 4, 0, self.engine.admission, self._add_to_lane, False)
 
     def _add_to_lane(self, item_id: Digest, item: bytes, now: Instant) -> bool:
         self.lane.append(item)
@@ -76,8 +76,8 @@ class Node(EvmHarness):
         touched += [key for item in items for key in item.authorities]
         own_ids = [item.id for item in items[len(foreign) :]]
         consumers = map_consumed_sequences(items, block)
-        self.mempool.on_executed(touched, own_ids, self.engine.height, now, consumers, ())
-        self.mempool.on_certified(self.engine.height, now)
+        self.mempool.on_executed(touched, own_ids, self.engine.state.height, now, consumers, ())
+        self.mempool.on_certified(self.engine.state.height, now)
         return block
 
     def get_drop_reason(self, item: bytes) -> DropReason | None:
@@ -141,7 +141,7 @@ def test_O10_bundle_is_dropped_when_another_lane_uses_the_nonce_of_a_later_leg()
 @pytest.mark.parametrize("nonce", [0, 1])
 def test_O10_bundle_is_reported_as_expired_whether_it_was_ordered_or_parked(nonce: int) -> None:
     node = Node()
-    node.submit(bundle := node.encode_bundle(node.make(nonce=nonce), valid_until=node.engine.time_ms // 1_000))
+    node.submit(bundle := node.encode_bundle(node.make(nonce=nonce), valid_until=node.engine.state.time_ms // 1_000))
     node.order(step_ms=1_000)
     assert (node.get_drop_reason(bundle), node.mempool.size) == (DropReason.EXPIRED, 0)
 
@@ -217,7 +217,7 @@ def test_O10_random_conflicts_gaps_and_foreign_blocks_leave_nothing_behind(seed:
     for _ in range(20):
         node.order(step_ms=1_000)
     assert (node.lane, node.mempool.client_window.active) == ([], 0)
-    runner = node.engine.make_evm_runner()
+    runner = node.engine.state.make_evm_runner()
     assert all(isinstance(left, EvmBundle) and runner.check(left) for left in node.mempool.by_bytes.values())
     node.order(step_ms=MAX_AGE_MS)
     assert all(size == 0 for name, (size, _) in node.mempool.get_bounds().items() if name.startswith("mempool"))
@@ -300,10 +300,10 @@ def test_O10_transaction_below_the_base_fee_waits_outside_the_lane_until_the_fee
     node = Node(evm_gas_burst=100_000, evm_gas_per_second=100_000)
     node.order(encode_plain(node.make(to=b"", data=b"\xfe", gas=1_000_000)))
     assert node.submit(encode_plain(node.make(sender=BOB))) is None
-    while node.engine.get_base_fee(ROLLUPS[CHAIN_A]) > MIN_BASE_FEE:
+    while node.engine.admission.get_base_fee(ROLLUPS[CHAIN_A]) > MIN_BASE_FEE:
         assert node.lane == []
         node.order(step_ms=2_000)
-    assert node.engine.height > 5
+    assert node.engine.state.height > 5
     assert [result.status for result in node.order().results] == [Status.COMMIT]
 
 

@@ -10,7 +10,7 @@ from sequencer.ordering.mempool.invariants import check_mempool
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from tests.support.core import evm
 from tests.support.core.committee import at
 from tests.support.core.mempool import ALICE, BOB, MempoolHarness, make_bundle

@@ -8,7 +8,7 @@ from sequencer.ordering.mempool.queues import MAX_AGE_MS
 from sequencer.ordering.mempool.ranking import compute_nonce_key_rank, compute_rank
 from sequencer.ordering.mempool.tables import MAX_DROPPED_TXS, DroppedTx, DroppedTxs, DropReason
 from sequencer.protocol.chain.batch import encode_payload
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from tests.support.core.committee import PARAMETERS, at
 from tests.support.core.mempool import ALICE, BOB, FEE, MempoolHarness, make_bundle

@@ -12,7 +12,8 @@ from sequencer.ordering.mempool.tables import DroppedTx, DropReason
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import AccessMode, InRange, Leg, Operation, OutputReference
-from sequencer.protocol.items.item import SignedBundle, peek_bundle_id
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import peek_bundle_id
 from tests.support.core.mempool import ALICE, BOB, MempoolHarness, make_bundle
 
 EMPTY = Leg(1, ALICE, (), (), None)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 
 from sequencer.ordering.mempool.pacers.executors import MIN_UNDECIDED, REDUCED_MIN_UNDECIDED
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from tests.support.core.committee import at
 from tests.support.core.mempool import EMBEDDED, MempoolHarness, make_bundle

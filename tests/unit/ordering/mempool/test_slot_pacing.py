@@ -11,7 +11,7 @@ from sequencer.ordering.mempool.pacers.executors import (
 from sequencer.ordering.mempool.ranking import compute_nonce_key_rank
 from sequencer.ordering.mempool.screening import ItemScreen
 from sequencer.ordering.mempool.window import AdmissionWindow
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Reason
 from tests.support.core.committee import PARAMETERS
 from tests.support.core.mempool import MempoolHarness, make_bundle

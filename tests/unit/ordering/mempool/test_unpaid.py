@@ -78,7 +78,7 @@ def test_O8_gap_that_opens_later_does_not_exceed_the_quota(monkeypatch: pytest.M
 def test_O8_transaction_is_gapped_exactly_if_no_order_of_the_others_leads_to_it(seed: int) -> None:
     node = Node()
     random = Random(seed)
-    node.mempool.rebind(4, None, node.engine, None)
+    node.mempool.rebind(4, None, node.engine.admission, None)
 
     def draw(sender: bytes, step: int, spread: int = 4) -> Transaction:
         nonce = node.get_account(CHAIN_A, sender).nonce + random.randrange(spread)
@@ -93,7 +93,7 @@ def test_O8_transaction_is_gapped_exactly_if_no_order_of_the_others_leads_to_it(
             node.submit(item := node.encode_bundle(*(draw(each, step) for each in senders)))
             held.append(node.decode(item))
         waiting = {each.id: each.nonces for each in held if node.mempool.contains(each.id)}
-        awaited = {key: node.engine.get_sequence(*key) for nonces in waiting.values() for key, _ in nonces}
+        awaited = {key: node.engine.admission.get_sequence(*key) for nonces in waiting.values() for key, _ in nonces}
         while ready := [name for name, nonces in waiting.items() if all(awaited[key] == n for key, n in nonces)]:
             awaited |= {key: n + 1 for key, n in waiting.pop(ready[0])}
         assert count_gapped(node) == len(waiting)

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.execution.engine.state_proofs import prove_state
 from sequencer.execution.proofs import (
     build_inclusion_proof,
     build_list_proof,
@@ -41,16 +42,16 @@ from tests.support.errors import raises
 
 def make_root(chain: ExternalHarness) -> RootAttestation:
     """Return the attestation of delta's roots at the newest height."""
-    entry = chain.engine.get_local_entry(DELTA)
+    entry = chain.engine.state.latest.local_entries.get(DELTA)
     assert entry is not None
-    return RootAttestation(DELTA, chain.engine.height, *entry[1:])
+    return RootAttestation(DELTA, chain.engine.state.height, *entry[1:])
 
 
 def prove(chain: ExternalHarness, height: int, key: str, namespace: int = DELTA) -> VerifiedState:
     """Build and verify a state proof under a certificate of the newest height."""
     commitments = chain.get_commitments(height)
     certificate = sign_certificate(commitments[-1], genesis=EXTERNAL_GENESIS)
-    data = build_state_proof_file(chain.engine.prove_state(height, namespace, key), commitments, certificate)
+    data = build_state_proof_file(prove_state(chain.engine.state, height, namespace, key), commitments, certificate)
     return verify_state_proof(data, EXTERNAL_GENESIS, verify_ed25519)
 
 
@@ -91,7 +92,7 @@ def test_A11b_absent_key_of_an_external_rollup_is_provable() -> None:
 
 def test_node_cannot_prove_state_of_a_rollup_that_it_does_not_execute() -> None:
     with raises(LocalError, "state.not_executed"):
-        make_chain(frozenset()).engine.prove_state(4, DELTA, "kv/a")
+        prove_state(make_chain(frozenset()).engine.state, 4, DELTA, "kv/a")
 
 
 def test_node_cannot_prove_state_under_an_incorrectly_certified_root() -> None:
@@ -99,7 +100,7 @@ def test_node_cannot_prove_state_under_an_incorrectly_certified_root() -> None:
     chain.run()
     chain.run(replace(make_root(chain), state_root=b"x" * 32))
     with raises(LocalError, "state.not_retained"):
-        chain.engine.prove_state(2, DELTA, "kv/a")
+        prove_state(chain.engine.state, 2, DELTA, "kv/a")
 
 
 @pytest.mark.parametrize("runs", [frozenset[int](), frozenset({DELTA})])

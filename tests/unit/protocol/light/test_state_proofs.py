@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.execution.engine.state_proofs import prove_fee_balance, prove_sequence, prove_state
 from sequencer.execution.proofs import build_state_proof_file
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError, VerificationError
@@ -45,7 +46,7 @@ def verify(data: bytes) -> VerifiedState:
     return verify_state_proof(data, GENESIS, verify_ed25519)
 
 
-BALANCE_PROOF = make_file(HARNESS.engine.prove_state(1, ALPHA, USD_BOB))
+BALANCE_PROOF = make_file(prove_state(HARNESS.engine.state, 1, ALPHA, USD_BOB))
 
 
 def test_earlier_balance_is_provable_after_it_has_changed() -> None:
@@ -55,8 +56,8 @@ def test_earlier_balance_is_provable_after_it_has_changed() -> None:
 
 
 def test_sequence_number_and_fee_balance_are_provable() -> None:
-    sequence = verify(make_file(HARNESS.engine.prove_sequence(1, ALICE, 0)))
-    fee_balance = verify(make_file(HARNESS.engine.prove_fee_balance(1, ALICE)))
+    sequence = verify(make_file(prove_sequence(HARNESS.engine.state, 1, ALICE, 0)))
+    fee_balance = verify(make_file(prove_fee_balance(HARNESS.engine.state, 1, ALICE)))
     assert (sequence.namespace, sequence.value) == (0, 1)
     assert (fee_balance.namespace, fee_balance.value) == (0, FEE_BALANCE - 1_000)
 
@@ -82,7 +83,7 @@ def test_proof_that_hides_a_present_key_is_rejected() -> None:
 
 
 def test_forged_value_of_an_absent_key_is_rejected() -> None:
-    proof = StateProof.from_bytes(make_file(HARNESS.engine.prove_state(1, GAMMA, "kv/none")))
+    proof = StateProof.from_bytes(make_file(prove_state(HARNESS.engine.state, 1, GAMMA, "kv/none")))
     with raises(VerificationError, "state.value"):
         verify(replace(proof, key_proof=replace(proof.key_proof, value=1)).to_bytes())
 
@@ -104,16 +105,16 @@ def test_verify_file_recognizes_a_state_proof() -> None:
 
 
 def test_key_proof_from_another_height_is_rejected() -> None:
-    key_proof = HARNESS.engine.prove_state(2, ALPHA, USD_BOB)
+    key_proof = prove_state(HARNESS.engine.state, 2, ALPHA, USD_BOB)
     with raises(VerificationError, "state"):
         verify(make_file(key_proof))
 
 
 def test_key_proof_round_trips() -> None:
-    key_proof = HARNESS.engine.prove_state(1, ALPHA, USD_BOB)
+    key_proof = prove_state(HARNESS.engine.state, 1, ALPHA, USD_BOB)
     assert KeyProof.from_bytes(key_proof).to_bytes() == key_proof
 
 
 def test_state_proof_cannot_be_built_from_an_uncertified_chain() -> None:
     with raises(LocalError, "certificate.digest"):
-        build_state_proof_file(HARNESS.engine.prove_fee_balance(1, ALICE), COMMITMENTS[:1], CERTIFICATE)
+        build_state_proof_file(prove_fee_balance(HARNESS.engine.state, 1, ALICE), COMMITMENTS[:1], CERTIFICATE)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.host.effects import PublishExecutorVotes
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
 from sequencer.replica.attestation.identity import RollupNodeIdentity
@@ -17,7 +17,7 @@ MAX_LAG = GENESIS.parameters.max_delivery_lag
 @pytest.mark.parametrize(("lag", "votes"), [(0, 1), (MAX_LAG, 1), (MAX_LAG + 1, 0)])
 def test_A14_executor_votes_up_to_the_lag_at_which_leaders_stop_ordering(lag: int, votes: int) -> None:
     """If it stopped earlier, ordinary load could get a healthy rollup suspended."""
-    engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
+    engine = start_engine(GENESIS, frozenset({GAMMA}))
     identity = RollupNodeIdentity.from_executor_key(GAMMA, make_executor_signer(GAMMA, 0))
     exchange = AttestationExchange(VERIFY, False, identity, engine)
     chain = LogHarness(engine)

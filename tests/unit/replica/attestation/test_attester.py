@@ -8,8 +8,9 @@ from unittest.mock import patch
 import pytest
 from msgspec import structs
 
-from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import PROOF_HEIGHTS
+from sequencer.execution.engine.startup import copy_engine, start_engine
+from sequencer.execution.engine.state_proofs import prove_state
 from sequencer.protocol.items.attestation import (
     MAX_LISTED_VERDICTS,
     BundleVerdict,
@@ -52,7 +53,7 @@ class AttesterHarness:
     """An executor of the external rollup gamma, with a log that the test appends to."""
 
     def __init__(self, seat: int = 1) -> None:
-        self.engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
+        self.engine = start_engine(GENESIS, frozenset({GAMMA}))
         identity = RollupNodeIdentity.from_executor_key(GAMMA, make_executor_signer(GAMMA, seat))
         self.attester = Attester(identity, GENESIS, self.engine)
         self.pool = VerdictPool(self.engine)
@@ -126,7 +127,7 @@ def test_A14j_executor_that_is_behind_predicts_after_the_blocks_that_it_had_and_
     first = gamma.chain.sign(put(GAMMA, "y"))
     assert run_behind(gamma.chain.order(first)) == []
     votes = run_behind(gamma.chain.certify(decided.attestation))
-    assert [roots.height for roots in get_roots(votes)] == [gamma.engine.height]
+    assert [roots.height for roots in get_roots(votes)] == [gamma.engine.state.height]
     assert get_verdicts(votes) == []
     second = gamma.chain.sign(put(GAMMA, "z"))
     votes = run_behind(gamma.chain.order(second))
@@ -265,7 +266,7 @@ def test_A14_unexpected_outcome_of_an_indirect_ancestor_repeats_the_run_of_an_em
     else:
         actual = invert(actual)
     (verdict,) = list_verdicts(vote.attestation for vote in gamma.on_block(gamma.chain.certify(actual)))
-    assert gamma.engine.is_final(verdict)
+    assert gamma.engine.predictor.is_final(verdict)
 
 
 def test_A14_failure_elsewhere_revises_the_oldest_verdicts_first_and_withdraws_none(gamma: AttesterHarness) -> None:
@@ -326,7 +327,7 @@ def test_A14d_revision_beyond_the_allowance_waits_for_a_tick_or_a_final_verdict(
 @pytest.mark.parametrize("conditions", [(), (NEVER,)], ids=["commit", "abort"])
 def test_A13f_roots_are_signed_once_after_a_decision(gamma: AttesterHarness, conditions: tuple[AtLeast, ...]) -> None:
     (roots,) = get_roots(decide_bundle(gamma, *conditions))
-    assert (roots.height, roots.state_root) == (2, gamma.engine.get_state(GAMMA).root)
+    assert (roots.height, roots.state_root) == (2, gamma.engine.state.latest.get_state(GAMMA).root)
     assert not any(gamma.run_empty(20))
 
 
@@ -345,7 +346,7 @@ def test_A13f_lost_roots_are_signed_every_second_until_they_are_certified(gamma:
 
 def test_A13f_executor_that_restarts_from_a_snapshot_signs_the_same_heights(gamma: AttesterHarness) -> None:
     decide_bundle(gamma)
-    engine = gamma.engine.copy()
+    engine = copy_engine(gamma.engine)
     restarted = Attester(RollupNodeIdentity.from_executor_key(GAMMA, make_executor_signer(GAMMA, 0)), GENESIS, engine)
     signed = []
     for _ in range(8):
@@ -368,15 +369,15 @@ def test_A11_idle_state_stays_provable_after_its_certified_height_is_forgotten(g
     (roots,) = get_roots(decide_bundle(gamma))
     gamma.on_block(gamma.chain.certify(roots))
     gamma.run_empty(PROOF_HEIGHTS + 1, step_ms=1_000)
-    assert gamma.engine.find_state(GAMMA, roots.height) is None
-    assert gamma.engine.prove_state(gamma.engine.height, GAMMA, "kv/x")
+    assert gamma.engine.state.history.find_state(GAMMA, roots.height) is None
+    assert prove_state(gamma.engine.state, gamma.engine.state.height, GAMMA, "kv/x")
 
 
 def suspend(harness: AttesterHarness, rollup: RollupId) -> None:
     """Suspend a rollup by letting one of its bundles time out."""
     harness.on_block(harness.chain.order(harness.chain.sign(put(rollup, "x"), decide_within=6)))
     harness.run_empty(6, step_ms=500)
-    assert harness.engine.is_suspended(rollup)
+    assert harness.engine.state.system.is_suspended(rollup)
 
 
 def test_A13d_heartbeats_are_signed_until_one_lifts_the_suspension(gamma: AttesterHarness) -> None:
@@ -388,7 +389,7 @@ def test_A13d_heartbeats_are_signed_until_one_lifts_the_suspension(gamma: Attest
     assert heartbeat.height % HEARTBEAT_HEIGHTS == 0
     gamma.on_block(gamma.chain.add())
     gamma.on_block(gamma.chain.certify(heartbeat))
-    assert not gamma.engine.is_suspended(GAMMA)
+    assert not gamma.engine.state.system.is_suspended(GAMMA)
     assert not any(
         isinstance(v.attestation, HeartbeatAttestation)
         for votes in gamma.run_empty(2 * HEARTBEAT_HEIGHTS)

@@ -110,7 +110,7 @@ async def test_A38_one_second_is_one_block_and_each_revert_costs_one_simulation(
     assert (len(client.blocks), client.nonces) == (1, {ALICE: 3, BOB: 2})
     assert sum(isinstance(each, api.TryBlock) for each in gamma.calls) == 2
     assert (gamma.cursor.certified, gamma.cursor.certified_hash) == (1, client.head.hash)
-    assert (gamma.engine.disputes, gamma.session.cached_results) == ((), 0)
+    assert (gamma.engine.state.audits.disputes, gamma.session.cached_results) == ((), 0)
 
 
 async def test_A38_items_that_do_not_fit_wait_and_get_no_vote_before_their_parent_is_sealed() -> None:
@@ -124,7 +124,7 @@ async def test_A38_items_that_do_not_fit_wait_and_get_no_vote_before_their_paren
     (vote,) = [each for each in await gamma.run() if isinstance(each, VerdictList)]
     assert (vote.verdicts[0].bundle_id, gamma.cursor.sealed) == (first.id, 0)
     network.certify(vote)
-    second = network.validator.time_ms // 1_000
+    second = network.validator.state.time_ms // 1_000
     network.certify(*await gamma.run())
     await network.settle()
     assert network.reasons[late.id] == ""
@@ -198,16 +198,20 @@ async def test_A38_false_yes_freezes_the_rollup_when_its_block_is_sealed_and_aga
     network.certify(falsify(vote))
     network.tick()
     assert not any(isinstance(each, RootAttestation) and each.height == 3 for each in await gamma.run())
-    assert [each.offence for each in gamma.engine.disputes] == ["a false YES"]
+    assert [each.offence for each in gamma.engine.state.audits.disputes] == ["a false YES"]
     gamma.restart()
     await gamma.run()
-    assert gamma.engine.is_frozen(GAMMA)
+    assert gamma.engine.state.is_frozen(GAMMA)
 
 
 async def test_A38_client_that_diverges_from_a_certified_hash_freezes_its_executor() -> None:
     network = Network(good := Executor(NonceClient()), bad := Executor(NonceClient(b"other")))
     await network.settle(network.plain(make()))
-    assert (good.engine.disputes, good.engine.is_frozen(GAMMA), bad.engine.is_frozen(GAMMA)) == ((), False, True)
+    assert (
+        good.engine.state.audits.disputes,
+        good.engine.state.is_frozen(GAMMA),
+        bad.engine.state.is_frozen(GAMMA),
+    ) == ((), False, True)
 
 
 async def test_A38_false_hash_that_is_replaced_before_the_client_has_its_block_is_still_disputed() -> None:
@@ -216,19 +220,19 @@ async def test_A38_false_hash_that_is_replaced_before_the_client_has_its_block_i
         network.tick(network.plain(make(nonce=nonce)))
         network.tick()
         if nonce == 0:
-            first_height = late.engine.height
-            first = late.engine.get_local_entry(GAMMA)
+            first_height = late.engine.state.height
+            first = late.engine.state.latest.local_entries.get(GAMMA)
     await prompt.run()
-    second_height = late.engine.height
-    second = late.engine.get_local_entry(GAMMA)
+    second_height = late.engine.state.height
+    second = late.engine.state.latest.local_entries.get(GAMMA)
     true_hash = prompt.session.get_block_hash(2)
     for height, entry, block_hash in ((first_height, first, b"f" * 32), (second_height, second, true_hash)):
         assert entry is not None
         assert block_hash is not None
         network.certify(RootAttestation(GAMMA, height, entry.resolved_height, entry.state_root, block_hash))
-    assert not late.engine.disputes
+    assert not late.engine.state.audits.disputes
     await late.run()
-    assert [dispute.offence for dispute in late.engine.disputes] == ["false roots"]
+    assert [dispute.offence for dispute in late.engine.state.audits.disputes] == ["false roots"]
 
 
 async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
@@ -237,7 +241,7 @@ async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
     for start in range(0, 10_000, 250):
         network.tick()  # The gas budget refills.
         await network.settle(network.plain(*[make(ALICE, start + each, gas=21_000) for each in range(250)]))
-        sizes.append(len(gamma.engine.get_state(GAMMA).get_entries()))
+        sizes.append(len(gamma.engine.state.latest.get_state(GAMMA).get_entries()))
     assert (client.nonces[ALICE], len(set(sizes))) == (10_000, 1)
 
 
@@ -248,7 +252,7 @@ def test_A55_neither_fast_blocks_nor_a_halt_shorten_a_deadline(step_ms: int, blo
     for _ in range(blocks):
         assert bundle.id not in network.reasons
         network.add(step_ms=step_ms)
-    assert (network.reasons[bundle.id], network.validator.is_suspended(GAMMA)) == ("TIMEOUT:gamma", True)
+    assert (network.reasons[bundle.id], network.validator.state.system.is_suspended(GAMMA)) == ("TIMEOUT:gamma", True)
 
 
 async def test_A36_geth_never_sees_a_stolen_leg_junk_or_undeclared_gas() -> None:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from sequencer.protocol.items.attestation import MAX_LISTED_VERDICTS
 from sequencer.protocol.items.bundle import AccessMode, AtLeast, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from tests.support.core.executor_harness import ASSET, BALANCE, ExecutionHarness, get_address, make_balance_key
 
@@ -61,7 +61,7 @@ def test_A13_bundle_blocked_by_an_offline_rollup_does_not_suspend_a_live_rollup(
     account = ATTACKERS[1]
     harness.run_block([harness.make_bundle(account, (make_hot_leg(account, 1),), within)])
     harness.run_empty(2 * within)
-    assert [harness.validator.is_suspended(rollup) for rollup in (1, 2, OFFLINE)] == [False, False, True]
+    assert [harness.validator.state.system.is_suspended(rollup) for rollup in (1, 2, OFFLINE)] == [False, False, True]
 
 
 def make_hot_leg(account: int, rollup: int) -> Leg:

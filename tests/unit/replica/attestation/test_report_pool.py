@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.attestation import HeartbeatAttestation, RootAttestation
+from sequencer.replica.attestation import report_pool
 from sequencer.replica.attestation.report_pool import RETENTION_HEIGHTS
 from tests.support.core.committee import name_digest
 from tests.support.core.executors import GAMMA, GENESIS, LogHarness, sign_vote, sign_votes
@@ -14,7 +15,7 @@ from tests.support.core.vote_receiver import VoteReceiver
 
 @pytest.fixture
 def chain() -> LogHarness:
-    log = LogHarness(ExecutionEngine(GENESIS))
+    log = LogHarness(start_engine(GENESIS))
     for _ in range(10):
         log.add()
     return log
@@ -53,7 +54,7 @@ def test_A14h_roots_are_left_out_if_the_chain_carries_them_or_a_signer_has_lost_
     (certificate,) = validator.receive(*sign_votes(make_roots(9), (0, 1)))
     assert validator.list_missing(certificate) == []
     assert validator.list_missing() == [certificate]
-    monkeypatch.setattr(chain.nodes[0], "lacks_bond", lambda rollup, seat: seat == 0)
+    monkeypatch.setattr(report_pool, "lacks_bond", lambda state, rollup, seat: seat == 0)
     assert validator.list_missing() == []
 
 

@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import take_snapshot
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.bundle import AtLeast, Operation, OutputReference
 from sequencer.protocol.items.outcome import Status
@@ -36,8 +37,8 @@ class SpeculationHarness:
     """Executors of gamma and delta on one log. They see each other's verdicts only through `certified`."""
 
     def __init__(self) -> None:
-        self.gamma = ExecutionEngine(GENESIS, frozenset({GAMMA}))
-        self.delta = ExecutionEngine(GENESIS, frozenset({DELTA}))
+        self.gamma = start_engine(GENESIS, frozenset({GAMMA}))
+        self.delta = start_engine(GENESIS, frozenset({DELTA}))
         self.chain = LogHarness(self.gamma, self.delta)
         self.speculation = Speculation(self.gamma, GAMMA)
         self.other = Speculation(self.delta, DELTA)
@@ -133,7 +134,7 @@ def test_A15_verdicts_wait_for_a_referenced_output_of_another_rollup(harness: Sp
     assert [predicted[b.id].verdict for b in (first, second)] == [Verdict.YES, Verdict.YES]
     decided = harness.chain.certify(*harness.certified.attestations, *predicted.values()).decisions
     assert [d.status for d in decided] == [Status.COMMIT, Status.COMMIT]
-    assert harness.gamma.get_state_value(GAMMA, "kv/got") == 7
+    assert harness.gamma.state.latest.get_state(GAMMA).get("kv/got") == 7
 
 
 def test_A16_committed_dependency_stays_satisfied_beyond_the_lookback_window(harness: SpeculationHarness) -> None:
@@ -167,19 +168,19 @@ def test_A13b_bundle_waiting_for_a_suspended_rollup_is_predicted_to_abort(harnes
     assert harness.predict()[dependent.id].verdict is Verdict.YES
     harness.chain.add(step_ms=500)
     assert harness.chain.add(step_ms=500).decisions[0].reason == "TIMEOUT:gamma,delta"
-    assert harness.gamma.is_suspended(DELTA)
+    assert harness.gamma.state.system.is_suspended(DELTA)
     assert harness.predict()[dependent.id].verdict is Verdict.NO
 
 
 def test_prediction_leaves_the_state_unchanged_and_caches_runs_until_the_decision(harness: SpeculationHarness) -> None:
     bundles = [harness.chain.sign(put(GAMMA, "x"), put(ALPHA, f"a{number}")) for number in range(5)]
     harness.chain.order(*bundles)
-    before = harness.gamma.take_snapshot()
+    before = take_snapshot(harness.gamma.state)
     first = harness.predict()
     runs = harness.speculation.runs_executed
     assert harness.predict() == first
     assert (harness.speculation.runs_executed, runs) == (10, 10)
-    assert harness.gamma.take_snapshot() == before
+    assert take_snapshot(harness.gamma.state) == before
     harness.chain.certify(*first.values())
     assert harness.predict() == {}
     assert harness.speculation.size == 0

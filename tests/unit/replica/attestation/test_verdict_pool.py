@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 
 from sequencer.execution.atomicity.pending_record import MAX_CERTIFICATES_PER_PARTICIPANT
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import copy_engine, start_engine
 from sequencer.protocol.chain.kinds import MAX_EXECUTORS
 from sequencer.protocol.items.attestation import (
     MAX_LISTED_VERDICTS,
@@ -24,7 +24,7 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
-from sequencer.replica.attestation import early_votes
+from sequencer.replica.attestation import attestation_exchange, early_votes, report_pool, verdict_pool
 from sequencer.replica.attestation.verdict_lists import INITIAL_ALLOWANCE, MAX_SHARED_OUTPUTS
 from sequencer.testing.byzantine.executors import invert
 from tests.support.core.committee import INVALID_SIGNATURE
@@ -46,7 +46,7 @@ class Queue(VoteReceiver):
     """A validator, and the true verdicts on two conflicting bundles that `order` puts into block 1."""
 
     def __init__(self) -> None:
-        self.engine = ExecutionEngine(GENESIS)
+        self.engine = start_engine(GENESIS)
         super().__init__(self.engine)
         self.chain = LogHarness(self.engine)
         self._bundles = [self.chain.sign(put(GAMMA, "x")) for _ in range(2)]
@@ -81,7 +81,7 @@ def test_A9_threshold_of_equal_lists_decides_a_block_with_one_certificate(queue:
     (certificate,) = queue.receive(*sign([0], queue.first, queue.second))
     assert (certificate.signers, certificate.differences) == ((0, 2), ())
     assert queue.execute(certificate) == []
-    assert not queue.engine.pending
+    assert not queue.engine.state.latest.pending
     queue.receive(*sign([1], queue.first, queue.second))
     assert queue.verified == 2
     assert {size for size, _ in queue.exchange.get_bounds().values()} == {0}
@@ -136,7 +136,7 @@ def test_A9d_verdict_that_replayed_certificates_evict_is_included_again(queue: Q
     assert queue.execute(certificate, *replayed) == [certificate]
     queue.execute(certificate)
     queue.chain.certify(queue.first)
-    assert not queue.engine.pending
+    assert not queue.engine.state.latest.pending
 
 
 def test_A14h_resent_list_does_not_repeat_a_certificate_that_is_under_way(queue: Queue) -> None:
@@ -148,10 +148,15 @@ def test_A14h_resent_list_does_not_repeat_a_certificate_that_is_under_way(queue:
     assert certificate.verdicts == (queue.second,)
 
 
+def remove_first_bond(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (attestation_exchange, report_pool, verdict_pool):
+        monkeypatch.setattr(module, "lacks_bond", lambda state, rollup, seat: seat == 0)
+
+
 def test_A14h_carried_certificate_that_lacks_a_bond_does_not_suppress_a_valid_one(
     queue: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(queue.engine, "lacks_bond", lambda rollup, seat: seat == 0)
+    remove_first_bond(monkeypatch)
     (valid,) = queue.receive(*sign([1, 2], queue.first))
     assert queue.list_missing(make_executor_certificate(sign([0, 1], queue.first))) == [valid]
 
@@ -161,7 +166,7 @@ def test_A14h_rollup_with_many_certificates_does_not_crowd_out_a_later_one_of_an
         bundle = queue.chain.sign(put(rollup, f"k{number}"))
         queue.on_block(queue.chain.order(bundle))
         yes = BundleVerdict(rollup, bundle.id, Verdict.YES, "", (), EMPTY_ASSUMPTION)
-        signed = make_list(yes, height=queue.engine.height)
+        signed = make_list(yes, height=queue.engine.state.height)
         threshold = GENESIS.item_rules.executor_sets[rollup].threshold
         queue.receive(*(sign_vote(signed, seat) for seat in range(threshold)))
     rollups = [certificate.attestation.rollup for certificate in queue.list_missing()]
@@ -205,14 +210,14 @@ def test_A14k_early_lists_survive_a_flood_and_are_verified_only_after_their_bloc
 
 
 def test_R1_restarted_validator_takes_the_lists_of_earlier_blocks(queue: Queue) -> None:
-    assert VoteReceiver(queue.engine.copy()).receive(*sign([0, 1], queue.first, revision=5))
+    assert VoteReceiver(copy_engine(queue.engine)).receive(*sign([0, 1], queue.first, revision=5))
 
 
 def test_W5_list_of_a_seat_that_has_lost_its_bond_enters_no_certificate(
     queue: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     queue.receive(*sign([0], queue.first))
-    monkeypatch.setattr(queue.engine, "lacks_bond", lambda rollup, seat: seat == 0)
+    remove_first_bond(monkeypatch)
     (certificate,) = queue.receive(*sign([1, 2], queue.first))
     assert certificate.signers == (1, 2)
 

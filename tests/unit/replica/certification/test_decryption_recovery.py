@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from sequencer.execution.engine import epoch_end
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.execution.staking.committees import record_epoch_end
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import NodeStore, initialize_store
@@ -25,9 +26,10 @@ from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host.peer_messages import DecryptionShares, PeerMessage, SyncResponse
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.inbox import ForcedItem
-from sequencer.protocol.items.item import SignedBundle, compute_item_id
+from sequencer.protocol.items.item import compute_item_id
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.share_allocation import allocate_shares
@@ -83,20 +85,20 @@ def test_H10_validator_installs_a_snapshot_during_a_round_and_takes_part_in_the_
     run_until(cluster, lambda: is_waiting(cluster, 3))
     engine = cluster.replicas[0].engine
     late = cluster.replicas[3]
-    run_until(cluster, lambda: engine.height == late.engine.height + 1 + skipped)
-    data = engine.take_snapshot()
+    run_until(cluster, lambda: engine.state.height == late.engine.state.height + 1 + skipped)
+    data = take_snapshot(engine.state)
     certificate = SigningCommittee(GENESIS).commitment_certificate
-    chain = CertifiedChain((engine.commitment,), certificate(engine.height, engine.commitment.digest))
-    manifest = SnapshotManifest(engine.header, len(data), compute_chunk_digests(data), chain)
+    chain = CertifiedChain((engine.state.commitment,), certificate(engine.state.height, engine.state.commitment.digest))
+    manifest = SnapshotManifest(engine.state.header, len(data), compute_chunk_digests(data), chain)
     late._services.state_sync.output.fetched.append(FetchedSnapshot(manifest, data, (0,)))
     late._services.state_sync.has_requested = True
     assert any(isinstance(each, out.InstallSnapshot) for each in cluster.handle(3, events.TimerFired()))
     for peer in (0, 1):  # These would have completed the round. They are deferred until the installation ends.
         assert not cluster.handle(3, events.MessageReceived(peer, list_released(cluster, peer)[0]))
-    stored = cluster.disks[3].recover(blocks=(), finalization=None, finalized_header=engine.header)
-    recovery = replace(stored, snapshot=data, snapshot_header=engine.header, commitment=chain.certificate)
+    stored = cluster.disks[3].recover(blocks=(), finalization=None, finalized_header=engine.state.header)
+    recovery = replace(stored, snapshot=data, snapshot_header=engine.state.header, commitment=chain.certificate)
     cluster.handle(3, events.SnapshotInstalled(recovery))
-    assert (late.engine.commitment, late.is_pending(encrypt(0).id)) == (engine.commitment, False)
+    assert (late.engine.state.commitment, late.is_pending(encrypt(0).id)) == (engine.state.commitment, False)
 
     cluster.is_dropped = lambda *_: False
     cluster.stop(2)  # The next round needs the shares of validator 3.
@@ -149,20 +151,22 @@ def test_H8_executors_decide_plaintexts_that_wait_and_snapshots_keep_them() -> N
     cluster.submit_all(*outer)
     assert [each.status for each in cluster.run_until_decided(*outer)] == [Status.COMMIT] * 3
     engine = cluster.replicas[0].engine
-    assert [record.id for record in engine.pending] == [each.id for each in inner]
-    snapshot = engine.take_snapshot()
-    verify_snapshot(snapshot, engine.commitment)
-    assert ExecutionEngine.restore(genesis, snapshot, engine.header).take_snapshot() == snapshot
-    cluster.restart(0, snapshot=snapshot, snapshot_header=engine.header, blocks=())
+    assert [record.id for record in engine.state.latest.pending] == [each.id for each in inner]
+    snapshot = take_snapshot(engine.state)
+    verify_snapshot(snapshot, engine.state.commitment)
+    assert take_snapshot(restore_engine(genesis, snapshot, engine.state.header).state) == snapshot
+    cluster.restart(0, snapshot=snapshot, snapshot_header=engine.state.header, blocks=())
 
     for index in range(2):
         cluster.start_executor(index)
     assert [each.status for each in cluster.run_until_decided(*inner)] == [Status.COMMIT] * 3
-    run_until(cluster, lambda: cluster.replicas[EXECUTOR].engine.get_state_value(executors.GAMMA, "kv/hot") == 1)
-    commitment = cluster.replicas[EXECUTOR].engine.commitment
+    run_until(
+        cluster, lambda: cluster.replicas[EXECUTOR].engine.state.latest.get_state(executors.GAMMA).get("kv/hot") == 1
+    )
+    commitment = cluster.replicas[EXECUTOR].engine.state.commitment
     cluster.kill_executor(0)
     cluster.restart_executor(0)
-    assert cluster.replicas[EXECUTOR].engine.commitment == commitment
+    assert cluster.replicas[EXECUTOR].engine.state.commitment == commitment
     assert not any(replica.get_alarm() for replica in cluster.replicas.values())
     assert_prefixes(cluster)
 
@@ -199,7 +203,7 @@ def test_H8_block_with_plaintexts_inbox_entries_and_forged_items_replays_from_th
     with closing(NodeStore(tmp_path, Disk())) as store:
         recovery = store.load()
         assert 0 in recovery.get_admitted_items(executed.header)
-        assert Replica(config, recovery).engine.commitment == cluster.replicas[0].engine.commitment
+        assert Replica(config, recovery).engine.state.commitment == cluster.replicas[0].engine.state.commitment
         block = store.reader.get_block(executed.header.height)
         assert block is not None
         items = store.reader.list_items(block)

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.ordering.consensus.rollback import ROLLBACK_REASON
 from sequencer.protocol.chain.commitment import CertifiedChain, CommitmentCertificate, CommitmentVote
 from sequencer.protocol.chain.l1 import L1Config, L1Vote
@@ -56,7 +57,7 @@ def test_E5e_no_l1_vote_is_sent_without_a_certificate_for_the_closing_commitment
     cluster = make_l1_cluster(4)
     cluster.is_dropped = lambda _source, _target, message: isinstance(message, CommitmentVote)
     cluster.run(2 * EPOCH_MS)
-    assert cluster.replicas[0].engine.header.is_closing
+    assert cluster.replicas[0].engine.state.header.is_closing
     assert not any(isinstance(message, L1Vote) for message in list_sent(cluster, 0))
 
 
@@ -78,7 +79,9 @@ def test_E5b_block_and_proof_are_persisted_before_the_new_log_and_its_first_reco
 def test_E5b_certified_result_that_differs_from_the_own_raises_the_alarm_instead_of_ending_the_epoch() -> None:
     cluster = ReplicaCluster(GENESIS)
     cluster.is_dropped = lambda _, target, message: target == 3 and isinstance(message, CommitmentVote | EpochChanges)
-    cluster.run(2 * EPOCH_MS, lambda: cluster.replicas[3].engine.header.is_closing and bool(cluster.disks[0].epoch))
+    cluster.run(
+        2 * EPOCH_MS, lambda: cluster.replicas[3].engine.state.header.is_closing and bool(cluster.disks[0].epoch)
+    )
     change = cluster.disks[0].epoch_changes[0]
     commitment = replace(change.commitment, exec_root=name_digest("other"))
     certificate = SigningCommittee(GENESIS).commitment_certificate(commitment.height, commitment.digest)
@@ -160,18 +163,20 @@ def test_D3_snapshot_of_a_later_epoch_with_an_unlogged_batch_ends_signing(lane: 
     committee = ahead.replicas[0].committee
     ahead.submit(lane, bundle := make_bundle(GENESIS, 0))
     # A block that validator 3 proposed would also prove the rollback.
-    ahead.run(2 * EPOCH_MS, lambda: is_executed(ahead, bundle.id) and committee.get_leader(engine.header.view) != 3)
-    assert (engine.header.epoch, engine.header.cut[lane].position > 0) == (1, True)
-    data = engine.take_snapshot()
-    subject = (engine.height, engine.commitment.digest)
+    ahead.run(
+        2 * EPOCH_MS, lambda: is_executed(ahead, bundle.id) and committee.get_leader(engine.state.header.view) != 3
+    )
+    assert (engine.state.header.epoch, engine.state.header.cut[lane].position > 0) == (1, True)
+    data = take_snapshot(engine.state)
+    subject = (engine.state.height, engine.state.commitment.digest)
     signatures = tuple(SigningCommittee(GENESIS).sign(i, SignatureKind.COMMITMENT, *subject, 1) for i in range(3))
     certificate = CommitmentCertificate(1, *subject, b"\x07", signatures)
-    chain = CertifiedChain((engine.commitment,), certificate)
-    manifest = SnapshotManifest(engine.header, len(data), compute_chunk_digests(data), chain)
+    chain = CertifiedChain((engine.state.commitment,), certificate)
+    manifest = SnapshotManifest(engine.state.header, len(data), compute_chunk_digests(data), chain)
 
     replica = late.start(3, is_rollback_checked=True)
     late.handle(3, events.MessageReceived(0, EpochChanges(tuple(ahead.disks[0].epoch_changes))))
     replica._services.installer.begin(restore_fetched(FetchedSnapshot(manifest, data, (0,)), GENESIS), manifest, data)
-    recovery = replace(EMPTY_RECOVERY, snapshot=data, snapshot_header=engine.header, commitment=certificate)
+    recovery = replace(EMPTY_RECOVERY, snapshot=data, snapshot_header=engine.state.header, commitment=certificate)
     late.handle(3, events.SnapshotInstalled(recovery))
     assert (replica.committee.epoch, replica.observer_reason) == (1, reason)

@@ -176,7 +176,7 @@ def test_X5_L4_false_have_is_not_evidence() -> None:
 def test_X6_E2_two_commitment_votes_at_one_height_are_evidence(targets: tuple[int, int]) -> None:
     cluster = ByzantineCluster()
     cluster.is_dropped = lambda source, target, message: isinstance(message, CommitmentVote)
-    cluster.run(5_000, lambda: min(replica.engine.height for replica in cluster.replicas.values()) >= 1)
+    cluster.run(5_000, lambda: min(replica.engine.state.height for replica in cluster.replicas.values()) >= 1)
     for target, digest in zip(targets, (A, B), strict=True):
         cluster.inject(GROUP.commitment_vote(BYZANTINE, 1, digest), target)
     cluster.run(cluster.now_ms + 1_000)

@@ -12,6 +12,7 @@ from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import (
     FORCED_ONLY_HEIGHT,
@@ -22,7 +23,8 @@ from sequencer.protocol.items.inbox import (
     RangeVote,
     encode_inbox_item,
 )
-from sequencer.protocol.items.item import CertifiedRange, SignedBundle, check_item
+from sequencer.protocol.items.inbox_checks import CertifiedRange
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.relays.inbox_relay import MAX_RANGES
 from tests.support.core import evm
@@ -56,7 +58,7 @@ class BridgeCluster(ReplicaCluster):
     @property
     def balances(self) -> set[object]:
         key = f"balance/eth/{RECIPIENT.hex()}"
-        return {replica.engine.get_state_value(1, key) or 0 for replica in self.replicas.values()}
+        return {replica.engine.state.latest.get_state(1).get(key) or 0 for replica in self.replicas.values()}
 
     def run_to_balance(self, gwei: int) -> None:
         self.run(self.now_ms + 30_000, lambda: self.balances == {gwei})
@@ -193,7 +195,7 @@ def test_B8_forced_bundle_executes_although_every_mempool_refuses_it() -> None:
     cluster.run_to_balance(1)
     cluster.stop(0)
     cluster.start_validator(0)  # It replays the log without an L1.
-    assert [replica.engine.get_state_value(1, "kv/9/0") for replica in cluster.replicas.values()] == [1] * 4
+    assert [replica.engine.state.latest.get_state(1).get("kv/9/0") for replica in cluster.replicas.values()] == [1] * 4
     assert cluster.balances == {1}
 
 

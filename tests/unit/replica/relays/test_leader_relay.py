@@ -30,8 +30,8 @@ class PendingBundle(ExecutorCluster):
         self.bundle = self.chain.sign(put(GAMMA, "x"), put(DELTA, "x"), decide_within=64)
         self.submit_all(self.bundle)
         engines = [replica.engine for replica in self.replicas.values()]
-        self.run(10_000, lambda: all(engine.pending for engine in engines))
-        self.ordered_height = engines[0].height
+        self.run(10_000, lambda: all(engine.state.latest.pending for engine in engines))
+        self.ordered_height = engines[0].state.height
         self.run(self.now_ms + genesis.parameters.pace_ms)
 
     def gossip(self, rollup: RollupId, verdict: Verdict = Verdict.YES) -> list[Proposal]:

@@ -39,7 +39,7 @@ def install_snapshot(late: ReplicaCluster) -> tuple[Effect, ...]:
         commitment=certificate,
     )
     effects = late.handle(LATE, SnapshotInstalled(recovery))
-    assert late.replicas[LATE].engine.height == header.height
+    assert late.replicas[LATE].engine.state.height == header.height
     return effects
 
 

@@ -8,9 +8,11 @@ from typing import Any, cast
 
 import pytest
 
+from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.commitments import compute_exec_root
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot import EngineSnapshot
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.batch import Batch, BatchHeader
 from sequencer.protocol.chain.commitment import CertifiedChain
 from sequencer.protocol.chain.snapshot import SnapshotManifest, compute_chunk_digests
@@ -37,21 +39,23 @@ from tests.support.core.external_rollups import DELTA, ExternalHarness, write_le
 from tests.support.core.replicas import ReplicaCluster, make_bundle
 
 GENESIS = make_genesis()
-ENGINE = ExecutionEngine(GENESIS)
-DATA = ENGINE.take_snapshot()
+ENGINE = start_engine(GENESIS)
+DATA = take_snapshot(ENGINE.state)
 CHAIN = CertifiedChain(
-    (ENGINE.commitment,), SigningCommittee(GENESIS).commitment_certificate(0, ENGINE.commitment.digest)
+    (ENGINE.state.commitment,), SigningCommittee(GENESIS).commitment_certificate(0, ENGINE.state.commitment.digest)
 )
 
 
 def make_fetched(engine: ExecutionEngine) -> FetchedSnapshot:
     """Return the engine's snapshot as if it had been downloaded from validator 1."""
-    data = engine.take_snapshot()
-    commitment = engine.commitment
+    data = take_snapshot(engine.state)
+    commitment = engine.state.commitment
     chain = CertifiedChain(
-        (commitment,), SigningCommittee(GENESIS).commitment_certificate(engine.height, commitment.digest)
+        (commitment,), SigningCommittee(GENESIS).commitment_certificate(engine.state.height, commitment.digest)
     )
-    return FetchedSnapshot(SnapshotManifest(engine.header, len(data), compute_chunk_digests(data), chain), data, (1,))
+    return FetchedSnapshot(
+        SnapshotManifest(engine.state.header, len(data), compute_chunk_digests(data), chain), data, (1,)
+    )
 
 
 VALID = make_fetched(ENGINE)
@@ -69,7 +73,7 @@ def test_R2g_valid_snapshot_is_installed_and_restores_the_state() -> None:
     assert (effect.manifest, effect.snapshot, installer.is_running) == (VALID.manifest, DATA, True)
     restored, deferred = installer.end()
     assert restored is not None
-    assert (restored.commitment, deferred, installer.is_running) == (ENGINE.commitment, (), False)
+    assert (restored.state.commitment, deferred, installer.is_running) == (ENGINE.state.commitment, (), False)
 
 
 def duplicate_key(snapshot: bytes) -> bytes:
@@ -99,7 +103,7 @@ INVALID = {
         VALID,
         manifest=replace(
             VALID.manifest,
-            chain=replace(CHAIN, commitments=(replace(ENGINE.commitment, exec_root=name_digest("x")),)),
+            chain=replace(CHAIN, commitments=(replace(ENGINE.state.commitment, exec_root=name_digest("x")),)),
         ),
     ),
 }
@@ -157,12 +161,12 @@ def test_R2g_non_canonical_encoding_of_the_certified_state_is_rejected() -> None
 
 def fetch_from(chain: ExternalHarness) -> FetchedSnapshot:
     """Return the harness's snapshot as if it had been downloaded from validator 1."""
-    data = chain.engine.take_snapshot()
+    data = take_snapshot(chain.engine.state)
     engine = chain.engine
-    certificate = SigningCommittee(GENESIS).commitment_certificate(engine.height, engine.commitment.digest)
-    certified = CertifiedChain((engine.commitment,), certificate)
+    certificate = SigningCommittee(GENESIS).commitment_certificate(engine.state.height, engine.state.commitment.digest)
+    certified = CertifiedChain((engine.state.commitment,), certificate)
     return FetchedSnapshot(
-        SnapshotManifest(engine.header, len(data), compute_chunk_digests(data), certified), data, (1,)
+        SnapshotManifest(engine.state.header, len(data), compute_chunk_digests(data), certified), data, (1,)
     )
 
 

@@ -14,8 +14,8 @@ from sequencer.node.rpc.eth.chain import make_error
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.control import CONTROLLER, FRAGMENT_BYTES, MAX_FRAGMENTS, Control, Fragment
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
 
 RETRY_SECONDS = 0.05

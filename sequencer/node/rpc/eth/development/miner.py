@@ -22,9 +22,8 @@ from sequencer.node.rpc.eth.development.waiting_list import WaitingList, compute
 from sequencer.node.rpc.eth.prefetch import prefetch
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.submission import Accepted
-from sequencer.protocol.items.control import Control, MineItems, Trigger
+from sequencer.protocol.items.control import Control, MineItems, Trigger, check_mined_item
 from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.item import check_mined_item
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.vm.evm.upstream import NotLoadedError
@@ -60,7 +59,7 @@ class Miner:
 
     @property
     def settings(self) -> Settings:
-        return read_settings(self._node.get_executed_state().get_system_value)
+        return read_settings(self._node.get_executed_state().system.get)
 
     @property
     def waiting(self) -> WaitingList:

@@ -30,16 +30,16 @@ class GatewayBalance(Collector):
         if self.account is None:
             return {}
         engine = self.replica.engine
-        if engine.height == 0 or self.replica.get_statistics().is_behind:
+        if engine.state.height == 0 or self.replica.get_statistics().is_behind:
             return {}  # The payment may be in a block that the node lacks.
-        balance = engine.get_fee_balance(self.account)
-        if balance >= LOW_BALANCE_WORK * engine.amended_genesis.parameters.fee_per_work:
+        balance = engine.state.system.get_fee_balance(self.account)
+        if balance >= LOW_BALANCE_WORK * engine.state.amended_genesis.parameters.fee_per_work:
             return {}
         problem = f"the gateway {to_hex(self.account)} has only {balance:,} fee units to pay for Ethereum transactions"
         return {"gateway_balance_low": f"{problem}; fund it with `sequencer account pay`"}
 
     def collect(self) -> Iterator[Metric]:
-        balance = math.nan if self.account is None else self.replica.engine.get_fee_balance(self.account)
+        balance = math.nan if self.account is None else self.replica.engine.state.system.get_fee_balance(self.account)
         yield GaugeMetricFamily("sequencer_gateway_balance", "Fee units of the gateway, or NaN without one.", balance)
         is_low = bool(self.find_warnings())
         yield GaugeMetricFamily("sequencer_gateway_balance_low", "1 if /health warns of that balance.", is_low)

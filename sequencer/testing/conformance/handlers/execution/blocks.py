@@ -6,13 +6,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from sequencer.api.encoding import read_hex, state_value_to_json, to_hex
+from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import restore_engine, start_engine
+from sequencer.execution.staking.committees import read_epoch_start
 from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, compute_flags
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.items.item import CertifiedRange, SignedBundle, check_item
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.inbox_checks import CertifiedRange
+from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, RollupId
@@ -56,27 +61,30 @@ class CaseChain:
     def __init__(self, given: Json) -> None:
         self.genesis = Genesis.from_bytes(read_hex(given["genesis"], "genesis"))
         self.executes = frozenset([given["executes"]] if "executes" in given else [])
-        self.engine = ExecutionEngine(self.genesis, self.executes, _VMS)
+        self.engine = start_engine(self.genesis, self.executes, _VMS)
         self.bundles: dict[Digest, SignedBundle] = {}
         self.blocks: dict[int, ExecutedBlock] = {}
 
     @property
     def names(self) -> dict[RollupId, str]:
         return {SYSTEM_NAMESPACE: SYSTEM_NAME} | {
-            rollup.id: rollup.name for rollup in self.engine.amended_genesis.rollups
+            rollup.id: rollup.name for rollup in self.engine.state.amended_genesis.rollups
         }
 
     def restart(self, header: BlockHeader) -> None:
-        self.engine = ExecutionEngine.restore(self.genesis, self.engine.take_snapshot(), header, self.executes, _VMS)
+        self.engine = restore_engine(self.genesis, take_snapshot(self.engine.state), header, self.executes, _VMS)
 
     def execute(self, block: Json) -> ExecutedBlock:
         """Execute the next block, given the fields that a case lists for it."""
         items = [read_hex(item["bytes"], "bytes") for item in block.get("items", ())]
-        latest = self.engine.header
-        height = self.engine.height + 1
+        latest = self.engine.state.header
+        height = self.engine.state.height + 1
         epoch = latest.epoch + latest.is_closing
-        parent = latest.get_base(self.engine.committees.get_committee(epoch).size)
-        closing_time_ms = self.engine.get_epoch_start(epoch).time_ms + self.genesis.parameters.epoch_ms
+        parent = latest.get_base(self.engine.state.committees.get_committee(epoch).size)
+        closing_time_ms = (
+            read_epoch_start(self.engine.state.system.get, self.engine.state.amended_genesis, epoch).time_ms
+            + self.genesis.parameters.epoch_ms
+        )
         time_ms = parent.time_ms + block.get("interval_ms", BLOCK_INTERVAL_MS)
         header = replace(
             parent,
@@ -87,7 +95,9 @@ class CaseChain:
             time_ms=time_ms,
             flags=compute_flags(parent, time_ms, closing_time_ms) | FLAG_LAGGING * block.get("is_lagging", False),
         )
-        checked = [(item, check_item(item, self.engine.amended_genesis.item_rules, verify_ed25519)) for item in items]
+        checked = [
+            (item, check_item(item, self.engine.state.amended_genesis.item_rules, verify_ed25519)) for item in items
+        ]
         bundles = [item for _, item in checked if isinstance(item, SignedBundle)]
         forced = [entry for _, item in checked if isinstance(item, CertifiedRange) for _, entry in item.items]
         bundles += [entry for entry in forced if isinstance(entry, SignedBundle)]
@@ -108,16 +118,19 @@ class CaseChain:
         return executed
 
     def render_states(self) -> dict[str, Json]:
-        namespaces = [SYSTEM_NAMESPACE, *self.engine.amended_genesis.item_rules.embedded_rollups]
-        return {self.names[namespace]: _render_state(self.engine.get_state(namespace)) for namespace in namespaces}
+        namespaces = [SYSTEM_NAMESPACE, *self.engine.state.amended_genesis.item_rules.embedded_rollups]
+        return {
+            self.names[namespace]: _render_state(self.engine.state.latest.get_state(namespace))
+            for namespace in namespaces
+        }
 
     def render_roots(self) -> dict[str, Json]:
-        entries = (namespace.entry for namespace in self.engine.capture_snapshot().namespaces)
+        entries = (namespace.entry for namespace in capture_snapshot(self.engine.state).namespaces)
         return {self.names[entry.namespace]: _render_roots(entry) for entry in entries}
 
     def render_commitment(self) -> Json:
         fields = "batch_root pending_root outcome_root exec_root claims_root next_validators_hash digest"
-        return {field: to_hex(getattr(self.engine.commitment, field)) for field in fields.split()}
+        return {field: to_hex(getattr(self.engine.state.commitment, field)) for field in fields.split()}
 
 
 def run_genesis(given: Json) -> Json:
@@ -146,9 +159,9 @@ def run_until(chain: CaseChain, block: Json) -> Json:
     states = chain.render_states()
     roots = chain.render_roots()
     unlisted = {field: block[field] for field in ("is_lagging", "interval_ms") if field in block}
-    executed = [chain.execute(unlisted) for _ in range(chain.engine.height + 1, block["height"])]
+    executed = [chain.execute(unlisted) for _ in range(chain.engine.state.height + 1, block["height"])]
     if block.get("restart"):
-        chain.restart(chain.engine.header)
+        chain.restart(chain.engine.state.header)
     if "continuation" in block:
         chain.genesis = Genesis.from_bytes(read_hex(block["continuation"], "continuation"))
         chain.restart(chain.genesis.header)
@@ -160,10 +173,12 @@ def run_until(chain: CaseChain, block: Json) -> Json:
     committed = [chain.bundles.get(decision.item_id) for _, decision in decisions if decision.status is Status.COMMIT]
     legs = sorted((leg for item in committed if item for leg in item.bundle.legs), key=lambda leg: leg.rollup)
     return {
-        "height": chain.engine.height,
+        "height": chain.engine.state.height,
         "results": [_render_outcome(result) for result in executed[-1].results],
         "decisions": [{"height": height, **_render_outcome(decision)} for height, decision in decisions],
-        "pending": [{"id": to_hex(record.id), "deadline": record.leaf_deadline} for record in chain.engine.pending],
+        "pending": [
+            {"id": to_hex(record.id), "deadline": record.leaf_deadline} for record in chain.engine.state.latest.pending
+        ],
         "published": [
             {"rollup": chain.names[leg.rollup], "signer": to_hex(leg.signer), "entry": to_hex(entry)}
             for leg in legs
@@ -186,16 +201,18 @@ def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json
 
 def _render_executor(engine: ExecutionEngine, rollup: RollupId) -> Json:
     disputes: list[Json] = []
-    for certificate in (dispute.certificate for dispute in engine.disputes):
+    for certificate in (dispute.certificate for dispute in engine.state.audits.disputes):
         attested = certificate.attestation
         if certificate.verdicts:
             disputes.append({"bundle": to_hex(certificate.verdicts[0].bundle_id), "signers": list(certificate.signers)})
         else:
             disputes.append({"height": attested.height, "signers": list(certificate.signers)})
-    own = engine.get_local_entry(rollup)
+    own = engine.state.latest.local_entries.get(rollup)
     return {
-        "frozen": engine.is_frozen(rollup),
-        "state": _render_state(engine.get_state(rollup)) if rollup in engine.local_rollups else None,
+        "frozen": engine.state.is_frozen(rollup),
+        "state": _render_state(engine.state.latest.get_state(rollup))
+        if rollup in engine.state.latest.local_rollups
+        else None,
         "entry": None if own is None else {"resolved_height": own.resolved_height, **_render_roots(own)},
         "disputes": disputes,
     }

@@ -10,9 +10,10 @@ from msgspec import msgpack
 from sequencer.api.encoding import to_hex
 from sequencer.execution.continuation.export import Export, verify_export
 from sequencer.execution.continuation.genesis import continue_genesis, verify_continuation
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.snapshot import iterate_omitted_states
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.execution.engine.startup import restore_engine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.genesis import Genesis
@@ -73,10 +74,10 @@ def _install_snapshot(given: Json) -> Json:
     try:
         verify_snapshot(data, decode(from_hex(given["commitment"]), Commitment, "commitment"))
         obtained = sorted([key, to_hex(root)] for key, root in iterate_omitted_states(data, genesis, storage))
-        engine = ExecutionEngine.restore(genesis, data, header, storage=storage)
+        engine = restore_engine(genesis, data, header, storage=storage)
     except StoreError:
         return {"valid": False}
-    own = engine.capture_snapshot().split(storage.max_inline_bytes)
+    own = capture_snapshot(engine.state).split(storage.max_inline_bytes)
     if own.data != data:
         return {"valid": False}
     return {

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from sequencer.api.encoding import to_hex
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.block import EvmBlock
@@ -22,12 +23,12 @@ from sequencer.testing.conformance.vectors import Json, from_hex
 
 def _run_blocks(given: Json) -> Json:
     genesis = Genesis.from_bytes(from_hex(given["genesis"]))
-    engine = ExecutionEngine(genesis)
+    engine = start_engine(genesis)
     reports = []
     budgets = (ENCRYPTED_BUDGET, *genesis.item_rules.embedded_evm_rollups)
     meter_keys = [f"meter/{budget}/{resource}" for budget in budgets for resource in ("gas", "state")]
     for height, block in enumerate(given["blocks"], 1):
-        parent = engine.header
+        parent = engine.state.header
         header = replace(
             parent,
             view=height,
@@ -39,21 +40,21 @@ def _run_blocks(given: Json) -> Json:
         items = map(from_hex, block["items"])
         engine.begin(header, [(item, check_item(item, genesis.item_rules, verify_ed25519)) for item in items])
         executed = finish_block(engine, block.get("shares", ()), 1)
-        system = engine.get_state(SYSTEM_NAMESPACE)
+        system = engine.state.latest.get_state(SYSTEM_NAMESPACE)
         reports.append(
             {
                 "results": [{"status": result.status.name, "reason": result.reason} for result in executed.results],
                 "system": {key: str(system.get(key) or 0) for key in map(make_size_key, genesis.state_quotas)},
                 "meters": {key: to_hex(value) for key in meter_keys if isinstance(value := system.get(key), bytes)},
                 "sealed": [_describe_block(engine, sealed) for sealed in executed.evm_blocks],
-                "commitment": to_hex(engine.commitment.digest),
+                "commitment": to_hex(engine.state.commitment.digest),
             }
         )
     return {"blocks": reports}
 
 
 def _describe_block(engine: ExecutionEngine, block: EvmBlock) -> Json:
-    state = engine.get_state(block.rollup)
+    state = engine.state.latest.get_state(block.rollup)
     addresses = [from_hex("0x" + key[2:]) for key, _ in state.get_entries() if key.startswith("a/")]
     return {
         "rollup": block.rollup,
@@ -69,7 +70,7 @@ def _describe_block(engine: ExecutionEngine, block: EvmBlock) -> Json:
             to_hex(address): [str(number) for number in read_account(state, address)[:2]] for address in addresses
         },
         "header_state_root": to_hex(block.header.state_root),
-        "receipt_root": to_hex(engine.get_committed_entry(block.rollup).receipt_root),
+        "receipt_root": to_hex(engine.state.latest.get_committed_entry(block.rollup).receipt_root),
     }
 
 

@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 from sequencer.api.encoding import to_hex
 from sequencer.execution import proofs
+from sequencer.execution.engine.secured_queries import find_final_state, lacks_bond, make_security_context
+from sequencer.execution.engine.state_proofs import prove_state
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError, UnknownEpochError
@@ -34,8 +36,8 @@ class _Answers:
         self._chain = chain
         self._engine = chain.engine
         self._executes = executes
-        self._block = chain.blocks[chain.engine.height]
-        last = chain.engine.commitment
+        self._block = chain.blocks[chain.engine.state.height]
+        last = chain.engine.state.commitment
         self._certificate = CommitmentCertificate(last.epoch, last.height, last.digest, b"\1", (bytes(64),))
 
     def _prove(self, build: Callable[..., bytes], subject: int | bytes) -> Json:
@@ -60,7 +62,7 @@ class _Answers:
         return to_hex(proofs.build_receipt(ordered, commitments, self._certificate, from_hex(item_id), decided))
 
     def answer_state(self, namespace: RollupId, key: str) -> Json:
-        proof = self._engine.prove_state(self._engine.height, namespace, key)
+        proof = prove_state(self._engine.state, self._engine.state.height, namespace, key)
         return to_hex(proofs.build_state_proof_file(proof, [self._block.commitment], self._certificate))
 
     def answer_data(self, rollup: RollupId) -> Json:
@@ -82,23 +84,27 @@ class _Answers:
         digest = from_hex(item_id)
         rollups = list(self._chain.names)
         return {
-            "deadline": engine.get_deadline(digest),
-            "rollups": [rollup for rollup in rollups if engine.is_waiting_on(digest, rollup)],
-            "final": [rollup for rollup in rollups if engine.is_assumption_final(digest, rollup)],
+            "deadline": engine.state.items.get_deadline(digest),
+            "rollups": [rollup for rollup in rollups if engine.state.items.is_waiting_on(digest, rollup)],
+            "final": [rollup for rollup in rollups if engine.state.items.is_assumption_final(digest, rollup)],
         }
 
     def answer_rollup(self, rollup: RollupId) -> Json:
         engine = self._engine
-        seats = range(len(self._engine.amended_genesis.get_rollup(rollup).executors))
-        unbonded = [seat for seat in seats if engine.lacks_bond(rollup, seat)]
-        return {"suspended": engine.is_suspended(rollup), "frozen": engine.is_frozen(rollup), "unbonded": unbonded}
+        seats = range(len(self._engine.state.amended_genesis.get_rollup(rollup).executors))
+        unbonded = [seat for seat in seats if lacks_bond(engine.state, rollup, seat)]
+        return {
+            "suspended": engine.state.system.is_suspended(rollup),
+            "frozen": engine.state.is_frozen(rollup),
+            "unbonded": unbonded,
+        }
 
     def answer_heartbeat(self, rollup: RollupId, height: int) -> Json:
-        return self._engine.check_certificate(HeartbeatAttestation(rollup, height)) is None
+        return self._engine.predictor.check_certificate(HeartbeatAttestation(rollup, height)) is None
 
     def answer_committee(self, epoch: int) -> Json:
         try:
-            return to_hex(self._engine.committees.get_committee(epoch).digest)
+            return to_hex(self._engine.state.committees.get_committee(epoch).digest)
         except UnknownEpochError:
             return None
 
@@ -108,28 +114,28 @@ class _Answers:
         return {"is_solvent": not self._engine.insolvency, "totals": totals}
 
     def answer_own_root(self, height: int) -> Json:
-        if (state := self._engine.find_state(self._executes, height)) is None:
+        if (state := self._engine.state.history.find_state(self._executes, height)) is None:
             return None
         return to_hex(state.root)
 
     def answer_final_root(self) -> Json:
-        if (state := self._engine.find_final_state(self._executes)) is None:
+        if (state := find_final_state(self._engine.state, self._executes)) is None:
             return None
         return to_hex(state.root)
 
     def answer_assertion(self) -> Json:
-        context = self._engine.make_security_context(self._executes)
-        log = self._engine.get_step_log(self._executes)
+        context = make_security_context(self._engine.state, self._executes)
+        log = self._engine.state.audits.get_step_log(self._executes)
         count = len(context.get_segment(segment := context.progress.asserted).steps)
-        return to_hex(encode(log.make_assertion(self._executes, self._engine.height, segment, count)))
+        return to_hex(encode(log.make_assertion(self._executes, self._engine.state.height, segment, count)))
 
     def answer_challenge(self) -> Json:
-        log = self._engine.get_step_log(self._executes)
-        vm = self._engine.create_vms()[self._executes]
+        log = self._engine.state.audits.get_step_log(self._executes)
+        vm = self._engine.state.create_vms()[self._executes]
         if log.fraud is None:
             return None
         assert isinstance(vm, StepVM)
-        challenge = log.make_challenge(vm, self._engine.get_state(self._executes))
+        challenge = log.make_challenge(vm, self._engine.state.latest.get_state(self._executes))
         result = run_to_end(replay_step(vm, log.fraud.get_root(challenge.index), challenge.witness, challenge.step))
         return {"segment": log.fraud.segment, "index": challenge.index, "result": to_hex(encode(result))}
 

@@ -69,14 +69,14 @@ class AssetChecker(LogObserver):
 
     def check_balances(self, engine: ExecutionEngine) -> None:
         """Compare the ledger with the balances and pools of an engine that has executed the latest block."""
-        for rollup in (rollup for rollup in self._conserved if rollup in engine.local_rollups):
-            entries = engine.get_state(rollup).get_entries()
+        for rollup in (rollup for rollup in self._conserved if rollup in engine.state.latest.local_rollups):
+            entries = engine.state.latest.get_state(rollup).get_entries()
             for asset in ASSETS:
                 total = self._held[rollup, asset] - self._undelivered[rollup, asset]
                 if (actual := sum(int(value) for key, value in entries if _holds(key, asset))) != total:
-                    name = engine.amended_genesis.get_rollup(rollup).name
+                    name = engine.state.amended_genesis.get_rollup(rollup).name
                     detail = f"the supply of {asset} on {name} should be {total}, but is {actual}"
-                    self._history.report_shared("A20", engine.height, detail)
+                    self._history.report_shared("A20", engine.state.height, detail)
 
 
 def _holds(key: str, asset: str) -> bool:

@@ -6,8 +6,10 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.inbox import ETHER, Deposit, EntryKind, ForcedItem, compute_entry_id, decode_entry
-from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBundle
+from sequencer.protocol.items.inbox_checks import CertifiedRange
+from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -39,7 +41,7 @@ class InboxChecker(Observer):
             if next(results).status is Status.COMMIT and isinstance(item, CertifiedRange):
                 for entry in item.inbox_range.entries:
                     self._check_entry(entry, next(results))
-        if block.decisions and node.replica is not None and node.replica.engine.height == self._height:
+        if block.decisions and node.replica is not None and node.replica.engine.state.height == self._height:
             self._check_supply(node.replica.engine)
 
     def _check_entry(self, data: bytes, result: ItemResult) -> None:
@@ -67,9 +69,9 @@ class InboxChecker(Observer):
         rules = self._history.genesis.item_rules
         opaque = (*rules.executor_sets, *rules.embedded_evm_rollups)
         held = [f"in_transit/{ETHER}", *(f"reserve/{rollup}/{ETHER}" for rollup in opaque)]
-        supply = sum(int(engine.get_system_value(key) or 0) for key in held)
+        supply = sum(int(engine.state.system.get(key) or 0) for key in held)
         for namespace in (SYSTEM_NAMESPACE, *rules.embedded_rollups):
-            entries = engine.get_state(namespace).get_entries()
+            entries = engine.state.latest.get_state(namespace).get_entries()
             supply += sum(int(value) for key, value in entries if key.startswith((f"balance/{ETHER}/", "withdrawn/")))
         if supply != self._deposited:
             self._history.report_shared(

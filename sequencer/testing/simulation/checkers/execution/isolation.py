@@ -11,7 +11,8 @@ from collections.abc import Callable, Iterator, Sequence
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.items.attestation import Attestation, AttestationKind, ExecutorCertificate, VerdictList
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
-from sequencer.protocol.items.item import CheckedItem, SignedBundle
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height, RollupId, Signature
 from sequencer.protocol.results.executed import ExecutedBlock

@@ -10,8 +10,10 @@ from msgspec import Meta
 
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.inbox import Deposit, ListedEntry
-from sequencer.protocol.items.item import CertifiedRange, CheckedItem, SignedBundle
+from sequencer.protocol.items.inbox_checks import CertifiedRange
+from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.transfer import DELIVER_KIND, Transfer
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import ExecutedBlock

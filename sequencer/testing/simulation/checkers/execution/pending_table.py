@@ -16,6 +16,6 @@ def check_pending_table(history: RunHistory, node: SimulatedNode) -> None:
         return
     engine = node.replica.engine
     try:
-        engine.check_pending_table()
+        engine.working.table.check_invariants()
     except AssertionError as error:
-        history.report("A8", engine.height, node.index, str(error))
+        history.report("A8", engine.state.height, node.index, str(error))

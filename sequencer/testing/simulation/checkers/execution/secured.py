@@ -50,10 +50,10 @@ class SecuredChecker(LogObserver):
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         super().on_executed(node, block)
-        if node.replica is not None and self._checked_height < self._height == node.replica.engine.height:
+        if node.replica is not None and self._checked_height < self._height == node.replica.engine.state.height:
             self._checked_height = self._height
             engine = node.replica.engine
-            self._check_state(engine, dict(engine.get_state(SYSTEM_NAMESPACE).get_entries()))
+            self._check_state(engine, dict(engine.state.latest.get_state(SYSTEM_NAMESPACE).get_entries()))
 
     def _check_state(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
         raise NotImplementedError
@@ -71,7 +71,7 @@ class SecuredChecker(LogObserver):
         """Check that exactly the true `transfers` of the final steps have left. All withdrawals go to `payee`."""
         keys = (key for key in system if key.startswith(TRANSFER_PREFIX) and isinstance(system[key], bytes))
         waiting = [decode(bytes(system[key]), Transfer, key) for key in keys]
-        waiting += [item.transfer for item in engine.pending if item.transfer is not None]
+        waiting += [item.transfer for item in engine.state.latest.pending if item.transfer is not None]
         released = [*self._delivered, *(transfer.id for transfer in waiting if transfer.source in self._rollups)]
         if sorted(released) != sorted(transfer.id for transfer in transfers if transfer.destination != L1_DESTINATION):
             self._report("I28", "the released transfers are not those of the true results that are final")

@@ -135,7 +135,7 @@ class NextBlocks:
         self._cached: tuple[StateTree, BlockContents] | None = None
 
     def _read_state(self) -> StateTree:
-        return self._node.get_executed_state(self._rollup.id).get_state(self._rollup.id)
+        return self._node.get_executed_state(self._rollup.id).latest.get_state(self._rollup.id)
 
     def _read_seconds(self) -> float:
         return max(self._get_time_ns() / 1e9, self._node.get_executed_state().time_ms / 1_000)
