@@ -30,7 +30,7 @@ WAIT_SECONDS = 90
 
 def make_devnet() -> Devnet:
     """Describe the network. Its full node outlives the validators."""
-    options = ("--l1", "anvil", "--epoch-seconds", "2", "--durability", "os")
+    options = ("--l1", "anvil", "--epoch-seconds", "2", "--set", "storage.durability=os")
     return Devnet(rollups="alpha,beta,evm-a:evm,evm-b:evm", full_nodes=1, options=options, strict=False)
 
 

@@ -25,7 +25,7 @@ UNIT = 10**18
 
 def make_devnet(rollups: tuple[str, ...] = ROLLUPS) -> Devnet:
     """Describe a network that stops when `val1` is killed, while `val0` still answers queries."""
-    options = ("--l1", "anvil", "--epoch-seconds", "3", "--durability", "os")
+    options = ("--l1", "anvil", "--epoch-seconds", "3", "--set", "storage.durability=os")
     return Devnet(validators=2, rollups=",".join(f"{name}:evm" for name in rollups), options=options, strict=False)
 
 

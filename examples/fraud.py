@@ -37,7 +37,7 @@ WAIT_SECONDS = 120
 
 def make_devnet() -> Devnet:
     """Describe the network. Its idle blocks come quickly, so that the windows pass soon."""
-    options = ["--l1", "anvil", "--epoch-seconds", "2", "--durability", "os"]
+    options = ["--l1", "anvil", "--epoch-seconds", "2", "--set", "storage.durability=os"]
     for parameter in (f"challenge_ms={1_000 * WINDOW_SECONDS}", "idle_ms=200"):
         options += ["--param", parameter]
     rollups = f"{ROLLUP}:evm:executors=3:security=optimistic"

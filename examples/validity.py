@@ -61,7 +61,9 @@ def make_devnet() -> Devnet:
         f"{SOUTH}:transfer:executors=1:security=validity"
     )
     byzantine = dict.fromkeys(FAULTY, "forged_transfers")
-    return Devnet(validators=1, rollups=rollups, byzantine=byzantine, options=["--durability", "os"], strict=False)
+    return Devnet(
+        validators=1, rollups=rollups, byzantine=byzantine, options=["--set", "storage.durability=os"], strict=False
+    )
 
 
 @dataclass

@@ -61,7 +61,16 @@ class DevnetProcess:
         self.environment = {**os.environ, "XDG_RUNTIME_DIR": str(directory), "NO_COLOR": "1"}
         self.ready_file = directory / "ready.json"
         self.errors = (directory / "stderr.txt").open("w+")
-        options = ("--json", "--port", "0", "--durability", "os", "--ready-file", str(self.ready_file), *arguments)
+        options = (
+            "--json",
+            "--port",
+            "0",
+            "--set",
+            "storage.durability=os",
+            "--ready-file",
+            str(self.ready_file),
+            *arguments,
+        )
         self.process = subprocess.Popen(
             [sys.executable, "-m", "sequencer", "devnet", *options],
             stdout=subprocess.PIPE,

@@ -135,7 +135,7 @@ class Terminal:
         """Run a command of the test's own, such as one that a guide asks for in prose."""
         is_devnet = "sequencer devnet" in command
         if is_devnet:
-            command += " --port 0 --durability os"
+            command += " --port 0 --set storage.durability=os"
         print(f"{host}$ {command}", flush=True)
         ready = [line for pattern, line in SERVERS.items() if re.match(pattern, command)]
         names = re.findall(r"(?:^| )(\w+)=", command) if re.match(r"(export )?\w+=", command) else []

@@ -81,16 +81,7 @@ class LargeNetwork:
         self.rollup = slots.deploy(erc20.fund(network.genesis.rollups[0], [self._sender.address]))
         changed = replace(network.genesis.parameters, **parameters)
         self.genesis = replace(network.genesis, rollups=(self.rollup,), parameters=changed)
-        options = RunOptions(
-            port=0,
-            durability="fsync",
-            is_gossip_enabled=True,
-            disabled_lanes=(),
-            allowed_peer_ids=(),
-            full_nodes=1,
-            is_archive=False,
-            settings=tuple(settings),
-        )
+        options = RunOptions(port=0, full_nodes=1, settings=tuple(settings))
         self.validator, self.follower = create(directory, config, options, replace(network, genesis=self.genesis))
         self._processes: list[NodeProcess] = []
         entries = (slots.make_entry(number, 1) for number in range(slot_count))

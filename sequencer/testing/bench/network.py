@@ -267,7 +267,7 @@ def bench_network(
     network, traffic = chosen.prepare(config, keys)
     if not chosen.runs_executors:
         network = replace(network, executors=())
-    options = RunOptions(port=0, durability="fsync", is_gossip_enabled=True, disabled_lanes=(), allowed_peer_ids=())
+    options = RunOptions(port=0)
     with temporary_directory() as directory:
         homes = create(directory, config, options, network)
         genesis = network.genesis

@@ -46,7 +46,7 @@ CONTAINER_HOSTS = ("host.docker.internal", "host.containers.internal")
 """The names by which containers reach their host. Nobody can register them, so they do not allow DNS rebinding."""
 
 
-def make_development_settings(is_pruned: bool, accounts: FundedAccounts) -> dict[str, object]:
+def make_development_settings(accounts: FundedAccounts, *, is_pruned: bool, is_temporary: bool) -> dict[str, object]:
     """Return the settings of a new node by their paths. It is an archive node unless the user has set a retention."""
     return {
         "rpc.limits": DEVELOPMENT_LIMITS,
@@ -54,4 +54,5 @@ def make_development_settings(is_pruned: bool, accounts: FundedAccounts) -> dict
         "rpc.unlocked_mnemonic": accounts.mnemonic,
         "rpc.unlocked_accounts": accounts.count,
         "storage.archive": not is_pruned,
+        "storage.durability": "os" if is_temporary else "fsync",
     }

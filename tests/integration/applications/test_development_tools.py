@@ -22,7 +22,7 @@ RECIPIENT = "0x" + "42" * 20
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    with Devnet(1, "evm-a:evm", options=("--durability", "os"), profile="development") as devnet:
+    with Devnet(1, "evm-a:evm", options=("--set", "storage.durability=os"), profile="development") as devnet:
         yield devnet.ready["rollups"][0]["eth_rpc"]
 
 

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.release, needs_node]
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Devnet]:
-    options = ("--durability", "os", "--allow-origin", "https://IDE.example/")
+    options = ("--set", "storage.durability=os", "--allow-origin", "https://IDE.example/")
     with Devnet(1, "evm-a:evm", options=options, profile="development") as devnet:
         yield devnet
 

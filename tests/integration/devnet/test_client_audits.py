@@ -58,7 +58,7 @@ def short_memory(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def devnet() -> Iterator[Devnet]:
-    options = ["--archive", "--epoch-seconds", "5"]
+    options = ["--set", "storage.archive=true", "--epoch-seconds", "5"]
     with Devnet(validators=1, rollups="alpha,e:evm", options=options, time="virtual", seed=1) as devnet:
         yield devnet
 

@@ -214,7 +214,7 @@ def test_A49_executor_that_is_far_behind_skips_the_blocks_after_the_last_change(
 @pytest.mark.release
 def test_A49d_node_warns_before_retain_bytes_prunes_needed_blocks_and_late_executors_learn_what_they_lack() -> None:
     rollups = "alpha,feed:data,quiet:transfer:executors=1,paid:transfer:executors=3"
-    options = (*OPTIONS, "--retain-bytes", str(MIN_RETAIN_BYTES))
+    options = (*OPTIONS, "--set", f"storage.retain_bytes={MIN_RETAIN_BYTES}")
     with Devnet(1, rollups, full_nodes=1, options=options, time="virtual", seed=1) as devnet:
         devnet.change_setting("full0", "storage.archive", True)
         devnet.restart("full0")

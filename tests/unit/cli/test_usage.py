@@ -49,8 +49,12 @@ def test_devnet_port_range_must_fit_all_nodes(port: int) -> None:
 
 @pytest.mark.parametrize("peer_id", ["x", "", "0OIl", encode_base58(bytes(38)), "1" * 5_000])
 def test_malformed_allowed_peer_id_is_rejected(peer_id: str, tmp_path: Path) -> None:
-    with pytest.raises(DevnetError, match="--allow-peer"):
-        create(tmp_path, DevnetConfig(1, "alpha", None), RunOptions(0, "os", True, (), (peer_id,)))
+    with pytest.raises(DevnetError, match=r"p2p\.allowed_peer_ids"):
+        create(
+            tmp_path,
+            DevnetConfig(1, "alpha", None),
+            RunOptions(port=0, settings=(f'p2p.allowed_peer_ids=["{peer_id}"]',)),
+        )
 
 
 def test_identity_and_sha256_peer_ids_are_valid() -> None:

@@ -22,7 +22,7 @@ SEED = b"s" * 32
 
 @pytest.fixture
 def home(tmp_path: Path) -> Home:
-    options = RunOptions(port=0, durability="os", is_gossip_enabled=None, disabled_lanes=(), allowed_peer_ids=())
+    options = RunOptions(port=0)
     _, executor = create(tmp_path / "net", DevnetConfig(1, "gamma:executors=1", seed=1), options)
     return executor
 

@@ -158,7 +158,7 @@ def falsify_votes(home: Home, genesis: Genesis) -> tuple[ExecutorVote, ...]:
 @pytest.fixture
 def home(tmp_path: Path) -> Home:
     """Return the home of an executor that falsifies its attestations."""
-    options = RunOptions(0, "os", None, (), (), behaviours=("gamma-0=false_attestations",))
+    options = RunOptions(port=0, behaviours=("gamma-0=false_attestations",))
     return create(tmp_path, DevnetConfig(1, "gamma:executors=1", 7), options)[1]
 
 

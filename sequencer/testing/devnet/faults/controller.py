@@ -127,7 +127,8 @@ class FaultController:
         """Refuse a disk fault for a node in virtual time that never syncs, because the fault would prove nothing."""
         index = self._find(node)
         if not self._children[index].pid and self._homes[index].config.storage.durability == "os":
-            raise DevnetError(f"node: {node} never syncs its files; start the devnet without --durability os", "usage")
+            remedy = "start the devnet with --set storage.durability=fsync"
+            raise DevnetError(f"node: {node} never syncs its files; {remedy}", "usage")
 
     async def kill_client(self, node: str) -> None:
         """Crash the execution client that an executor has started. The executor starts it again."""
