@@ -15,11 +15,13 @@ from typer.core import TyperGroup
 
 from p2p.lazy_imports import defer_imports
 from sequencer import __version__
-from sequencer.cli.commands import account, bridge, build, bundle, init, new, node, proof, prove, query, rollup, stake
+from sequencer.cli.commands import account, bridge, build, bundle, new, node, proof, prove, query, rollup, stake
+from sequencer.cli.commands.init.command import init
 from sequencer.cli.common import ExitCode, find_cause, run_guarded
 from sequencer.cli.help import use_sections
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
-from sequencer.cli.testing import chaos, conformance, devnet, fault, simulate, workloads
+from sequencer.cli.testing import chaos, conformance, fault, simulate, workloads
+from sequencer.cli.testing.devnet.command import devnet
 from sequencer.cli.wording import reword_error
 from sequencer.protocol.errors import MissingEngineError
 
@@ -35,8 +37,8 @@ app = typer.Typer(
     rich_markup_mode=None,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120},
 )
-app.command()(devnet.devnet)
-app.command()(init.init)
+app.command()(devnet)
+app.command()(init)
 app.command()(new.new)
 app.command()(prove.prove)
 app.command()(build.build)

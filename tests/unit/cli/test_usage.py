@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from p2p.addresses import compute_peer_id, encode_base58, is_peer_id
-from sequencer.cli.commands.init import parse_validators
+from sequencer.cli.commands.init.addresses import parse_validators
 from sequencer.cli.common import CommandError
 from sequencer.cli.main import main
 from sequencer.cli.wording import reword_error
