@@ -29,7 +29,8 @@ import trio
 from p2p.network import Network, NetworkConfig
 from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.node.home.home import read_home
-from sequencer.node.node import NodeAddresses, NodeHooks, make_libp2p_network
+from sequencer.node.hooks import NodeHooks, make_libp2p_network
+from sequencer.node.node import NodeAddresses
 from sequencer.node.process import preload, run_process
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.items.outcome import Status

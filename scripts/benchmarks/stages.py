@@ -25,7 +25,8 @@ from typing import NoReturn, TypeAlias
 import trio
 
 from sequencer.node.home.home import read_home
-from sequencer.node.node import NodeAddresses, NodeHooks
+from sequencer.node.hooks import NodeHooks
+from sequencer.node.node import NodeAddresses
 from sequencer.node.process import run_process
 from sequencer.protocol.chain.batch import decode_payload
 from sequencer.protocol.chain.block import Proposal

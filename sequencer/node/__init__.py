@@ -11,5 +11,6 @@ executor   the parts that only an executor with an execution client runs
 prover     the prover of validity rollups, which runs beside the nodes
 fork       the state that a forked rollup of a devnet loads from another chain
 
-`bridge` connects to the L1. The other modules handle signals and report health, logs and metrics.
+`wiring` constructs these parts, and `bridge` connects to the L1. The other modules handle signals and report health,
+logs and metrics.
 """

@@ -19,7 +19,8 @@ import trio
 from prometheus_client import disable_created_metrics
 
 from sequencer.node.home.home import Home
-from sequencer.node.node import PRODUCTION_HOOKS, NodeAddresses, NodeHooks, run_node
+from sequencer.node.hooks import PRODUCTION_HOOKS, NodeHooks
+from sequencer.node.node import NodeAddresses, run_node
 from sequencer.node.signals import list_stop_signals
 from sequencer.node.stop_record import unwrap_exception_group
 from sequencer.protocol.errors import InvariantViolation, StoreError

@@ -6,10 +6,12 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
+from unittest.mock import AsyncMock
 
 import trio
 from prometheus_client import CollectorRegistry
 
+from sequencer.node.peers.event_queue import EventQueue
 from sequencer.node.runtime.clock import Clock
 from sequencer.node.runtime.driver import Driver
 from sequencer.node.store.interface import StoreEffect
@@ -28,6 +30,7 @@ from sequencer.protocol.host.effects import (
 from sequencer.protocol.host.events import (
     Event,
 )
+from sequencer.protocol.host.execution_api import ExecutionCall
 from sequencer.protocol.host.peer_messages import (
     Batches,
     EpochChanges,
@@ -198,7 +201,14 @@ def make_send(number: int) -> Send:
     return Send(1, GetBlockHeaders(bytes(32), number))
 
 
-def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> Driver:
+def make_driver(
+    core: ScriptedCore,
+    store: GatedStore,
+    sink: RecordingSink,
+    *,
+    call_client: Callable[[ExecutionCall], None] | None = None,
+    is_gateway: bool = False,
+) -> Driver:
     """Return a real driver that connects the three fakes."""
     rules = ItemRules(
         network_id=bytes(32),
@@ -215,4 +225,11 @@ def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> D
         registry=CollectorRegistry(),
         coalesce=nullcontext,
         clock=Clock(time.time_ns, 0, 500),
+        event_queue=EventQueue(),
+        call_client=call_client,
+        fetch_rollup_state=AsyncMock(),
+        find_execution_wait=lambda: None,
+        get_newest_block_time_ms=lambda: None,
+        is_gateway=is_gateway,
+        has_writer_thread=True,
     )

@@ -66,7 +66,8 @@ def run_node(
     # structlog imports rich for its console renderer, but a node logs only JSON.
     with permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
         from sequencer.node.home.home import read_home
-        from sequencer.node.node import NodeAddresses, NodeHooks
+        from sequencer.node.hooks import NodeHooks
+        from sequencer.node.node import NodeAddresses
         from sequencer.node.process import preload, run_process
 
         node_home = read_home(home, read_passphrase(passphrase_file))

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import trio
 from structlog.typing import FilteringBoundLogger
@@ -27,13 +28,21 @@ from sequencer.node.executor.remote.process import CLIENT_DIRECTORY, RemoteProce
 from sequencer.node.home.config import ExecutorSettings
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
-from sequencer.node.runtime.driver import Driver
 from sequencer.protocol.chain.genesis import ItemRules, Rollup
+from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.sdk.transport import Endpoint
 from sequencer.vm.client.blocks import get_block_capacity
 
 _REMOTE_ENDPOINT = "rpc_url", "jwt_secret_file"
 _GETH_ENDPOINT = (*_REMOTE_ENDPOINT, "engine_url")
+
+
+class RunningClient(NamedTuple):
+    """An executor's execution client, with the adapter for its kind of rollup."""
+
+    rollup: Rollup
+    client: ExecutionClient
+    adapter: Adapter
 
 
 def get_client_directory(home: Path) -> Path:
@@ -126,15 +135,22 @@ async def _open_remote(home: Home, rollup: Rollup) -> AsyncIterator[Adapter]:
 
 @asynccontextmanager
 async def run_client(
-    home: Home, rollup: Rollup, driver: Driver, get_rules: Callable[[], ItemRules], log: FilteringBoundLogger
-) -> AsyncIterator[tuple[ExecutionClient, Adapter]]:
-    """Perform the driver's calls to the client of a rollup that `check_client` has returned."""
+    home: Home,
+    *,
+    respond: Callable[[ExecutionClientResponded], None],
+    get_rules: Callable[[], ItemRules],
+    log: FilteringBoundLogger,
+) -> AsyncIterator[RunningClient | None]:
+    """Run the node's execution client, and pass the results of its calls to `respond`. Yield None if it has none."""
+    rollup = check_client(home)
+    if rollup is None:
+        yield None
+        return
     sources = {url: partial(_request_page, url, get_block_capacity(rollup)) for url in home.config.executor.peers}
     async with _open_geth(home, rollup, get_rules) if rollup.is_geth else _open_remote(home, rollup) as adapter:
         with closing(RollupBlockStore(home.path / BLOCKS_FILE, adapter.first_hash)) as store:
             client = ExecutionClient(adapter, store, sources, log)
-            driver.call_client = client.submit
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(client.run, driver.event_queue.put_nowait)
-                yield client, adapter
+                nursery.start_soon(client.run, respond)
+                yield RunningClient(rollup, client, adapter)
                 nursery.cancel_scope.cancel()

@@ -25,7 +25,7 @@ MAX_LAG_SECONDS = 0.2
 
 
 class ClientReads:
-    """Compares a rollup's execution client with the node's log. The two functions are those of `RpcBackend`."""
+    """Compares a rollup's execution client with the node's log. The two functions work as in `RpcBackend`."""
 
     def __init__(
         self,

@@ -55,13 +55,15 @@ class GroupCommit:
         release: Callable[[Effect], None],
         registry: CollectorRegistry,
         coalesce: Callable[[], AbstractContextManager[None]],
+        *,
+        has_thread: bool,
     ) -> None:
         """Create the writer for a store.
 
         Effects that become due together are released within one `coalesce` context, so they share socket writes.
+        Without `has_thread`, trio's worker threads write all groups, which virtual time needs.
         """
-        self.has_thread = True
-        """If this is cleared before `run`, trio's worker threads write all groups. Virtual time needs that."""
+        self._has_thread = has_thread
         self.waits = 0
         """The number of times that a full queue paused the replica."""
         self._write_seconds = Histogram(
@@ -99,7 +101,7 @@ class GroupCommit:
                 self._writer_task.unpark()
 
     def _may_write_inline(self, group: list[StoreEffect]) -> bool:
-        if self._effects.payload_bytes > MAX_DEFERRED_BYTES or self._stopped.is_set() or not self.has_thread:
+        if self._effects.payload_bytes > MAX_DEFERRED_BYTES or self._stopped.is_set() or not self._has_thread:
             return False
         if any(isinstance(effect, (InstallSnapshot, PersistClaims, StoreStateNodes)) for effect in group):
             return False  # Their duration depends on the size of the state.
@@ -153,7 +155,7 @@ class GroupCommit:
     async def run(self) -> None:
         """Write and release effects until cancelled. Raises `StoreError` if a write fails."""
         try:
-            await (self._run_thread() if self.has_thread else self._run_worker_jobs())
+            await (self._run_thread() if self._has_thread else self._run_worker_jobs())
         finally:
             self._stop()
         assert self._failure is not None

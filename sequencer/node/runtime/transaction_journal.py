@@ -189,17 +189,24 @@ class MempoolJournal(TransactionJournal):
     """The journal of the replica's mempool, through which clients' submissions pass."""
 
     def __init__(
-        self, home: Path, disk: Disk, driver: Driver, list_waiting: Callable[[], list[bytes]], log: FilteringBoundLogger
+        self,
+        home: Path,
+        *,
+        disk: Disk,
+        driver: Driver,
+        list_waiting: Callable[[], list[bytes]],
+        prefetch: Callable[[Sequence[bytes]], Awaitable[None]] | None,
+        log: FilteringBoundLogger,
     ) -> None:
+        """Open the journal. On a network with forked rollups, `prefetch` loads what a client's items need (A56)."""
         super().__init__(home / JOURNAL_FILE, disk, driver.group_commit, self._submit_again, list_waiting, log=log)
         self._driver = driver
-        self.prefetch: Callable[[Sequence[bytes]], Awaitable[None]] | None = None
-        """Loads what a client's items need on a network with forked rollups (A56)."""
+        self._prefetch = prefetch
 
     async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         """Submit a client's items, and record those that are held. Raises like `Driver.submit`."""
-        if self.prefetch is not None:
-            await self.prefetch(items)
+        if self._prefetch is not None:
+            await self._prefetch(items)
         results = await self._driver.submit(items)
         if held := [
             item for item, result in zip(items, results, strict=True) if result.status is SubmissionStatus.HELD

@@ -13,7 +13,7 @@ from prometheus_client.registry import Collector
 from sequencer.node.home.config import DevnetFaultsConfig, NodeConfig
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
-from sequencer.node.node import NodeHooks
+from sequencer.node.hooks import NodeHooks
 from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.runtime.driver import DrivenReplica, Driver
 from sequencer.protocol.errors import LocalError

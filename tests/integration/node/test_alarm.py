@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from sequencer.api.errors import ErrorCode
-from sequencer.node import node
+from sequencer.node import wiring
 from sequencer.node.runtime.driver import Driver
 from sequencer.node.store.node_store import ALARM_FILE
 from sequencer.protocol.host.effects import RaiseAlarm
@@ -55,7 +55,7 @@ async def test_E2c_diverged_node_serves_no_results(
         arguments["verify_batch"] = lambda cases: [False] * len(cases)
         return Driver(**arguments)
 
-    monkeypatch.setattr(node, "Driver", make_rejecting_driver)
+    monkeypatch.setattr(wiring, "Driver", make_rejecting_driver)
     await homes.start_full_node("rejecting")
     await send_transfer(homes, "val0", 1)
     await assert_serves_only_its_status(homes, "rejecting")

@@ -87,8 +87,9 @@ async def test_A37_client_seals_a_block_only_after_the_preceding_writes(nursery:
     store = GatedStore()
     call = CommitBlock(ClientBlock(1, bytes(32), 1, b"", ()))
     store.gate.clear()
-    driver = make_driver(ScriptedCore(first=[make_persist(1), CallExecutionClient(call)]), store, RecordingSink())
-    driver.call_client = client = Mock()
+    client = Mock()
+    core = ScriptedCore(first=[make_persist(1), CallExecutionClient(call)])
+    driver = make_driver(core, store, RecordingSink(), call_client=client)
     nursery.start_soon(driver.run)
 
     await wait_until(lambda: store.entered)
@@ -329,8 +330,7 @@ async def test_gateway_checks_all_new_transactions_before_it_executes_further(
 ) -> None:
     monkeypatch.setattr("sequencer.node.runtime.driver.MAX_CLIENT_SECONDS", 1.0)
     core = ScriptedCore(lambda event: [Continue()], first=[CheckItems(1, ()), CheckItems(2, ()), Continue()])
-    driver = make_driver(core, GatedStore(), RecordingSink())
-    driver.is_gateway = True
+    driver = make_driver(core, GatedStore(), RecordingSink(), is_gateway=True)
     nursery.start_soon(driver.run)
     await wait_until(lambda: len(core.events) >= 4)
     assert core.events[:4] == [Continued(), ItemsChecked(1, ()), ItemsChecked(2, ()), Continued()]

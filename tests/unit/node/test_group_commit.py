@@ -29,7 +29,7 @@ BATCHES = [PersistBatch(make_batch(lane, 1)) for lane in range(2)]
 async def test_D2_small_batches_share_one_write_that_precedes_the_next_message(nursery: trio.Nursery) -> None:
     store = GatedStore()
     released = list[Effect]()
-    commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext)
+    commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext, has_thread=True)
     for batch in BATCHES:
         commit.submit([batch])
     assert commit._queue.empty()
@@ -42,7 +42,7 @@ async def test_D2_small_batches_share_one_write_that_precedes_the_next_message(n
 
 async def test_payload_backlog_blocks_until_it_is_written(nursery: trio.Nursery) -> None:
     store = GatedStore()
-    commit = GroupCommit(store, lambda effect: None, CollectorRegistry(), nullcontext)
+    commit = GroupCommit(store, lambda effect: None, CollectorRegistry(), nullcontext, has_thread=True)
     commit.submit([PersistBatch(replace(make_batch(0, 1), payload=bytes(MAX_PENDING_BYTES // 64)))] * 64)
     nursery.start_soon(commit.wait_for_capacity)
     await wait_until(lambda: commit.waits)
@@ -55,7 +55,7 @@ async def test_error_while_releasing_an_effect_is_raised_by_run() -> None:
     def fail(effect: Effect) -> None:
         raise KeyError
 
-    commit = GroupCommit(GatedStore(), fail, CollectorRegistry(), nullcontext)
+    commit = GroupCommit(GatedStore(), fail, CollectorRegistry(), nullcontext, has_thread=True)
     commit.submit([*BATCHES, make_send(1)])
     with pytest.raises(KeyError):
         await commit.run()
@@ -71,7 +71,7 @@ async def test_effects_that_become_due_together_are_coalesced(nursery: trio.Nurs
         yield
         groups.append(released.copy())
 
-    commit = GroupCommit(GatedStore(), released.append, CollectorRegistry(), coalesce)
+    commit = GroupCommit(GatedStore(), released.append, CollectorRegistry(), coalesce, has_thread=True)
     effects: list[Effect] = [make_send(1), make_send(2), BATCHES[0], make_send(3), make_send(4)]
     commit.submit(effects)
     nursery.start_soon(commit.run)
@@ -99,7 +99,7 @@ async def test_event_loop_writes_small_groups_only_while_the_disk_is_fast(
     store = TimedStore()
     released = list[Effect]()
     monkeypatch.setattr(group_commit, "time", SimpleNamespace(perf_counter=lambda: store.now))
-    commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext)
+    commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext, has_thread=True)
     nursery.start_soon(commit.run)
 
     async def write(count: int, seconds: float, batch: PersistBatch = BATCHES[0]) -> list[bool]:
@@ -128,7 +128,7 @@ async def test_D2_failed_write_on_the_event_loop_releases_nothing_and_is_raised_
     store = GatedStore()
     released = list[Effect]()
     monkeypatch.setattr(store, "perform", fail)
-    commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext)
+    commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext, has_thread=True)
     commit._recent_seconds.extend([0] * RECENT_WRITES)
     commit.submit([BATCHES[0], make_send(1)])
     commit.submit([make_send(2)])
@@ -146,7 +146,7 @@ UNUSED: Any = None
 )
 async def test_write_that_grows_with_the_state_never_blocks_the_event_loop(effect: StoreEffect) -> None:
     store = TimedStore()
-    commit = GroupCommit(store, lambda _: None, CollectorRegistry(), nullcontext)
+    commit = GroupCommit(store, lambda _: None, CollectorRegistry(), nullcontext, has_thread=True)
     commit._recent_seconds.extend([0] * RECENT_WRITES)
     commit.submit([effect])
     assert store.is_inline == []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 import trio
@@ -96,6 +96,9 @@ class RouterHarness:
             is_worth_gossiping=lambda checked: self.is_worth_gossiping,
             find_paid_work=lambda attestation: None if attestation == VOTES[0].attestation else 9,
             followers=self.followers,
+            event_queue=self.event_queue,
+            successor_server=Mock(),
+            successor_fetcher=Mock(),
             log=wrap_logger(None, [self.log]),
         )
 
@@ -103,7 +106,7 @@ class RouterHarness:
         return [entry["reason"] for entry in self.log.entries if entry["event"] == "peer_banned"]
 
     async def start(self, nursery: trio.Nursery) -> None:
-        await nursery.start(self.router.run, self.event_queue)
+        await nursery.start(self.router.run)
         await nursery.start(self.other.run, self.other_events)
         await wait_until(lambda: self.event_queue)
         assert self.event_queue.pop() == PeerConnected(1)
@@ -305,7 +308,7 @@ async def test_O7_retransmission_of_a_neglected_item_is_forwarded_to_everybody_w
 
 async def test_A14_executor_votes_of_one_gossip_message_are_delivered_as_one_event(nursery: trio.Nursery) -> None:
     harness = RouterHarness(EXTERNAL_GENESIS)
-    await nursery.start(harness.router.run, harness.event_queue)
+    await nursery.start(harness.router.run)
     assert await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES), "verdicts")) == Validation(
         ValidationResult.ACCEPT
     )
@@ -340,14 +343,14 @@ async def test_non_request_from_a_follower_earns_a_strike_without_being_decoded(
 
 async def test_A14e_roots_and_heartbeats_are_forwarded_only_to_validators(nursery: trio.Nursery) -> None:
     harness = RouterHarness(EXTERNAL_GENESIS)
-    await nursery.start(harness.router.run, harness.event_queue)
+    await nursery.start(harness.router.run)
     result = await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES[2:]), "verdicts"))
     assert result == Validation(ValidationResult.ACCEPT_FOR_VALIDATORS)
 
 
 async def test_votes_are_forwarded_to_their_recipients_only_when_they_are_retransmitted(nursery: trio.Nursery) -> None:
     harness = RouterHarness(EXTERNAL_GENESIS)
-    await nursery.start(harness.router.run, harness.event_queue)
+    await nursery.start(harness.router.run)
     arrival = GossipArrived("executor", encode((HEADER_WITH_RECIPIENTS, encode(VOTES[0]))), "verdicts")
     omitted = [(await harness.router.on_gossip(arrival)).omitted for _ in range(3)]
     assert omitted == [{validator.open for validator in VALIDATORS}, set(), set()]
@@ -357,7 +360,7 @@ async def test_votes_are_forwarded_to_their_recipients_only_when_they_are_retran
 
 async def test_only_an_executors_first_vote_on_paid_work_is_refunded(nursery: trio.Nursery) -> None:
     harness = RouterHarness(EXTERNAL_GENESIS)
-    await nursery.start(harness.router.run, harness.event_queue)
+    await nursery.start(harness.router.run)
     refunds = []
     with patch.object(harness.own, "refund_gossip") as refund:
         for vote in VOTES:  # The harness finds no paid work for the first, and the same for all others.

@@ -23,7 +23,7 @@ from tests.support.store import FlakySync
 
 
 def open_journal(path: Path, disk: Disk, log: Mock | None = None) -> TransactionJournal:
-    group_commit = GroupCommit(GatedStore(), lambda effect: None, CollectorRegistry(), nullcontext)
+    group_commit = GroupCommit(GatedStore(), lambda effect: None, CollectorRegistry(), nullcontext, has_thread=True)
     return TransactionJournal(path, disk, group_commit, resubmit=AsyncMock(), list_waiting=list, log=log or Mock())
 
 

@@ -12,7 +12,7 @@ from prometheus_client import CollectorRegistry
 
 from sequencer.node.home.home import Home
 from sequencer.node.home.identity import find_rollup_node_identity
-from sequencer.node.node import NodeHooks
+from sequencer.node.hooks import NodeHooks
 from sequencer.node.peers.gossip import decode_gossip_message
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VerdictValidator
 from sequencer.protocol.chain.directory import amend_genesis, list_entries

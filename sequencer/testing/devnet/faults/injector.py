@@ -19,7 +19,7 @@ from dataclasses import replace
 import msgspec
 
 from p2p.network import Network, NetworkConfig
-from sequencer.node.node import make_libp2p_network
+from sequencer.node.hooks import make_libp2p_network
 from sequencer.node.store.disk import Durability
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.faults.links import Interface
