@@ -12,7 +12,7 @@ import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 import anyio
@@ -47,7 +47,7 @@ from sequencer.protocol.chain.directory import (
     make_rollup_name_key,
 )
 from sequencer.protocol.chain.evidence import Equivocation, decode_evidence
-from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
@@ -61,11 +61,9 @@ from sequencer.protocol.light import (
     FileVerifier,
     LightClient,
     TrustedEpoch,
-    VerifiedAbsence,
     VerifiedCertificate,
     VerifiedEffects,
     VerifiedFile,
-    VerifiedList,
     VerifiedReceipt,
     VerifiedState,
     verify_certificate,
@@ -104,8 +102,8 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
-from sequencer.sdk.freshness import MinHeights, find_first_attestation, is_attested_through, retry_while_behind
-from sequencer.sdk.proof_requests import check_matches_request
+from sequencer.sdk.fresh_proofs import fetch_proof
+from sequencer.sdk.freshness import MinHeights, find_external_rollup, retry_while_behind
 from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
 from sequencer.sdk.routing import SILENCE_SECONDS, Router
 from sequencer.sdk.submission import Submission, follow_plaintext, make_timeout
@@ -136,11 +134,6 @@ def _check_built(bundle: object) -> None:
     if not isinstance(bundle, Bundle):
         expected = "the result of `BundleBuilder.build` or `sign_bundle`"
         raise LocalError(f"bundle: expected {expected}, got {type(bundle).__name__}")
-
-
-def _make_stale_error(min_height: Height) -> VerificationError:
-    remedy = "use another node, or let its proxy pass on the URL's query"
-    return VerificationError(f"the proof lacks outcomes up to height {min_height}; {remedy}", check="state.min_height")
 
 
 class Client(RpcCaller):
@@ -336,17 +329,13 @@ class Client(RpcCaller):
     def _choose_min_height(self, method: str, parameters: Params, rollup: str | None) -> Height:
         """Return the minimum height of a read, which is that of an external rollup if it reads nothing else."""
         if not method.startswith("seq_"):
-            external = self._find_external(rollup)
+            name: object = rollup
         elif isinstance(parameters, Mapping):
-            external = self._find_external(parameters.get("rollup"))
+            name = parameters.get("rollup")
         else:
-            external = self._find_external(getattr(parameters, "rollup", None))
+            name = getattr(parameters, "rollup", None)
+        external = None if self._upgrades is None else find_external_rollup(self.genesis, name)
         return self.min_heights.get(None if external is None else external.id)
-
-    def _find_external(self, name: object) -> Rollup | None:
-        if self._upgrades is None:
-            return None
-        return next((rollup for rollup in self.genesis.rollups if rollup.name == name and rollup.is_external), None)
 
     async def _submit(self, method: str, parameters: Params, path: str, *, rollup: str | None) -> Any:
         """Submit to a node that has the client's genesis, after following any upgrade that a refusal reveals."""
@@ -522,7 +511,7 @@ class Client(RpcCaller):
         request = methods.GET_PROOF.read_params(to_json({"kind": kind, **parameters}))
         if not isinstance(request, methods.ValueProofParams):
             raise DecodeError("$.kind", "must be state, sequence or fee_balance; use get_proof_file for other kinds")
-        return await self._fetch_proof(verify_state_proof, request)
+        return await fetch_proof(self, verify_state_proof, request)
 
     async def get_proof_file(self, /, kind: str, **parameters: object) -> VerifiedFile:
         """Fetch a proof with `seq_getProof`, verify it, and check that it matches the request.
@@ -535,57 +524,7 @@ class Client(RpcCaller):
             VerificationError: The proof is invalid or proves something else.
         """
         request = methods.GET_PROOF.read_params(to_json({"kind": kind, **parameters}))
-        return await self._fetch_proof(verify_file, request)
-
-    async def _fetch_proof(self, verify: FileVerifier[_Verified], request: methods.ProofParams) -> _Verified:
-        """Fetch and verify a proof that includes the requested height, or by default the known outcomes (E11)."""
-        name = getattr(request, "rollup", SYSTEM_NAME)
-        if isinstance(request, methods.VerdictProofParams):
-            await self.sync_rollups(self.max_age_seconds)
-        elif name not in (SYSTEM_NAME, *(rollup.name for rollup in self.genesis.rollups)):
-            await self.sync_rollups()
-        if isinstance(request, methods.StateProofParams) and (external := self._find_external(name)):
-            proven = cast(_Verified, await self._prove_external_state(request, external))
-        else:
-            min_height = self.min_heights.get()
-            if (height := getattr(request, "height", None)) is not None:
-                min_height = min(min_height, height)
-            proven = await self._request_proof(verify, request, min_height)
-        if isinstance(proven, VerifiedState) and getattr(request, "height", None) is None:
-            self.light.check_current(proven, get_time_ms(), self.max_age_seconds)
-            self.min_heights.include(proven.resolved_height, [proven.namespace])
-        return proven
-
-    async def _request_proof(
-        self,
-        verify: FileVerifier[_Verified],
-        request: methods.ProofParams,
-        min_height: Height,
-        rollup: str | None = None,
-    ) -> _Verified:
-        result = await self.call(methods.GET_PROOF.name, request, add_min_height("", min_height), rollup=rollup)
-        proven = await self.verify(verify, from_json(result, methods.GET_PROOF.result).proof)
-        check_matches_request(proven, request, self.genesis)
-        if isinstance(proven, VerifiedState | VerifiedList | VerifiedAbsence) and proven.height < min_height:
-            raise _make_stale_error(min_height)
-        return proven
-
-    async def _prove_external_state(self, request: methods.StateProofParams, rollup: Rollup) -> VerifiedState:
-        """Prove a value in the latest attested state, or in the first one that includes the requested height."""
-        prove = partial(self._request_proof, verify_state_proof, rollup=rollup.name)
-
-        async def read_system(key: str, height: Height) -> int:
-            proven = await prove(methods.StateProofParams(rollup=SYSTEM_NAME, key=key, height=height), height)
-            return int(proven.value or 0)
-
-        min_height = self.min_heights.get(rollup.id) if request.height is None else request.height
-        latest = await prove(structs.replace(request, height=None), min_height)
-        if not await is_attested_through(latest, min_height, read_system):
-            raise _make_stale_error(min_height)
-        if request.height is None:
-            return latest
-        height = await find_first_attestation(rollup.id, request.height, latest.height, read_system)
-        return await prove(structs.replace(request, height=height), height)
+        return await fetch_proof(self, verify_file, request)
 
     async def get_evidence(self, start: int = 0) -> tuple[EvidenceSummary | VerifiedCertificate, ...]:
         """Fetch and verify a page of evidence, from index `start`. An empty page marks the end.

@@ -2,22 +2,17 @@
 
 The client remembers the heights of the outcomes that it has verified, and names a minimum height in each read. Only
 proven heights count, because one false claim would otherwise block all later reads.
-
-A commitment has the state of an external rollup that its executors have attested last, which is usually a few blocks
-old. The system state records the height of that state and of the rollup's last change. Proofs of those two values show
-whether an attested state lacks anything.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
-from typing import TypeAlias, TypeVar
+from typing import TypeVar
 
 import anyio
 
 from sequencer.api.min_height import BEHIND_REASON
-from sequencer.protocol.items.attestation import make_certified_key, make_changed_key
-from sequencer.protocol.light import VerifiedState
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.primitives import Height, RollupId
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Backoff
@@ -25,8 +20,6 @@ from sequencer.sdk.transport import Backoff
 MAX_CATCH_UP_SECONDS = 15.0
 """How long a read is repeated while the nodes are behind its minimum height."""
 
-SystemReader: TypeAlias = Callable[[str, Height], Awaitable[int]]
-"""Returns the proven amount under a key of the system state at a height."""
 _T = TypeVar("_T")
 
 
@@ -69,29 +62,6 @@ async def retry_while_behind(read: Callable[[], Awaitable[_T]]) -> _T:
         await anyio.sleep(backoff.next_delay())
 
 
-async def is_attested_through(state: VerifiedState, height: Height, read_system: SystemReader) -> bool:
-    """Return whether an external rollup's proven state includes all items that were decided up to `height`."""
-    if state.height < height:
-        return False
-    if state.resolved_height >= height:
-        return True
-    changed_height = await read_system(make_changed_key(state.namespace), state.height)
-    if state.resolved_height >= changed_height:
-        return True
-    attested_height = await read_system(make_certified_key(state.namespace), state.height)
-    return attested_height >= min(height, changed_height)
-
-
-async def find_first_attestation(rollup: RollupId, first: Height, last: Height, read_system: SystemReader) -> Height:
-    """Return the lowest height whose commitment has a state of the rollup with all items decided up to `first`.
-
-    The commitment at `last` must have such a state.
-    """
-    changed_height = await read_system(make_changed_key(rollup), first)
-    while first < last:
-        middle = (first + last) // 2
-        if await read_system(make_certified_key(rollup), middle) >= changed_height:
-            last = middle
-        else:
-            first = middle + 1
-    return first
+def find_external_rollup(genesis: Genesis, name: object) -> Rollup | None:
+    """Return the rollup of this name if it is external, and so has a minimum height of its own."""
+    return next((rollup for rollup in genesis.rollups if rollup.name == name and rollup.is_external), None)
