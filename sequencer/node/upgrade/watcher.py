@@ -125,29 +125,48 @@ class UpgradeWatcher:
                 # The export permits the switch, so it must be gone before the validator can vote again.
                 await trio.to_thread.run_sync(discard_export, self._home.path)
                 deliver(LastEpochChanged(last_epoch))
-            if last_epoch is None or self._halt_error or self._missing_release:
-                continue
-            if replica.config.last_epoch != last_epoch:
-                continue  # The replica has not handled the change yet.
-            if replica.engine.state.header.epoch > last_epoch:
-                self._halt_error = f"the chain has continued after epoch {last_epoch}; choose a later last epoch"
-            elif replica.committee.epoch > last_epoch:
-                # The news came late. A validator may still vote in the next epoch, so it exports only after a restart,
-                # in which it does not enter that epoch again.
-                if self._successor is not None and not self._home.keys.is_validator:
-                    if not self._is_halt_stored(replica, get_stored_height()):
-                        continue
-                    await self._export(replica)
-                await save_transactions()
+            if last_epoch is None or replica.config.last_epoch != last_epoch:
+                continue  # There is no upgrade, or the replica has not handled the change yet.
+            if await self._prepare_restart(replica, last_epoch, get_stored_height(), save_transactions):
                 return
-            elif replica.has_stopped and self._is_halt_stored(replica, get_stored_height()):
-                await save_transactions()
-                if await self._export(replica):
-                    return
-            elif self._successor is not None and self._is_stranded(replica, self._successor):
-                await save_transactions()
-                if await self._skip_to(self._successor, replica):
-                    return
+
+    async def _prepare_restart(
+        self,
+        replica: Replica,
+        last_epoch: Epoch,
+        stored_height: Height,
+        save_transactions: Callable[[], Awaitable[None]],
+    ) -> bool:
+        """Take the step towards the switch that the replica's progress allows, and return whether to restart now."""
+        if self._halt_error or self._missing_release:
+            return False
+        if replica.engine.state.header.epoch > last_epoch:
+            self._halt_error = f"the chain has continued after epoch {last_epoch}; choose a later last epoch"
+            return False
+        if replica.committee.epoch > last_epoch:
+            return await self._leave_next_epoch(replica, stored_height, save_transactions)
+        if replica.has_stopped and self._is_halt_stored(replica, stored_height):
+            await save_transactions()
+            return await self._export(replica)
+        if self._successor is not None and self._is_stranded(replica, self._successor):
+            await save_transactions()
+            return await self._skip_to(self._successor, replica)
+        return False
+
+    async def _leave_next_epoch(
+        self, replica: Replica, stored_height: Height, save_transactions: Callable[[], Awaitable[None]]
+    ) -> bool:
+        """Prepare the restart of a node that has learned of the upgrade late, and return whether it is ready.
+
+        The node has entered the epoch after the last one. A validator may still vote there, so it exports only after a
+        first restart, in which it does not enter that epoch again.
+        """
+        if self._successor is not None and not self._home.keys.is_validator:
+            if not self._is_halt_stored(replica, stored_height):
+                return False
+            await self._export(replica)
+        await save_transactions()
+        return True
 
     def _adopt_successor(self) -> None:
         if self.fetcher.successor is not self._successor and not self._home.config.sync.pin_genesis:
