@@ -11,8 +11,8 @@ from collections.abc import Callable
 
 import trio
 
-from p2p.errors import KEY_IN_USE
-from p2p.host import CLOSED_WITHOUT_REASON, ConnectionHandler, Host
+from p2p.errors import DialCause, DialFailure
+from p2p.host import ConnectionHandler, Host
 from p2p.network import RemoteHost
 
 FALLBACK_SECONDS = 2.0
@@ -47,9 +47,9 @@ class Dialer:
         delay_seconds: tuple[float, float],
         on_unreachable: Callable[[str, str], object],
     ) -> None:
-        self.error: str | None = None
+        self.error: DialFailure | None = None
         """The reason why the latest dial failed."""
-        self.refusal: str | None = None
+        self.refusal: DialFailure | None = None
         """The reason that the peer has given for not serving this node, until the peer becomes unreachable."""
         self._host = host
         self.remote = remote
@@ -65,7 +65,7 @@ class Dialer:
         self._pause_seconds = 0.0
         self._address = ""
         """The address that is being dialed, or that has last worked."""
-        self._reported: set[str] = set()
+        self._reported: set[DialFailure] = set()
 
     def retry_now(self) -> None:
         """Skip the current backoff, because the peer has just connected to another of this node's hosts."""
@@ -127,14 +127,14 @@ class Dialer:
         self._address = addresses[index]
         return hosts[index]
 
-    def _report(self, reason: str) -> None:
+    def _report(self, failure: DialFailure) -> None:
         """Record why a dial failed. After several failures in a row, report each distinct reason once."""
-        if reason == KEY_IN_USE:
+        if failure.cause is DialCause.KEY_IN_USE:
             self.back_off(2 * MIN_REFUSED_SECONDS)
-        if reason != CLOSED_WITHOUT_REASON:
+        if failure.cause is not DialCause.CLOSED:
             self.refusal = None
-        self.error = self.refusal or reason
+        self.error = self.refusal or failure
         is_new = self.error not in self._reported and len(self._reported) < MAX_REPORTS
         if self._failures + 1 >= FAILURES_BEFORE_REPORT and is_new:
             self._reported.add(self.error)
-            self._on_unreachable(self._address, self.error)
+            self._on_unreachable(self._address, self.error.description)

@@ -1,7 +1,27 @@
 """The exceptions of the p2p package, which distinguish local mistakes from a peer's violations."""
 
-KEY_IN_USE = "the peer is connected to another node with this node's key; stop one of them, or give it a new home"
-"""The reason of a failed dial that shows two processes with one identity."""
+from enum import Enum, auto
+from typing import NamedTuple
+
+
+class DialCause(Enum):
+    """The ways in which a dial can fail."""
+
+    UNREACHABLE = auto()
+    """No handshake was completed."""
+    CLOSED = auto()
+    """The connection ended after the handshake, without a reason."""
+    REFUSED = auto()
+    """The peer is reachable, but does not serve this node."""
+    KEY_IN_USE = auto()
+    """The peer is connected to another process with this node's identity."""
+
+
+class DialFailure(NamedTuple):
+    """The cause of a failed dial, and its description for operators."""
+
+    cause: DialCause
+    description: str
 
 
 class NetworkError(Exception):

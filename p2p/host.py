@@ -21,7 +21,7 @@ import trio
 from p2p.addresses import HostPort, parse_address
 from p2p.connection import PeerConnection
 from p2p.error_log import ErrorLog
-from p2p.errors import KEY_IN_USE, ConnectionLost
+from p2p.errors import ConnectionLost, DialCause, DialFailure
 from p2p.network import NetworkConfig, RemoteHost
 from p2p.protocols import MAX_HANDSHAKES, StreamName
 from p2p.py_libp2p.handshake import Libp2pHost
@@ -42,7 +42,10 @@ PING_SECONDS: Final = 2.0
 GO_AWAY_SECONDS: Final = 1.0
 """The time that a refused peer has to read the reason, which an immediate reset could discard."""
 LISTEN_BACKLOG: Final = 128
-CLOSED_WITHOUT_REASON: Final = "the connection ended after the handshake, and the peer gave no reason"
+_KEY_IN_USE: Final = (
+    "the peer is connected to another node with this node's key; stop one of them, or give it a new home"
+)
+_CLOSED_WITHOUT_REASON: Final = "the connection ended after the handshake, and the peer gave no reason"
 
 ConnectionHandler: TypeAlias = Callable[[PeerConnection], Awaitable[bool]]
 """Serves a connection and returns whether it ever became usable. The host then closes the connection."""
@@ -102,7 +105,10 @@ class Host:
                     connection.abort()
 
     async def dial(
-        self, peer: RemoteHost, serve: ConnectionHandler, on_failure: Callable[[str], None] = lambda reason: None
+        self,
+        peer: RemoteHost,
+        serve: ConnectionHandler,
+        on_failure: Callable[[DialFailure], None] = lambda failure: None,
     ) -> bool:
         """Connect to `peer`, serve the connection until it ends, and return whether it became usable.
 
@@ -126,13 +132,14 @@ class Host:
                 reason = "the handshake failed; check the port and the peer id"
         if connection is None:
             self._counters["dial_failed"] += 1
+            failure = DialFailure(DialCause.UNREACHABLE, reason)
         elif await self._serve(connection, serve):
             return True
         elif connection.muxer.close_reason == "key_in_use":
-            reason = KEY_IN_USE
+            failure = DialFailure(DialCause.KEY_IN_USE, _KEY_IN_USE)
         else:
-            reason = CLOSED_WITHOUT_REASON
-        on_failure(reason)
+            failure = DialFailure(DialCause.CLOSED, _CLOSED_WITHOUT_REASON)
+        on_failure(failure)
         return False
 
     async def probe(self, peer: RemoteHost) -> bool:

@@ -34,7 +34,7 @@ def summarize(results: list[Result], scopes: Mapping[str, ScopeResult]) -> dict[
         "scopes": {name: asdict(scope) for name, scope in scopes.items()},
         "handlers": {name: _count(group) for name, group in _group_by_handler(results).items()},
         "rules": {rule: _count(group) for rule, group in _group_by_rule(results).items()},
-        "failures": [asdict(result) for result in results if result.status == "failed"],
+        "failures": [_get_failure_fields(result) for result in results if result.status == "failed"],
         "skip_reasons": _count_skip_reasons(results),
     }
 
@@ -154,3 +154,9 @@ def _group_by_rule(results: list[Result]) -> dict[str, list[Result]]:
         for rule in {rule.split(".")[0] for rule in result.rules}:
             groups[rule].append(result)
     return dict(sorted(groups.items(), key=lambda item: re.sub(r"\d+", lambda n: n[0].zfill(4), item[0])))
+
+
+def _get_failure_fields(result: Result) -> dict[str, object]:
+    fields = asdict(result)
+    del fields["lacks_engine"]  # It concerns only skipped checks.
+    return fields

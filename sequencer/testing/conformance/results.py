@@ -66,16 +66,13 @@ class Result:
     """The reason why the check failed or was skipped."""
     difference: Difference | None = None
     extensions: tuple[str, ...] = ()
+    lacks_engine: bool = False
+    """Whether the check was skipped because it needs the EVM engine, which this installation does not have."""
 
     @property
     def is_unsupported(self) -> bool:
         """Whether the check was skipped because the implementation lacks its handler or one of its extensions."""
         return self.status == "skipped" and not self.lacks_engine
-
-    @property
-    def lacks_engine(self) -> bool:
-        """Whether the check was skipped because it needs the EVM engine, which this installation does not have."""
-        return self.status == "skipped" and self.message == MISSING_ENGINE
 
 
 def require_equal(subject: str, expected: Json, actual: Json) -> None:
@@ -177,6 +174,7 @@ def run_check(check: Check) -> Result:
     status: Status = "failed"
     message = ""
     difference = None
+    lacks_engine = False
     try:
         check.run()
         status = "passed"
@@ -189,6 +187,7 @@ def run_check(check: Check) -> Result:
     except MissingEngineError:
         status = "skipped"
         message = MISSING_ENGINE
+        lacks_engine = True
     except Exception as error:  # noqa: BLE001
         message = "".join(traceback.format_exception(error, limit=-2)).strip()
     return Result(
@@ -198,6 +197,7 @@ def run_check(check: Check) -> Result:
         status=status,
         seconds=time.monotonic() - started,
         message=message,
+        lacks_engine=lacks_engine,
         difference=difference,
         extensions=check.extensions,
     )

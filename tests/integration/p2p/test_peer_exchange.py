@@ -10,7 +10,7 @@ import trio
 
 from p2p.address_book import MAX_SHARED_PINNED, AddressBook, PeerRecord
 from p2p.addresses import Scope
-from p2p.errors import KEY_IN_USE
+from p2p.errors import DialCause
 from p2p.limits import PeerLimits
 from p2p.network import NetworkConfig
 from p2p.protocols import LIMITS
@@ -38,7 +38,11 @@ def add_delay(config: NetworkConfig) -> NetworkConfig:
 
 
 async def wait_for_reason(client: RunningNetwork, reason: str) -> None:
-    await wait_until(lambda: reason in client.network.get_statistics().dial_errors.get("node1", ""))
+    def is_reported() -> bool:
+        failure = client.network.get_statistics().dial_errors.get("node1")
+        return failure is not None and reason in failure.description
+
+    await wait_until(is_reported)
 
 
 @pytest.mark.parametrize(
@@ -63,7 +67,8 @@ async def test_distant_node_whose_key_is_in_use_is_told_so_and_leaves_the_first_
     async with run_node(make_server()) as server, run_node(make_client(server, votes=None, data=None)) as first:
         await wait_until(lambda: first.network.get_statistics().peers_up)
         async with run_node(make_client(server, votes=None, data=None)) as second:
-            await wait_for_reason(second, KEY_IN_USE)
+            await wait_for_reason(second, "this node's key")
+            assert second.network.get_statistics().dial_errors["node1"].cause is DialCause.KEY_IN_USE
             await pass_virtual_time(15)
             assert first.count("open_connection_lost") == 0
 

@@ -11,6 +11,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from p2p.errors import DialCause, DialFailure
 from sequencer.api.health import is_ready
 from sequencer.api.results.status import StateUsage
 from sequencer.node.health import HealthMonitor
@@ -145,6 +146,20 @@ async def test_filling_state_is_logged_once_per_threshold(nursery: trio.Nursery,
     assert "--param system_state_quota=BYTES" in monitor.get_warnings()["state_full:system"]
 
 
+async def test_warning_of_a_key_in_use_names_only_the_peers_with_that_cause() -> None:
+    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
+    failures = {"val2": DialFailure(DialCause.KEY_IN_USE, "text"), "val3": DialFailure(DialCause.REFUSED, "text")}
+    monitor = HealthMonitor(
+        genesis=GENESIS,
+        get_membership=lambda: MEMBERSHIP,
+        max_lag_seconds=10,
+        observe=lambda: (state, 0),
+        log=Mock(),
+        get_dial_errors=lambda: failures,
+    )
+    assert monitor.get_warnings()["key_in_use"] == "cannot connect to val2: text"
+
+
 async def test_validator_without_mesh_connections_lacks_a_quorum_and_says_why() -> None:
     state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
     monitor = HealthMonitor(
@@ -154,7 +169,7 @@ async def test_validator_without_mesh_connections_lacks_a_quorum_and_says_why() 
         observe=lambda: (state, 0),
         log=Mock(),
         is_in_mesh=lambda peer: peer == 1,
-        get_dial_errors=lambda: {"val2": "timed out", "val3": "timed out"},
+        get_dial_errors=lambda: dict.fromkeys(["val2", "val3"], DialFailure(DialCause.UNREACHABLE, "timed out")),
     )
     assert (
         monitor.get_problems()["no_quorum"]

@@ -153,8 +153,8 @@ class PeerTestSession:
         try:
             await new.wait_for("a connection (p2p#streams.1)", lambda: new.connections, START_SECONDS)
         except CaseFailed as failure:
-            if reason := new.network.get_statistics().dial_errors.get(NODE_NAME):
-                raise CaseFailed(f"{failure}; the last dial failed: {reason}") from None
+            if dial := new.network.get_statistics().dial_errors.get(NODE_NAME):
+                raise CaseFailed(f"{failure}; the last dial failed: {dial.description}") from None
             raise
         return new
 
