@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import secrets
 import sys
-import time
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -22,11 +21,10 @@ from sequencer.node.home.home import (
     get_p2p_addresses,
     write_home,
 )
-from sequencer.node.peers.gossip import RECIPIENTS_BYTES, TIME_BYTES
+from sequencer.node.peers.gossip import encode_gossip_message
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.protocol.chain.vote import Vote, VoteKind
-from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.primitives import Digest, ValidatorIndex
 from sequencer.testing.conformance.peer.chain import LEADER, NODE, SPARES, VOTER, ScriptedChain, make_network
@@ -213,9 +211,7 @@ class PeerTestSession:
             nonlocal due
             if trio.current_time() >= due and peer.network.get_statistics().gossip_peers:
                 items.append(make_item())
-                no_recipients = bytes(RECIPIENTS_BYTES)
-                timestamp = int(time.time()).to_bytes(TIME_BYTES, "big")
-                await peer.publish(encode((no_recipients + timestamp, items[-1])))
+                await peer.publish(encode_gossip_message("items", [items[-1]]))
                 due = trio.current_time() + REPUBLISH_SECONDS
 
         return await peer.wait_for(subject, lambda: get(items), before_poll=publish_if_due)
