@@ -94,7 +94,7 @@ def balance(
                 result[f"{name}/{asset_name}"] = str(balances.get(asset_name, 0))
         return result
 
-    print_result(run_with_wallet(url, (), passphrase_file, query), as_json)
+    print_result(run_with_wallet(url, (), read_passphrase(passphrase_file), query), as_json)
 
 
 @app.command()
@@ -120,7 +120,7 @@ def faucet(
         sent = await request_funds(wallet.client, address, asset_amount=ASSET_AMOUNT if assets else 0)
         return {"address": "0x" + address.hex(), **{name: str(amount) for name, amount in sent.items()}}
 
-    print_result(run_with_wallet(url, (), passphrase_file, fund), as_json)
+    print_result(run_with_wallet(url, (), read_passphrase(passphrase_file), fund), as_json)
 
 
 @app.command()

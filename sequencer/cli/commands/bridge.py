@@ -113,12 +113,13 @@ def deposit(
     from sequencer.cli.sending.wallet import open_payer, open_wallet
 
     gwei = parse_gwei("AMOUNT", amount)
+    passphrase = read_passphrase(passphrase_file)
 
     async def run(bridge: Bridge) -> dict[str, object]:
         key = _choose_key(bridge, private_key)
         if wait:
             await bridge.check_trust()
-        paying = await open_payer(bridge.client, payer, passphrase_file) if payer else None
+        paying = await open_payer(bridge.client, payer, passphrase) if payer else None
         if to is None or is_ethereum_address(to):
             target = bridge.client.genesis.get_rollup_by_name(rollup)
             if not target.chain_id:
@@ -127,7 +128,7 @@ def deposit(
             if target.has_vault:
                 return {"status": "committed", **_describe_entry(bridge, record)}
         else:
-            wallet = await open_wallet(bridge.client, [to], read_passphrase(passphrase_file))
+            wallet = await open_wallet(bridge.client, [to], passphrase)
             if to not in wallet.accounts and await bridge.get_exit(wallet.get_address(to)) is None:
                 print_diagnostic("warning: the recipient cannot exit until it registers an exit address", "yellow")
             recipient = wallet.accounts.get(to) or wallet.get_address(to)
@@ -172,6 +173,7 @@ def withdraw(
     if rollup is None and not collect:
         raise CommandError("--no-collect needs ROLLUP and AMOUNT")
     gwei = None if amount is None else parse_gwei("AMOUNT", amount)
+    passphrase = read_passphrase(passphrase_file)
 
     async def run(bridge: Bridge) -> dict[str, object]:
         key = _choose_key(bridge, private_key) if collect or owner is None or to is None else b""
@@ -182,14 +184,14 @@ def withdraw(
                 raise CommandError(f"{rollup} is an EVM rollup. Use --private-key instead of --from.")
             if not is_evm and owner is None:
                 raise CommandError(f"{rollup} is a built-in rollup. Name the account to withdraw from with --from.")
-            wallet = await open_wallet(bridge.client, [owner] if owner else [], read_passphrase(passphrase_file))
+            wallet = await open_wallet(bridge.client, [owner] if owner else [], passphrase)
             if owner is not None and owner not in wallet.accounts:
                 raise CommandError("--from: expected a key or a devnet account, not an address")
             if collect and not await bridge.contract.l1.get_balance(get_address(key)):
                 problem = f"0x{get_address(key).hex()} has no ether to collect with on the L1"
                 raise CommandError(f"{problem}; fund it or pass --no-collect", "insufficient_funds")
             signer = key if owner is None else wallet.accounts[owner]
-            paying = await open_payer(bridge.client, payer, passphrase_file) if payer else None
+            paying = await open_payer(bridge.client, payer, passphrase) if payer else None
             height = await bridge.start_withdrawal(signer, rollup, payee, gwei, escape=escape, payer=paying)
             command = f"`sequencer bridge withdraw --to 0x{payee.hex()}`"
             next_step = f"once this epoch's checkpoint is on the L1, collect the ether with {command}"

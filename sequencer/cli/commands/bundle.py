@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Option, Typer
 
+from sequencer.api.keys import read_passphrase
 from sequencer.cli.commands import data
 from sequencer.cli.common import (
     BundleId,
@@ -229,7 +230,9 @@ def simulate(
     reject_options("requires --leg", gas_limit=gas_limit)
     transaction = draft
     if not is_signed(draft):
-        transaction = run_with_wallet(url, keys, passphrase_file, lambda wallet: wallet.complete(draft))
+        transaction = run_with_wallet(
+            url, keys, read_passphrase(passphrase_file), lambda wallet: wallet.complete(draft)
+        )
     with connect(url) as client:
         simulation = client.simulate_transaction(transaction)
     response = to_json(simulation)
@@ -424,7 +427,7 @@ def submit_draft(
         submitted = await wallet.submit(draft, preflight)
         return await _describe_outcome(wallet, submitted.id) if wait else to_json(submitted)
 
-    response = run_with_wallet(url, keys, passphrase_file, submit, client)
+    response = run_with_wallet(url, keys, read_passphrase(passphrase_file), submit, client)
     shown = (
         "id",
         "encrypted_id",

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from typer import Argument, Option
 
+from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, list_urls, read_file
 from sequencer.cli.help import TRUST_SECTION
 from sequencer.cli.light import PinGenesis, Trust
@@ -55,7 +56,7 @@ def publish(
             position = {"id": to_hex(submitted.id), "height": receipt.decided_height}
             print_result({**position, "entries": len(entries), "bytes": sum(map(len, entries))}, as_json)
 
-    run_with_wallet(url, [sender], passphrase_file, run)
+    run_with_wallet(url, [sender], read_passphrase(passphrase_file), run)
 
 
 def follow(

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from typer import Argument, Option
 
+from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, find_devnet, list_urls
 from sequencer.cli.output import print_diagnostic, print_json, print_line
 
@@ -76,7 +77,7 @@ def prove(
         summary = ", ".join(f"{count:,} on {name}" for name, count in counts.items())
         report(f"Final steps: {summary}.", {"final_steps": counts})
 
-    run_with_wallet(url, [key], passphrase_file, run)
+    run_with_wallet(url, [key], read_passphrase(passphrase_file), run)
 
 
 def _select_rollups(genesis: Genesis, names: list[str]) -> list[Rollup]:

@@ -40,7 +40,8 @@ def bond(
     An account that has also registered keys with `set-keys` serves from the epoch after the next one at the earliest.
     A large stake gains its power in steps, and only while its validator signs.
     """
-    _transact(lambda builder, account: builder.add_bond(account, amount), key, passphrase_file, url, as_json)
+    passphrase = read_passphrase(passphrase_file)
+    _transact(lambda builder, account: builder.add_bond(account, amount), key, passphrase, url, as_json)
 
 
 @app.command()
@@ -52,7 +53,8 @@ def unbond(
     Keep the validator running until `sequencer query validators` no longer lists it. The stake can be slashed until the
     unbonding period has passed.
     """
-    _transact(lambda builder, account: builder.add_unbond(account, amount), key, passphrase_file, url, as_json)
+    passphrase = read_passphrase(passphrase_file)
+    _transact(lambda builder, account: builder.add_unbond(account, amount), key, passphrase, url, as_json)
 
 
 @app.command()
@@ -77,10 +79,11 @@ def accuse(
         offences = [await wallet.client.read_offence(entry) for entry in entries]
         return {offence.key: offence for offence in offences}
 
+    passphrase = read_passphrase(passphrase_file)
     exit_code = 0
     for offence in run_with_wallet(url, None, None, read_offences).values():
         try:
-            _transact(partial(BundleBuilder.add_accusation, offence=offence), key, passphrase_file, url, as_json)
+            _transact(partial(BundleBuilder.add_accusation, offence=offence), key, passphrase, url, as_json)
         except Exit as error:  # One offender may already be slashed, which must not spare the others.
             exit_code = error.exit_code
     if exit_code:
@@ -95,7 +98,8 @@ def unjail(
 
     Start its node and let it catch up first. It serves from the epoch after the next one at the earliest.
     """
-    _transact(lambda builder, account: builder.add_unjail(account), key, passphrase_file, url, as_json)
+    passphrase = read_passphrase(passphrase_file)
+    _transact(lambda builder, account: builder.add_unjail(account), key, passphrase, url, as_json)
 
 
 @app.command("export-registration")
@@ -148,23 +152,24 @@ def set_keys(
     from sequencer.node.home.home import read_home
     from sequencer.node.home.registration import make_home_registration, rotate_keys
 
+    passphrase = read_passphrase(passphrase_file)
     if registration is not None:
         reject_options("cannot be used with --registration", home=home, rotate=rotate or None)
-        _submit_registration(registration, key, passphrase_file, url, as_json)
+        _submit_registration(registration, key, passphrase, url, as_json)
         return
     if home is None:
         raise CommandError("pass --home, or --registration with the result of `sequencer stake export-registration`")
-    node = read_home(home, read_passphrase(passphrase_file))
+    node = read_home(home, passphrase)
 
     def register(builder: BundleBuilder, account: Account) -> BundleBuilder:
         return builder.add_registration(
             account, make_home_registration(rotate_keys(node) if rotate else node, account.address)
         )
 
-    _transact(register, key, passphrase_file, url, as_json, node.genesis.network_id)
+    _transact(register, key, passphrase, url, as_json, node.genesis.network_id)
 
 
-def _submit_registration(path: Path, key: str, passphrase_file: Path | None, url: str | None, as_json: bool) -> None:
+def _submit_registration(path: Path, key: str, passphrase: bytes | None, url: str | None, as_json: bool) -> None:
     from sequencer.node.home.registration import MAX_FILE_BYTES, RegistrationFile
     from sequencer.protocol.errors import DecodeError
 
@@ -179,7 +184,7 @@ def _submit_registration(path: Path, key: str, passphrase_file: Path | None, url
             raise CommandError(f"--key {key}: the registration is for the account 0x{signed.account.hex()}; {remedy}")
         return builder.add_registration(account, signed.registration)
 
-    _transact(register, key, passphrase_file, url, as_json, signed.network_id)
+    _transact(register, key, passphrase, url, as_json, signed.network_id)
 
 
 @app.command("list")
@@ -198,7 +203,7 @@ def list_stakes(
     async def query(wallet: Wallet) -> StakesResponse:
         return await wallet.client.get_stakes(None if account is None else wallet.get_address(account))
 
-    response = run_with_wallet(url, (), passphrase_file, query)
+    response = run_with_wallet(url, (), read_passphrase(passphrase_file), query)
     if as_json:
         print_json(to_json(response))
         return
@@ -213,7 +218,7 @@ def list_stakes(
 def _transact(
     add_operation: Callable[[BundleBuilder, Account], BundleBuilder],
     key: str,
-    passphrase_file: Path | None,
+    passphrase: bytes | None,
     url: str | None,
     as_json: bool,
     network_id: bytes | None = None,
@@ -232,7 +237,7 @@ def _transact(
             raise CommandError(f"this command {explain_absence(Extension.STAKING)}")
         return await send_operation(client, add_operation(BundleBuilder(client.genesis), account), account)
 
-    print_outcome(run_with_wallet(url, [key], passphrase_file, send), as_json)
+    print_outcome(run_with_wallet(url, [key], passphrase, send), as_json)
 
 
 def get_signer(wallet: Wallet, key: str) -> Account:

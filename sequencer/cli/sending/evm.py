@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, TypeVar
 import typer
 from typer import Option
 
+from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import (
     CommandError,
     ExitCode,
@@ -77,7 +78,7 @@ def send_legs(
             await _check_targets(client, legs)
         if payer is None:
             return await client.send_bundle(calls)
-        account = await open_payer(client.client, payer, passphrase_file)
+        account = await open_payer(client.client, payer, read_passphrase(passphrase_file))
         return await client.send_bundle(calls, encrypt=encrypt, payer=account)
 
     _run_and_print(url, calls, send, as_json, trusted)
@@ -93,7 +94,6 @@ def send_mixed(
     as_json: bool,
 ) -> None:
     """Send a bundle of Ethereum legs followed by the legs of a draft, whose payer pays, and print its outcome."""
-    from sequencer.api.keys import read_passphrase
     from sequencer.api.transactions import read_bundle
     from sequencer.cli.sending.wallet import open_wallet
     from sequencer.sdk.builder import BundleBuilder

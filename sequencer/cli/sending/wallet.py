@@ -19,7 +19,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapp
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from pathlib import Path
 from typing import Any, TypeVar
 
 import trio
@@ -28,7 +27,6 @@ from sequencer.api import methods
 from sequencer.api.discovery import get_runtime_directory
 from sequencer.api.encoding import Amount, to_hex, to_json
 from sequencer.api.errors import ErrorCode, find_preflight_error
-from sequencer.api.keys import read_passphrase
 from sequencer.api.results.state import DevAccount
 from sequencer.api.results.submissions import TransactionInfo, TransactionStatus
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
@@ -375,7 +373,7 @@ async def _lock_payer(payer: Address) -> AsyncIterator[None]:
 def run_with_wallet(
     url: str | None,
     keys: Sequence[str] | None,
-    passphrase_file: Path | None,
+    passphrase: bytes | None,
     action: Callable[[Wallet], Awaitable[_T]],
     trusted: Client | None = None,
 ) -> _T:
@@ -388,7 +386,7 @@ def run_with_wallet(
         async with trusted or Client(list_urls(url)) as client:
             if trusted is None:
                 await client.fetch_genesis()
-            return await action(await open_wallet(client, keys or (), read_passphrase(passphrase_file)))
+            return await action(await open_wallet(client, keys or (), passphrase))
 
     return trio.run(run)
 
@@ -410,9 +408,9 @@ async def _fetch_dev_accounts(client: Client) -> Sequence[DevAccount]:
     return []
 
 
-async def open_payer(client: Client, name: str, passphrase_file: Path | None) -> Account:
+async def open_payer(client: Client, name: str, passphrase: bytes | None) -> Account:
     """Return the account that `--payer` names, or raise `CommandError` if it cannot sign."""
-    wallet = await open_wallet(client, [name], read_passphrase(passphrase_file))
+    wallet = await open_wallet(client, [name], passphrase)
     if name not in wallet.accounts:
         raise CommandError("--payer: must sign, so pass a key name or key file", "unknown_key")
     return wallet.accounts[name]

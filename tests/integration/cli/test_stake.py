@@ -1,19 +1,22 @@
-"""The `stake` commands and the staking example, on real processes."""
+"""The `stake` commands and the staking example."""
 
 from __future__ import annotations
 
 import json
+import os
 import shutil
 from pathlib import Path
 
 import pytest
 
+from sequencer.api.keys import read_key, write_key
 from sequencer.cli.main import main
 from sequencer.node.home.home import Home, read_home
 from sequencer.protocol.chain.evidence import SignedDigest, encode_evidence, find_equivocation
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.devnet.api import Devnet, wait_until
 from tests.support.cli import JsonCli
+from tests.support.devnet import run_json
 from tests.support.terminal import WAIT_SECONDS, Terminal
 
 
@@ -84,3 +87,15 @@ def make_evidence(home: Home, view: int) -> bytes:
 def test_K3_staking_example_adds_a_validator_and_slashes_a_double_voter(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["example", "staking", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["committee"] == ["val0", "val1", "val2", "val4"]
+
+
+def test_set_keys_accepts_a_passphrase_that_can_be_read_only_once() -> None:
+    reader, writer = os.pipe()
+    os.write(writer, b"secret")
+    os.close(writer)
+    with os.fdopen(reader), Devnet(1, "alpha", time="virtual", seed=1) as devnet:
+        home = devnet.get_home("val0")
+        key = home.parent / "accounts" / "val0-stake.pem"
+        write_key(key, read_key(key), b"secret")
+        options = ("--home", str(home), "--key", str(key), "--passphrase-file", f"/dev/fd/{reader}")
+        assert run_json(devnet, "stake", "set-keys", *options)["status"] == "committed"
