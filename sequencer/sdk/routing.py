@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import math
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from statistics import median_high
@@ -202,7 +202,9 @@ class Router(RpcCaller):
         unhealthy = [endpoint for endpoint in self.endpoints if not route.is_ready(endpoint)]
         return unhealthy if len(unhealthy) < len(self.endpoints) else []
 
-    async def describe_problems(self) -> list[str]:
+    async def describe_problems(
+        self, *, ignored: Collection[str] = (), names: Mapping[str, str] | None = None
+    ) -> list[str]:
         """Ask all nodes for their health, and return a phrase for each distinct problem within `PATIENCE_SECONDS`."""
         statuses: dict[Endpoint, StatusResponse] = {}
 
@@ -220,9 +222,12 @@ class Router(RpcCaller):
         phrases = [
             f"{code} on {', '.join(node.name for node in nodes)} ({nodes[0].problems[code]})"
             for code, nodes in reporters.items()
+            if code not in ignored
         ]
+        names = {url.rstrip("/"): name for url, name in (names or {}).items()}
         if silent := [endpoint.url for endpoint in self.endpoints if endpoint not in statuses]:
-            phrases.append(f"no status from {', '.join(silent)}")
+            labels = [names.get(url.rstrip("/"), url) for url in silent]
+            phrases.append(f"no status from {', '.join(labels)}")
         return phrases
 
     def get_submission_slots(self, endpoint: Endpoint, rollups: Collection[RollupId]) -> anyio.Semaphore:

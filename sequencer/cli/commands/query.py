@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Option, Typer
 
-from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, connect
+from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, connect, find_devnet, get_node_urls
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.protocol.chain.kinds import Security
 from sequencer.protocol.primitives import SYSTEM_NAME
@@ -47,8 +47,9 @@ def status(
             print_json(to_json(response) | clock_field)
             return
         fields = describe_status(response, clock)
+        names = {node_url: name for name, node_url in get_node_urls(find_devnet()).items()}
         # The client prefers a healthy node, which may be the last one to notice that the network has stopped.
-        others = [phrase for phrase in client.describe_problems() if phrase.split()[0] not in response.problems]
+        others = client.describe_problems(ignored=response.problems, names=names)
     if others:
         own = "unhealthy on this node, and" if response.problems else "ok on this node, but"
         fields["health"] = f"{own} {'; '.join(others)}"

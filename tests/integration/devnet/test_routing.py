@@ -94,3 +94,8 @@ def test_client_does_not_take_a_sequence_number_from_a_node_that_is_cut_off(devn
     wait_until(lambda: "no_peers" in devnet.call("full0", "seq_status")["problems"], WAIT_SECONDS, "full0 to notice")
     with sdk.SyncClient(urls) as client:
         assert pay(client) is sdk.Status.COMMIT
+
+
+def test_status_names_a_dead_node(devnet: Devnet) -> None:
+    devnet.kill("val1")
+    assert "no status from val1" in run_cli(devnet, "status").stdout
