@@ -1,7 +1,7 @@
 """The entries of the ordered log, and the checks that need no state. Start at `item.check_item`.
 
-`client_item` checks what clients submit. The modules `certificate_checks`, `inbox_checks`, `plaintext_checks`,
-`system_arguments`, `accusation` and `control` check the items of the extensions.
+`client_item` checks what clients submit, and `certificate_checks` what executors sign. The modules `inbox_checks`,
+`plaintext_checks`, `system_arguments`, `accusation` and `control` check the items of the extensions.
 
 An *item* is an entry of the log. Most items are *bundles*: signed lists of *legs*, each a transaction on one rollup,
 that take effect together or not at all. A *verdict* is one rollup's YES or NO on a bundle, and the bundle's *outcome*
