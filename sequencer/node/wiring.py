@@ -5,6 +5,8 @@
                                     v
                                GroupCommit -> store, then Publisher -> network, RPC subscribers, log
 
+Submissions pass through `MempoolJournal` on their way from the backend to the driver.
+
 Each service gets its collaborators through its constructor. The router and the execution client reach the driver only
 through its event queue, so both can be constructed before the driver, which calls them.
 """
