@@ -246,7 +246,8 @@ def devnet(
         Option(
             "--set",
             metavar="NAME=VALUE",
-            help="Change a setting of every node, such as log.level=debug. Repeatable.",
+            help="Change a setting of every node, such as log.level=debug or storage.durability=fsync. The home keeps "
+            "it. `sequencer node config reference` lists the settings. Repeatable.",
             rich_help_panel=_NODES_SECTION,
         ),
     ] = None,
