@@ -95,3 +95,13 @@ def test_huge_file_that_is_no_export_is_refused_without_being_read(ceremony: Cer
         assert tracemalloc.get_traced_memory()[1] < 1 << 28
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.parametrize("mode", ["--keys=a=127.0.0.1:21000", "--member=member.json"])
+@pytest.mark.parametrize("option", ["--archive", "--retain=5", "--retain-bytes=5000000"])
+def test_storage_option_is_refused_by_a_step_that_writes_no_settings(
+    mode: str, option: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    refusal = JsonCli(capsys)("init", "--home", tmp_path / "a", mode, option, code=2)
+
+    assert "belongs to step 3" in refusal["message"]

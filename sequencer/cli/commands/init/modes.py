@@ -95,10 +95,9 @@ def _reject_options_of_other_modes(options: InitOptions, mode: str) -> None:
         reject_options("requires --keys", stake_account=options.stake_account)
     if mode not in ("keys", "full-node"):
         reject_options("requires --keys or --full-node", executes=options.executes)
+    later_step = "belongs to step 3, which writes the settings"
+    if mode in ("keys", "member"):
+        reject_options(later_step, archive=options.archive or None)
+        reject_options(later_step, retain=options.retain, retain_bytes=options.retain_bytes)
     if mode == "keys":
-        reject_options(
-            "belongs to step 3, which writes the settings",
-            l1=options.l1,
-            retain=options.retain,
-            retain_bytes=options.retain_bytes,
-        )
+        reject_options(later_step, l1=options.l1)
