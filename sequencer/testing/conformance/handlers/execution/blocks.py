@@ -81,10 +81,8 @@ class CaseChain:
         height = self.engine.state.height + 1
         epoch = latest.epoch + latest.is_closing
         parent = latest.get_base(self.engine.state.committees.get_committee(epoch).size)
-        closing_time_ms = (
-            read_epoch_start(self.engine.state.system.get, self.engine.state.amended_genesis, epoch).time_ms
-            + self.genesis.parameters.epoch_ms
-        )
+        epoch_start = read_epoch_start(self.engine.state.system.get, self.engine.state.amended_genesis, epoch)
+        closing_time_ms = epoch_start.time_ms + self.genesis.parameters.epoch_ms
         time_ms = parent.time_ms + block.get("interval_ms", BLOCK_INTERVAL_MS)
         header = replace(
             parent,
@@ -207,12 +205,11 @@ def _render_executor(engine: ExecutionEngine, rollup: RollupId) -> Json:
             disputes.append({"bundle": to_hex(certificate.verdicts[0].bundle_id), "signers": list(certificate.signers)})
         else:
             disputes.append({"height": attested.height, "signers": list(certificate.signers)})
-    own = engine.state.latest.local_entries.get(rollup)
+    latest = engine.state.latest
+    own = latest.local_entries.get(rollup)
     return {
         "frozen": engine.state.is_frozen(rollup),
-        "state": _render_state(engine.state.latest.get_state(rollup))
-        if rollup in engine.state.latest.local_rollups
-        else None,
+        "state": _render_state(latest.get_state(rollup)) if rollup in latest.local_rollups else None,
         "entry": None if own is None else {"resolved_height": own.resolved_height, **_render_roots(own)},
         "disputes": disputes,
     }
