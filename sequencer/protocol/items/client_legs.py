@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from sequencer.protocol.items.bundle import EXECUTE, Bundle, Leg, Operation
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, compute_entry_gas
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Address, RollupId
 
 BINDING_PREFIX = "sequencer:"
@@ -28,7 +28,7 @@ def make_client_leg(rollup: RollupId, signer: Address, transactions: Iterable[by
 
 def check_client_leg(leg: Leg, index: int) -> Rejection | None:
     """Return a rejection unless a leg on a client rollup has only transactions and enough declared gas."""
-    least = sum(map(compute_entry_gas, leg.entries))
+    least = leg.entry_gas
     for field, is_valid, requirement in (
         ("entries", bool(leg.entries), "must be the chain's own transactions"),
         ("operations", leg.client_gas >= least, f"must declare at least {least} gas, as one {EXECUTE}(gas),"),

@@ -12,7 +12,7 @@ from msgspec import Struct
 from sequencer.protocol.chain.kinds import Kind
 from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle, BundleHeader
 from sequencer.protocol.items.secured_bundle import STEP_GAS_PER_WORK, compute_budgeted_gas, read_part
-from sequencer.protocol.items.wrapper import compute_entry_gas, get_valid_until
+from sequencer.protocol.items.wrapper import get_valid_until
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
@@ -99,7 +99,7 @@ def _count_paid_work(bundle: Bundle) -> int:
     A plain wrapper pays only for checking its entries, because their senders pay the rollup for running them (A36).
     """
     if bundle.ethereum_gas and not get_valid_until(bundle):
-        return 1 + sum(map(compute_entry_gas, bundle.legs[0].entries)) // GAS_PER_WORK
+        return 1 + bundle.legs[0].entry_gas // GAS_PER_WORK
     return bundle.work
 
 
