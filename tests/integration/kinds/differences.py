@@ -246,7 +246,15 @@ DIFFERENCES = (
         "No",
         "No",
         kinds=EXTERNAL,
-        methods=("anvil_*", "evm_*", "eth_sendTransaction", "eth_sendUnsigned*", "eth_requestAccounts", "*_sign*"),
+        methods=(
+            "anvil_*",
+            "hardhat_*",
+            "evm_*",
+            "eth_sendTransaction",
+            "eth_sendUnsigned*",
+            "eth_requestAccounts",
+            "*_sign*",
+        ),
         checks=("accounts:", "controls:"),
     ),
 )
