@@ -22,8 +22,8 @@ from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.host.effects import Broadcast, PersistVote
-from sequencer.protocol.host.recovery import RecordKind, VoteRecord
-from sequencer.protocol.primitives import Epoch, Instant, Position, ValidatorIndex
+from sequencer.protocol.host.recovery import RecordKind, RecoveredState, VoteRecord
+from sequencer.protocol.primitives import Instant, Position, ValidatorIndex
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.certification.certifier import CommitmentCertifier
 from sequencer.replica.config import ReplicaConfig
@@ -48,8 +48,11 @@ class SigningGuard:
     rollback_records: tuple[VoteRecord, ...] = ()
     """The record of a rollback that was detected in this epoch. Later epochs must see it too."""
 
-    def start(self, vote_log_epoch: Epoch, previous: SigningGuard | None) -> None:
-        """Begin to look for signatures that the vote log lacks, continuing from the guard that this one replaces."""
+    def start(self, stored: RecoveredState, previous: SigningGuard | None) -> None:
+        """Begin to look for signatures that the vote log lacks, continuing from the guard that this one replaces.
+
+        `stored` holds the records of this epoch.
+        """
         self._vote_signer.is_paused = previous is not None and previous._vote_signer.is_paused
         if self._index is None or not (self._vote_signer.can_sign and self._config.is_rollback_checked):
             return
@@ -58,7 +61,11 @@ class SigningGuard:
         if previous is not None and previous._committee.epoch == self._committee.epoch:
             previous.check_finalized(self._engine.state.header)  # The snapshot stands for the blocks that it skips.
             rollback = previous._vote_signer.rollback or rollback
-        elif vote_log_epoch < self._committee.epoch:
+            if previous.observer_reason is not None:
+                # The snapshot has replaced batches that the store had lost, so only the log knows the newest of them.
+                positions = [record.number for record in stored.votes if record.kind is RecordKind.OWN_BATCH]
+                rollback.check_finalized(self._consensus.head, max(positions, default=0))
+        elif stored.vote_log_epoch < self._committee.epoch:
             # The log has no record of this epoch, so nothing in a snapshot of it may be this validator's work.
             rollback = RollbackDetector(self._committee, self._index, 0)
             rollback.check_finalized(self._consensus.head, None if self._lanes.own is None else 0)

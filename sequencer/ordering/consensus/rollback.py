@@ -47,8 +47,9 @@ class RollbackDetector:
         """Record how far a peer holds this validator's lane, and update `is_lane_confirmed`.
 
         The peer confirms the lane if its `position` is at most `lane_top`, the last batch that the validator remembers.
+        Nothing confirms it after a rollback is detected, because a snapshot can then have raised `lane_top`.
         """
-        if position <= lane_top:
+        if position <= lane_top and not self.is_detected:
             self._lane_confirmations.add(peer)
             self.is_lane_confirmed = self._committee.is_quorum(self._lane_confirmations)
 

@@ -27,6 +27,7 @@ from sequencer.protocol.host.peer_messages import (
     Have,
     Hello,
     PeerMessage,
+    SnapshotOffer,
     SyncRequest,
     SyncResponse,
 )
@@ -374,6 +375,9 @@ def state_sync_without_finality(harness: ScenarioHarness) -> bool:
         # Without proposals, nullifications accumulate above the finalized view.
         return LOST if isinstance(message, Proposal) else None
 
+    def drop_proposals_and_offers(source: int, target: int, message: PeerMessage) -> int | None:
+        return LOST if isinstance(message, Proposal | SnapshotOffer) else None
+
     def isolate(source: int, target: int, message: PeerMessage) -> int | None:
         if source == 3 and isinstance(message, Hello):
             hellos.append(message)
@@ -383,13 +387,15 @@ def state_sync_without_finality(harness: ScenarioHarness) -> bool:
     harness.advance(3)
     harness.crash(3)
     harness.advance(40)  # The other validators prune the blocks that validator 3 lacks.
-    harness.intercept(drop_proposals)
-    harness.advance(6)
+    harness.nodes[3].store.erase()  # A validator that votes would find the certificates in its vote log.
+    harness.intercept(drop_proposals_and_offers)
+    harness.restart(3)
+    harness.advance(6)  # The nullifications must be newer than the peers' HELLOs, which the validator keeps.
     nullified = max(
         view for kind, view in harness.simulation.history.epochs[0].certificates if kind is VoteKind.NULLIFY
     )
-    harness.restart(3)
-    has_installed = harness.advance_until(lambda: harness.nodes[3].store.durable.snapshot is not None, 10)
+    harness.intercept(drop_proposals)
+    has_installed = harness.advance_until(lambda: harness.nodes[3].snapshots_installed > 0, 10)
     harness.intercept(isolate)
     harness.simulation.network.break_connection(0, 3)  # The next HELLO reveals the certificates that it holds.
     harness.advance(5)

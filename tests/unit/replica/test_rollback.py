@@ -7,13 +7,14 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.ordering.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON
+from sequencer.ordering.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON, RollbackDetector
 from sequencer.protocol.host import effects as out
-from sequencer.protocol.host.events import MessageReceived
+from sequencer.protocol.host.events import MessageReceived, SnapshotInstalled, TimerFired
 from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from tests.support.core.committee import PARAMETERS, make_genesis
 from tests.support.core.replicas import FakeDisk, ReplicaCluster, is_executed, make_bundle
+from tests.unit.replica.sync.test_snapshot_installer import make_fetched
 
 RESTORED = 3
 
@@ -29,11 +30,15 @@ def send(cluster: ReplicaCluster, sequence: int) -> None:
     assert is_executed(cluster, bundle.id)
 
 
+def copy_disk(disk: FakeDisk) -> FakeDisk:
+    return FakeDisk(**{name: copy(value) for name, value in vars(disk).items()})
+
+
 def make_restored_cluster(batches: int, running_ms: int, offline_ms: int) -> ReplicaCluster:
     """Back a validator up, let it sign for `running_ms`, and restore it after `offline_ms`."""
     cluster = CheckedCluster()
     cluster.run(1_200)
-    backup = FakeDisk(**{name: copy(value) for name, value in vars(cluster.disks[RESTORED]).items()})
+    backup = copy_disk(cluster.disks[RESTORED])
     for sequence in range(batches):
         send(cluster, sequence)
     cluster.run(cluster.now_ms + running_ms)
@@ -134,3 +139,75 @@ def test_D3b_quorum_resumes_after_a_long_outage_of_all_validators(returning: tup
         cluster.start(index, disks[index].recover())
     cluster.run(cluster.now_ms + 60_000, lambda: all(each.committee.epoch >= 2 for each in cluster.replicas.values()))
     assert {(each.committee.epoch >= 2, each.observer_reason) for each in cluster.replicas.values()} == {(True, None)}
+
+
+def sync_state_after_outage(cluster: ReplicaCluster, disk: FakeDisk) -> None:
+    """Restart the validator from `disk`, and install a peer's snapshot after the HELLOs of all peers have arrived."""
+    cluster.stop(RESTORED)
+    cluster.run(cluster.now_ms + MAX_RESUME_AGE_MS + 1)
+    cluster.disks[RESTORED] = disk
+    cluster.is_dropped = lambda source, target, message: target == RESTORED and not isinstance(message, Hello)
+    replica = cluster.start(RESTORED, disk.recover())
+    cluster.run(cluster.now_ms + 100)
+    cluster.is_dropped = lambda source, target, message: False
+
+    fetched = make_fetched(cluster.replicas[0].engine)
+    replica._services.state_sync.output.fetched.append(fetched)
+    cluster.handle(RESTORED, TimerFired())
+    recovery = disk.recover(
+        snapshot=fetched.data,
+        snapshot_header=fetched.manifest.header,
+        blocks=(),
+        finalized_header=fetched.manifest.header,
+        finalization=None,
+        commitment=fetched.manifest.chain.certificate,
+    )
+    cluster.handle(RESTORED, SnapshotInstalled(recovery))
+
+
+def lose_blocks(disk: FakeDisk) -> FakeDisk:
+    """Return a disk with the same vote log but no blocks or batches, from which a validator starts as an observer."""
+    return replace(disk, blocks=[], batches={}, commitment=None)
+
+
+def test_D3b_validator_that_has_lost_its_blocks_votes_and_extends_its_lane_after_state_sync() -> None:
+    cluster = CheckedCluster()
+    send(cluster, 0)
+    sync_state_after_outage(cluster, lose_blocks(cluster.disks[RESTORED]))
+    cluster.stop(0)  # Every certificate now needs the returning validator.
+    send(cluster, 1)
+    assert cluster.replicas[RESTORED].engine.state.header.cut[RESTORED].position == 2
+
+
+def test_D3b_validator_that_has_lost_its_blocks_extends_its_lane_in_the_next_epoch() -> None:
+    cluster = CheckedCluster(make_genesis(parameters=replace(PARAMETERS, epoch_ms=5_000)))
+    send(cluster, 0)
+    cluster.disks[RESTORED] = lose_blocks(cluster.disks[RESTORED])
+    replica = cluster.restart(RESTORED)
+    assert replica.get_statistics().role == "observer"
+    cluster.run(20_000, lambda: replica.engine.state.header.epoch == 1)
+    send(cluster, 1)
+    assert replica.engine.state.header.cut[RESTORED].position == 1
+
+
+@pytest.mark.parametrize("has_blocks", [True, False])
+def test_D3_backup_signs_nothing_after_a_snapshot_with_a_batch_that_its_log_lacks(has_blocks: bool) -> None:
+    cluster = CheckedCluster()
+    send(cluster, 0)
+    backup = copy_disk(cluster.disks[RESTORED])
+    send(cluster, 1)
+    sync_state_after_outage(cluster, backup if has_blocks else lose_blocks(backup))
+    assert cluster.replicas[RESTORED].observer_reason == ROLLBACK_REASON
+    cluster.steps.clear()
+    cluster.run(cluster.now_ms + 3_000)
+    assert list_view_records(cluster) == []
+
+
+def test_D3b_peers_cannot_confirm_a_lane_that_a_snapshot_has_moved_beyond_the_log() -> None:
+    cluster = CheckedCluster()
+    send(cluster, 0)
+    detector = RollbackDetector(cluster.genesis.committee, RESTORED, logged_view=0)
+    detector.check_finalized(cluster.replicas[0].engine.state.header, lane_top=0)
+    for peer in (0, 1, 2):
+        detector.on_position(peer, position=1, lane_top=1)
+    assert not detector.is_lane_confirmed
