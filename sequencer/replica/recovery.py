@@ -135,7 +135,8 @@ def find_own_tip(index: ValidatorIndex, stored: RecoveredState, cut: Cut) -> tup
     signed = {record.number: record.digest for record in stored.votes if record.kind is RecordKind.OWN_BATCH}
     for position in sorted(signed):
         if position > cut[index].position and digests.get(position) != signed[position]:
-            return None, f"this validator signed batch {position}, but it is missing from the store"
+            remedy = "restart the node once it has caught up, or wait for the next epoch"
+            return None, f"this validator signed batch {position}, but it is missing from the store; {remedy}"
     if not digests:
         return None, None
     top = max(digests)

@@ -59,16 +59,14 @@ class SigningGuard:
         logged_view = max(self._vote_signer.highest_view, self._consensus.finalized_view)
         rollback = RollbackDetector(self._committee, self._index, logged_view)
         if previous is not None and previous._committee.epoch == self._committee.epoch:
-            previous.check_finalized(self._engine.state.header)  # The snapshot stands for the blocks that it skips.
             rollback = previous._vote_signer.rollback or rollback
-            if previous.observer_reason is not None:
-                # The snapshot has replaced batches that the store had lost, so only the log knows the newest of them.
-                positions = [record.number for record in stored.votes if record.kind is RecordKind.OWN_BATCH]
-                rollback.check_finalized(self._consensus.head, max(positions, default=0))
         elif stored.vote_log_epoch < self._committee.epoch:
             # The log has no record of this epoch, so nothing in a snapshot of it may be this validator's work.
             rollback = RollbackDetector(self._committee, self._index, 0)
-            rollback.check_finalized(self._consensus.head, None if self._lanes.own is None else 0)
+        # The head stands for the blocks that a snapshot has skipped, or that the node has received as an observer.
+        positions = [record.number for record in stored.votes if record.kind is RecordKind.OWN_BATCH]
+        lane_top = None if self._lanes.own is None else max(positions, default=0)
+        rollback.check_finalized(self._consensus.head, lane_top)
         self._vote_signer.rollback = rollback
         self._pause_until_confirmed(rollback)
 

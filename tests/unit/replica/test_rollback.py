@@ -211,3 +211,18 @@ def test_D3b_peers_cannot_confirm_a_lane_that_a_snapshot_has_moved_beyond_the_lo
     for peer in (0, 1, 2):
         detector.on_position(peer, position=1, lane_top=1)
     assert not detector.is_lane_confirmed
+
+
+@pytest.mark.parametrize(("is_log_old", "reason"), [(False, None), (True, ROLLBACK_REASON)], ids=["complete", "old"])
+def test_D3_restart_after_fetching_lost_blocks_resumes_signing_only_with_a_complete_log(
+    is_log_old: bool, reason: str | None
+) -> None:
+    cluster = CheckedCluster()
+    send(cluster, 0)
+    backup = copy_disk(cluster.disks[RESTORED])
+    send(cluster, 1)
+    cluster.disks[RESTORED] = lose_blocks(backup if is_log_old else cluster.disks[RESTORED])
+    replica = cluster.restart(RESTORED)
+    cluster.run(cluster.now_ms + 5_000)
+    assert replica.engine.state.header.cut[RESTORED].position == 2
+    assert cluster.restart(RESTORED).observer_reason == reason

@@ -155,7 +155,10 @@ def test_E6_batches_of_a_committee_that_has_left_are_fetched_from_other_peers(mo
 
 
 @pytest.mark.parametrize(("lane", "reason"), [(3, ROLLBACK_REASON), (0, None)], ids=["own lane", "other lane"])
-def test_D3_snapshot_of_a_later_epoch_with_an_unlogged_batch_ends_signing(lane: int, reason: str | None) -> None:
+@pytest.mark.parametrize("vote_log_epoch", [0, 1])
+def test_D3_snapshot_of_a_later_epoch_with_an_unlogged_batch_ends_signing(
+    lane: int, reason: str | None, vote_log_epoch: int
+) -> None:
     ahead = ReplicaCluster(GENESIS)
     late = ReplicaCluster(GENESIS, ())
     run_to_epoch(ahead, 1)
@@ -177,6 +180,12 @@ def test_D3_snapshot_of_a_later_epoch_with_an_unlogged_batch_ends_signing(lane: 
     replica = late.start(3, is_rollback_checked=True)
     late.handle(3, events.MessageReceived(0, EpochChanges(tuple(ahead.disks[0].epoch_changes))))
     replica._services.installer.begin(restore_fetched(FetchedSnapshot(manifest, data, (0,)), GENESIS), manifest, data)
-    recovery = replace(EMPTY_RECOVERY, snapshot=data, snapshot_header=engine.state.header, commitment=certificate)
+    recovery = replace(
+        EMPTY_RECOVERY,
+        snapshot=data,
+        snapshot_header=engine.state.header,
+        commitment=certificate,
+        vote_log_epoch=vote_log_epoch,
+    )
     late.handle(3, events.SnapshotInstalled(recovery))
     assert (replica.committee.epoch, replica.observer_reason) == (1, reason)
