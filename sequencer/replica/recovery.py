@@ -1,12 +1,10 @@
 """Rebuild a replica's execution state and chain position from the store (R1, D1).
 
-`Replay` calls `recover` at startup and after state sync. A validator that has lost data it signed could equivocate
-by accident, so it restarts as an observer, which follows the chain without signing.
+`Replay` calls `recover` at startup and after state sync.
 
 For example, the store has a snapshot of height 1,000 and blocks up to 1,040. `recover` loads the snapshot and executes
 the 40 blocks again. Suppose that they order this validator's lane up to position 17, and that its vote log records a
-batch 18. If the store has that batch, `find_own_tip` lets the lane continue at 19. If not, the node becomes an
-observer.
+batch 18. `find_own_tip` then lets the lane continue at 19.
 """
 
 from __future__ import annotations
@@ -126,19 +124,14 @@ def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> Executio
     )
 
 
-def find_own_tip(index: ValidatorIndex, stored: RecoveredState, cut: Cut) -> tuple[Tip | None, str | None]:
-    """Return a validator's newest stored batch above `cut`, and why it must not sign if one is lost (L1b, D1).
+def find_own_tip(index: ValidatorIndex, stored: RecoveredState, cut: Cut) -> Tip | None:
+    """Return the newest batch above `cut` that a validator has stored or logged, after which its lane continues (R1).
 
     `stored` must hold the records of one epoch only.
     """
-    digests = {batch.header.position: batch.digest for batch in stored.batches if batch.header.lane == index}
-    signed = {record.number: record.digest for record in stored.votes if record.kind is RecordKind.OWN_BATCH}
-    for position in sorted(signed):
-        if position > cut[index].position and digests.get(position) != signed[position]:
-            remedy = "restart the node once it has caught up, or wait for the next epoch"
-            return None, f"this validator signed batch {position}, but it is missing from the store; {remedy}"
-    if not digests:
-        return None, None
-    top = max(digests)
+    held = {batch.header.position: batch.digest for batch in stored.batches if batch.header.lane == index}
+    logged = {record.number: record.digest for record in stored.votes if record.kind is RecordKind.OWN_BATCH}
+    digests = held | logged
+    top = max(digests, default=0)
     # mutant: own_tip_not_restored
-    return (Tip(top, digests[top]), None) if top > cut[index].position else (None, None)
+    return Tip(top, digests[top]) if top > cut[index].position else None

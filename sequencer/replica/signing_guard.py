@@ -63,10 +63,9 @@ class SigningGuard:
         elif stored.vote_log_epoch < self._committee.epoch:
             # The log has no record of this epoch, so nothing in a snapshot of it may be this validator's work.
             rollback = RollbackDetector(self._committee, self._index, 0)
-        # The head stands for the blocks that a snapshot has skipped, or that the node has received as an observer.
+        # The head stands for the blocks that a snapshot has skipped, or that an earlier process has stored.
         positions = [record.number for record in stored.votes if record.kind is RecordKind.OWN_BATCH]
-        lane_top = None if self._lanes.own is None else max(positions, default=0)
-        rollback.check_finalized(self._consensus.head, lane_top)
+        rollback.check_finalized(self._consensus.head, lane_top=max(positions, default=0))
         self._vote_signer.rollback = rollback
         self._pause_until_confirmed(rollback)
 

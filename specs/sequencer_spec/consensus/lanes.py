@@ -190,7 +190,12 @@ class Lanes:
             lane = self.lanes[batch.header.lane]
             lane.restored.setdefault(batch.header.position, batch.digest)
             self.record_signature(batch)
-            if lane is self.own:  # A crash may have lost the record, which must precede a push (L1b).
+            if lane is not self.own:
+                continue
+            logged = self.host.read_log(SignatureKind.BATCH_HEADER)
+            logged_digest = logged.get((SignatureKind.BATCH_HEADER, batch.header.position))
+            # A crash may have lost the record, which must precede a push. Each position has only one record (L1b).
+            if logged_digest in (None, batch.digest):
                 lane.pushed[batch.digest] = batch.header
                 self.host.log(SignatureKind.BATCH_HEADER, batch.header.position, batch.digest)
 
@@ -203,8 +208,9 @@ class Lanes:
 
     @property
     def signed_position(self) -> int:
-        """The position of the validator's newest batch, which may be above one that the disk has lost (L2b)."""
-        return max([self.own.top.position, *self.own.restored])
+        """The position of the validator's newest batch, even if the disk has lost it or an earlier one (R1)."""
+        logged = [position for _, position in self.host.read_log(SignatureKind.BATCH_HEADER)]
+        return max([self.own.top.position, *logged])
 
     def get_finalized_positions(self) -> tuple[int, ...]:
         """Return the finalized position of every lane, which each HAVE carries (L4)."""
@@ -533,7 +539,10 @@ class Lanes:
         receiver.held_position = max(receiver.held_position, last)
 
     def is_batch_due(self) -> bool:
-        """Return whether the validator closes a batch of its own lane now (L1, L2, D3b)."""
+        """Return whether the validator closes a batch of its own lane now (L1, L2, R1, D3b)."""
+        if self.own.top.position < self.signed_position:
+            return False  # The disk has lost a batch, which is neither fetched nor finalized yet.
+
         unfinalized = len(self.own.chain)
         may_create = self.host.can_sign and self.committee.is_quorum(self.confirmations)
         has_room = self.get_used_bytes(self.host.index) < self.share_bytes // 2

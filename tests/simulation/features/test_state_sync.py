@@ -227,11 +227,10 @@ def test_D1_R2_validator_with_only_a_vote_log_recovers_by_snapshot_without_equiv
     harness.advance(15)
     harness.restart()
     assert harness.node.replica is not None
-    assert harness.node.replica.observer_reason is not None  # It has lost a batch that it signed.
     harness.advance(15)
     assert harness.violations == []
     assert harness.node.snapshots_installed >= 1
-    assert harness.node.replica.observer_reason is None  # The snapshot covers that batch.
+    assert harness.node.replica.observer_reason is None
     assert (harness.heights[LAGGING] >= harness.heights[0] - 1, harness.violations) == (True, [])
     own = find_digests(harness.node, RecordKind.OWN_BATCH)
     assert all(len(digests) == 1 for digests in own.values())

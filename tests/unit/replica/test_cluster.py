@@ -243,14 +243,6 @@ def test_E2c_stored_certificate_that_contradicts_execution_stops_signing_after_a
     assert (len(cluster.find(3, out.PersistVote)) == before) == is_conflicting
 
 
-def test_L1b_validator_that_lost_a_signed_batch_restarts_as_an_observer() -> None:
-    cluster = ReplicaCluster()
-    cluster.submit(1, make_bundle(cluster.genesis, 0))
-    cluster.run(1_000, lambda: any(r.kind is RecordKind.OWN_BATCH for r in cluster.disks[1].votes))
-    assert cluster.restart(1).get_statistics().role == "validator"
-    assert cluster.restart(1, batches=()).get_statistics().role == "observer"
-
-
 def drop_proposals(period: int) -> Callable[[int, int, PeerMessage], bool]:
     """Return a filter that drops every `period`-th proposal or certificate."""
     counted = 0

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from sequencer.ordering.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON, RollbackDetector
+from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host.events import MessageReceived, SnapshotInstalled, TimerFired
 from sequencer.protocol.host.peer_messages import Hello
@@ -166,7 +167,7 @@ def sync_state_after_outage(cluster: ReplicaCluster, disk: FakeDisk) -> None:
 
 
 def lose_blocks(disk: FakeDisk) -> FakeDisk:
-    """Return a disk with the same vote log but no blocks or batches, from which a validator starts as an observer."""
+    """Return a disk with the same vote log but no blocks or batches."""
     return replace(disk, blocks=[], batches={}, commitment=None)
 
 
@@ -179,15 +180,50 @@ def test_D3b_validator_that_has_lost_its_blocks_votes_and_extends_its_lane_after
     assert cluster.replicas[RESTORED].engine.state.header.cut[RESTORED].position == 2
 
 
-def test_D3b_validator_that_has_lost_its_blocks_extends_its_lane_in_the_next_epoch() -> None:
-    cluster = CheckedCluster(make_genesis(parameters=replace(PARAMETERS, epoch_ms=5_000)))
+def test_R1_validator_that_has_lost_its_blocks_votes_and_extends_its_lane_after_block_sync() -> None:
+    cluster = CheckedCluster(indices=(0, 1, RESTORED))  # Every certificate needs all three.
     send(cluster, 0)
-    cluster.disks[RESTORED] = lose_blocks(cluster.disks[RESTORED])
+    for sequence in (1, 2):
+        cluster.disks[RESTORED] = lose_blocks(cluster.disks[RESTORED])
+        replica = cluster.restart(RESTORED)
+        cluster.run(cluster.now_ms + 5_000)
+        send(cluster, sequence)
+        assert replica.engine.state.header.cut[RESTORED].position == sequence + 1
+
+
+def sign_batch_that_no_peer_receives(cluster: ReplicaCluster) -> Batch:
+    cluster.run(200)
+    cluster.is_dropped = lambda source, target, message: source == RESTORED
+    cluster.submit(RESTORED, make_bundle(cluster.genesis, 0, nonce_key=1))
+    cluster.run(1_000, lambda: bool(cluster.disks[RESTORED].batches))
+    cluster.is_dropped = lambda source, target, message: False
+    (batch,) = cluster.disks[RESTORED].batches.values()
+    return batch
+
+
+def test_R1_validator_whose_lost_batch_no_peer_has_votes_and_forwards_transactions_until_the_next_epoch() -> None:
+    genesis = make_genesis(parameters=replace(PARAMETERS, epoch_ms=15_000))
+    cluster = CheckedCluster(genesis, indices=(0, 1, RESTORED))  # Every certificate needs all three.
+    sign_batch_that_no_peer_receives(cluster)
+    cluster.disks[RESTORED].batches.clear()
     replica = cluster.restart(RESTORED)
-    assert replica.get_statistics().role == "observer"
-    cluster.run(20_000, lambda: replica.engine.state.header.epoch == 1)
+    send(cluster, 0)
+    positions = [record.number for record in cluster.disks[RESTORED].votes if record.kind is RecordKind.OWN_BATCH]
+    assert (replica.committee.epoch, positions) == (0, [1])
+
+    cluster.run(30_000, lambda: replica.engine.state.header.epoch == 1)
     send(cluster, 1)
     assert replica.engine.state.header.cut[RESTORED].position == 1
+
+
+def test_L1b_restart_does_not_log_a_stored_batch_that_conflicts_with_the_log() -> None:
+    twin = CheckedCluster()
+    send(twin, 0)
+    cluster = CheckedCluster()
+    logged = sign_batch_that_no_peer_receives(cluster)
+    cluster.restart(RESTORED, batches=(*twin.disks[RESTORED].batches.values(), logged))
+    digests = {record.digest for record in cluster.disks[RESTORED].votes if record.kind is RecordKind.OWN_BATCH}
+    assert digests == {logged.digest}
 
 
 @pytest.mark.parametrize("has_blocks", [True, False])
@@ -214,15 +250,15 @@ def test_D3b_peers_cannot_confirm_a_lane_that_a_snapshot_has_moved_beyond_the_lo
 
 
 @pytest.mark.parametrize(("is_log_old", "reason"), [(False, None), (True, ROLLBACK_REASON)], ids=["complete", "old"])
-def test_D3_restart_after_fetching_lost_blocks_resumes_signing_only_with_a_complete_log(
+def test_D3_validator_that_has_lost_its_blocks_signs_in_the_next_epoch_only_with_a_complete_log(
     is_log_old: bool, reason: str | None
 ) -> None:
-    cluster = CheckedCluster()
+    cluster = CheckedCluster(make_genesis(parameters=replace(PARAMETERS, epoch_ms=5_000)))
     send(cluster, 0)
     backup = copy_disk(cluster.disks[RESTORED])
     send(cluster, 1)
     cluster.disks[RESTORED] = lose_blocks(backup if is_log_old else cluster.disks[RESTORED])
     replica = cluster.restart(RESTORED)
-    cluster.run(cluster.now_ms + 5_000)
-    assert replica.engine.state.header.cut[RESTORED].position == 2
+    cluster.run(20_000, lambda: replica.committee.epoch == 1)
+    assert (replica.committee.epoch, replica.observer_reason) == (1, reason)
     assert cluster.restart(RESTORED).observer_reason == reason

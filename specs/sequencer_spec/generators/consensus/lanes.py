@@ -124,6 +124,19 @@ def _add_sent_pushes(suite: Suite) -> None:
     scenario.announce([scenario.peer2], finalized={scenario.me: 1})
     scenario.expect("batch")
 
+    scenario = suite.case("A lane whose logged batch is lost continues once that batch is finalized", "R1.3 R1.4")
+    (lost,) = scenario.boot_with_lane(length=1, is_lost=True)
+    scenario.submit(0)
+    scenario.expect_silence()
+    scenario.commit(lost)
+    scenario.expect_sent("to", *scenario.others)
+
+    scenario = suite.case("A validator that has lost its batches notices one that its log lacks", "D3.1")
+    scenario.boot_with_lane(length=1, is_lost=True)
+    _, unlogged = scenario.make_lane(scenario.me, length=2)
+    scenario.commit(unlogged)
+    scenario.expect(observer=True)
+
     scenario = suite.case("The batches after a lost one are pushed once it is finalized", "L2b.1")
     lost, kept = scenario.make_lane(scenario.me, length=2)
     scenario.boot(batches=[kept])

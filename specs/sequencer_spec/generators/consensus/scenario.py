@@ -133,11 +133,11 @@ class Scenario(ObligationRecorder):
         self.run = Run(self.input)
         self.result = self.run.start
 
-    def boot_with_lane(self, *, length: int, offline: Iterable[int] = ()) -> list[Batch]:
-        """Start with stored and logged batches of the validator's own lane, and return them."""
+    def boot_with_lane(self, *, length: int, offline: Iterable[int] = (), is_lost: bool = False) -> list[Batch]:
+        """Start with logged batches of the validator's own lane, and return them. They are stored unless `is_lost`."""
         lane = self.make_lane(self.me, length=length)
         log = [Record(SignatureKind.BATCH_HEADER, 0, batch.header.position, batch.digest) for batch in lane]
-        self.boot(log=log, batches=lane, offline=offline)
+        self.boot(log=log, batches=() if is_lost else lane, offline=offline)
         return lane
 
     def boot_without_lane(self, batches: Iterable[Batch] = ()) -> None:
