@@ -60,7 +60,7 @@ class LanesState:
         The choice between the batches of a lane fork is logged only if `has_vote_log` is set.
         """
         self._epoch = committee.epoch
-        self._has_vote_log = has_vote_log
+        self.has_vote_log = has_vote_log
         self.max_memory_bytes = MAX_LANES_MEMORY_BYTES // len(cut)
         """The memory budget of each lane (L3)."""
         self.lanes = [Lane(tip, self.max_memory_bytes) for tip in cut]
@@ -119,7 +119,7 @@ class LanesState:
 
     def _log_choices(self, index: ValidatorIndex, batches: Iterable[Batch]) -> None:
         """Log the digest to announce at each forked position among `batches` (L4d)."""
-        if not self._has_vote_log:
+        if not self.has_vote_log:
             return
         for batch in batches:
             digest = self.lanes[index].choose(batch.header.position)
