@@ -20,7 +20,7 @@ from sequencer.protocol.chain.batch import decode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState
 from sequencer.protocol.items.inbox_checks import is_inbox_item
-from sequencer.protocol.primitives import Cut, Epoch, Tip, ValidatorIndex
+from sequencer.protocol.primitives import Cut, Epoch, Position, Tip, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.snapshot_schedule import SnapshotSchedule
@@ -135,3 +135,10 @@ def find_own_tip(index: ValidatorIndex, stored: RecoveredState, cut: Cut) -> Tip
     top = max(digests, default=0)
     # mutant: own_tip_not_restored
     return Tip(top, digests[top]) if top > cut[index].position else None
+
+
+def list_lost_batches(stored: RecoveredState, floor: Position) -> list[Position]:
+    """Return the positions above `floor` of the batches that the vote log names and the store lacks (R1)."""
+    held = {batch.digest for batch in stored.batches}
+    logged = (record for record in stored.votes if record.kind is RecordKind.OWN_BATCH)
+    return sorted(record.number for record in logged if record.number > floor and record.digest not in held)

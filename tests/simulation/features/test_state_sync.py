@@ -227,6 +227,7 @@ def test_D1_R2_validator_with_only_a_vote_log_recovers_by_snapshot_without_equiv
     harness.advance(15)
     harness.restart()
     assert harness.node.replica is not None
+    assert harness.node.replica.lost_batches
     harness.advance(15)
     assert harness.violations == []
     assert harness.node.snapshots_installed >= 1

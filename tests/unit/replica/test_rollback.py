@@ -207,6 +207,7 @@ def test_R1_validator_whose_lost_batch_no_peer_has_votes_and_forwards_transactio
     sign_batch_that_no_peer_receives(cluster)
     cluster.disks[RESTORED].batches.clear()
     replica = cluster.restart(RESTORED)
+    assert replica.lost_batches == [1]
     send(cluster, 0)
     positions = [record.number for record in cluster.disks[RESTORED].votes if record.kind is RecordKind.OWN_BATCH]
     assert (replica.committee.epoch, positions) == (0, [1])
@@ -214,6 +215,17 @@ def test_R1_validator_whose_lost_batch_no_peer_has_votes_and_forwards_transactio
     cluster.run(30_000, lambda: replica.engine.state.header.epoch == 1)
     send(cluster, 1)
     assert replica.engine.state.header.cut[RESTORED].position == 1
+
+
+def test_D3_batch_whose_record_a_crash_has_lost_is_no_rollback_even_if_the_lane_is_disabled() -> None:
+    cluster = CheckedCluster()
+    sign_batch_that_no_peer_receives(cluster)
+    disk = cluster.stop(RESTORED)
+    disk.votes = [record for record in disk.votes if record.kind is not RecordKind.OWN_BATCH]
+    replica = cluster.start(RESTORED, disk.recover(), is_lane_enabled=False)
+    cluster.run(20_000, lambda: replica.engine.state.header.cut[RESTORED].position == 1)
+    assert replica.engine.state.header.cut[RESTORED].position == 1
+    assert cluster.restart(RESTORED).observer_reason is None
 
 
 def test_L1b_restart_does_not_log_a_stored_batch_that_conflicts_with_the_log() -> None:

@@ -94,8 +94,12 @@ class NodeHealthChecker(Observer):
         self._history = history
 
     def on_started(self, node: SimulatedNode) -> None:
-        is_observer = node.replica is not None and node.replica.observer_reason is not None
-        if node.replica is not None and is_observer and not node.store.is_corrupted:
+        if node.replica is None or node.store.is_corrupted:
+            return
+        if node.replica.lost_batches:
+            detail = f"restarted without its batch {node.replica.lost_batches[0]}, although its disk is intact"
+            self._history.report("D1", 0, node.index, detail)
+        if node.replica.observer_reason is not None:
             detail = f"restarted as an observer with an intact disk: {node.replica.observer_reason}"
             self._history.report("D1", 0, node.index, detail)
 
