@@ -48,9 +48,7 @@ def restart(node: Node, loses_blocks: bool) -> None:
     """Restart the node from its store, or from the vote log alone if it loses its blocks (R1, D1)."""
     assert node.decryption is None, "the model cannot undo the start of a block"
     if loses_blocks:
-        has_lost_own_batches = any(epoch == node.logged_epoch for epoch, _ in node.lane)
-        if has_lost_own_batches:
-            node.is_observer = True
+        node.lost_items = list(node.lane)
         node.clear_store()
 
     node.clear_memory()

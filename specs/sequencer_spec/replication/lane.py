@@ -11,11 +11,28 @@ from sequencer_spec.peer_messages import LinkReport
 from sequencer_spec.replication import inbox
 from sequencer_spec.replication.node import Node
 from sequencer_spec.types.attestation import ExecutorCertificate
+from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.extension import Extension
 from sequencer_spec.types.item import CertifiedRange, EvmBundle, read_item_kind
 from sequencer_spec.types.primitives import Address
 from sequencer_spec.types.staking import Accusation, ConsensusOffence
+
+
+def may_create_batch(node: Node) -> bool:
+    """Return whether the node may sign, a quorum has confirmed its lane (D3b), and no lost batch holds it up (R1).
+
+    In this model, a lost batch returns only with a finalized block.
+    """
+    if not node.may_sign or not node.is_lane_confirmed:
+        return False
+
+    missing = {item for epoch, item in node.lost_items if epoch == node.epoch.number}
+    for block in (*node.stored, *node.waiting):
+        for batch in block.batches:
+            if missing and batch.header.epoch == node.epoch.number and batch.header.lane == node.index:
+                missing.difference_update(decode_payload(batch.payload))
+    return not missing
 
 
 def list_certificates(node: Node) -> Iterator[bytes]:
@@ -82,7 +99,7 @@ def add_relayed_items(node: Node) -> None:
 
     This model assumes that they fit into one batch, and that no other lane of the leader's chain carries them.
     """
-    if node.index is None or not node.may_sign or not node.is_lane_confirmed:
+    if node.index is None or not may_create_batch(node):
         return
 
     accuser = node.committee.validators[node.index].account
@@ -92,7 +109,7 @@ def add_relayed_items(node: Node) -> None:
 def on_link_report(node: Node, report: LinkReport) -> None:
     """Add the next INBOX item if the report's author cannot reach a member that this validator can (B4)."""
     has_closed = node.get_parent(node.newest_header).is_closing
-    if has_closed or not node.may_sign or not node.is_lane_confirmed:
+    if has_closed or not may_create_batch(node):
         return
 
     if any(node.find_member(peer) in report.unreachable for peer in node.peers):
@@ -108,13 +125,13 @@ def append_relayed(node: Node, items: list[bytes]) -> None:
 
 
 def add_items(node: Node) -> None:
-    """Queue the clients' items, and put the queue in the lane once a quorum has confirmed its tip (D3b)."""
+    """Queue the clients' items, and put the queue in the lane once the node may create a batch."""
     if node.index is None or not node.may_sign:
         return
 
     queue_client_items(node)
 
-    if node.is_lane_confirmed:
+    if may_create_batch(node):
         epoch = node.epoch
         node.lane += [(epoch.number, item) for item in epoch.queued[epoch.batched :]]
         epoch.batched = len(epoch.queued)

@@ -186,6 +186,8 @@ class Node:
         self.banned: set[int] = set()
         self.lane: list[tuple[Epoch, bytes]] = []
         """All items that the node has put in batches."""
+        self.lost_items: list[tuple[Epoch, bytes]] = []
+        """The entries of `lane` whose batches the disk has lost."""
         self.has_alarm = False
         self.is_observer = settings.is_observer
         self.logged_epoch = 0

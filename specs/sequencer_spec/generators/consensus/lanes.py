@@ -124,11 +124,16 @@ def _add_sent_pushes(suite: Suite) -> None:
     scenario.announce([scenario.peer2], finalized={scenario.me: 1})
     scenario.expect("batch")
 
-    scenario = suite.case("A lane whose logged batch is lost continues once that batch is finalized", "R1.3 R1.4")
-    (lost,) = scenario.boot_with_lane(length=1, is_lost=True)
+    scenario = suite.negative("No batch is created while a logged one is lost", "R1.4")
+    scenario.boot_with_lane(length=1, is_lost=True)
     scenario.submit(0)
-    scenario.expect_silence()
+    scenario.wait(500)
+    scenario.forbid("R1.4", stored=containing([scenario.me, "*", "*"]))
+
+    scenario = suite.case("A lane whose logged batch is lost continues once that batch is finalized", "R1.3")
+    (lost,) = scenario.boot_with_lane(length=1, is_lost=True)
     scenario.commit(lost)
+    scenario.submit(0)
     scenario.expect_sent("to", *scenario.others)
 
     scenario = suite.case("A validator that has lost its batches notices one that its log lacks", "D3.1")

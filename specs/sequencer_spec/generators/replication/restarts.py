@@ -191,14 +191,14 @@ def _add_confirmations(suite: Suite) -> None:
         scenario.greet(1)
         scenario.expect_voting(True)
 
-    name = "A validator that has lost a batch of its own signs nothing"
-    scenario = suite.case(name, "D1", start_member(network, "commitment_vote"))
+    name = "A validator that has lost a batch of its own still votes"
+    scenario = suite.case(name, "R1", start_member(network, "commitment_vote"))
     _submit(scenario, item)
     scenario.step(restart="without_blocks")
     scenario.greet(*PEERS)
     scenario.finalize(blocks[0])
-    scenario.expect_silence()
-    scenario.expect_voting(False)
+    scenario.expect("commitment_vote 1 *")
+    scenario.expect_voting(True)
 
     name = "A validator signs nothing in an epoch below that of its vote log"
     scenario = suite.case(name, "E6c.1", start_member(network, "commitment_vote"))
@@ -228,6 +228,21 @@ def _add_continued_lanes(suite: Suite) -> None:
     scenario.step(restart=True)
     scenario.greet(0, 1)
     _submit(scenario, second, observe=["lane"])
+    scenario.expect_lane([second])
+
+    name = "An item waits until a block has ordered the batch that its validator has lost"
+    network = Network()
+    first = network.make_item()
+    second = network.make_item(nonce_key=1)
+    scenario = suite.case(name, "R1.3 R1.4", start_member(network))
+    _submit(scenario, first)
+    scenario.step(restart="without_blocks")
+    scenario.greet(*PEERS)
+    _submit(scenario, second, observe=["lane"])
+    scenario.expect_lane([])
+    scenario.hello(0, finalized_height=block_sync.BEHIND_HEIGHTS)
+    response = SyncResponse((network.extend(first, lane=ME),), commitment=None, oldest=1, newest=1)
+    scenario.receive(0, response, wait=200, observe=["lane"])
     scenario.expect_lane([second])
 
     name = "A lane starts at position 1 in the epoch after a restart"
