@@ -207,7 +207,6 @@ def make_driver(
     sink: RecordingSink,
     *,
     call_client: Callable[[ExecutionCall], None] | None = None,
-    is_gateway: bool = False,
 ) -> Driver:
     """Return a real driver that connects the three fakes."""
     rules = ItemRules(
@@ -230,6 +229,5 @@ def make_driver(
         fetch_rollup_state=AsyncMock(),
         find_execution_wait=lambda: None,
         get_newest_block_time_ms=lambda: None,
-        is_gateway=is_gateway,
         has_writer_thread=True,
     )

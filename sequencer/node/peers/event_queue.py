@@ -149,13 +149,6 @@ class EventQueue:
         is_barrier = isinstance(self._queues[chosen][0].event, (PeerConnected, PeerDisconnected))
         if len(waiting) > 1 and (is_barrier or next(self._pops) % OLDEST_FIRST_INTERVAL == 0):
             chosen = min(waiting, key=lambda priority: self._queues[priority][0].arrival)
-        return self._pop_from(chosen)
-
-    def pop_admission(self) -> Event | None:
-        """Remove and return the oldest event with new transactions, or return None if there is none."""
-        return self._pop_from(_Priority.ADMISSION) if self._queues[_Priority.ADMISSION] else None
-
-    def _pop_from(self, chosen: int) -> Event:
         was_full = self._is_full(_Priority(chosen))
         _, size, event = self._queues[chosen].popleft()
         self._bytes[chosen] -= size

@@ -323,14 +323,3 @@ async def test_endless_execution_starves_neither_events_nor_admission(nursery: t
     await wait_until(lambda: ItemsChecked(1, ()) in core.events)
     driver.event_queue.put_nowait(PeerConnected(1))
     await wait_until(lambda: PeerConnected(1) in core.events)
-
-
-async def test_gateway_checks_all_new_transactions_before_it_executes_further(
-    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("sequencer.node.runtime.driver.MAX_CLIENT_SECONDS", 1.0)
-    core = ScriptedCore(lambda event: [Continue()], first=[CheckItems(1, ()), CheckItems(2, ()), Continue()])
-    driver = make_driver(core, GatedStore(), RecordingSink(), is_gateway=True)
-    nursery.start_soon(driver.run)
-    await wait_until(lambda: len(core.events) >= 4)
-    assert core.events[:4] == [Continued(), ItemsChecked(1, ()), ItemsChecked(2, ()), Continued()]
