@@ -197,11 +197,11 @@ async def test_accepted_transaction_is_not_resent_while_the_chain_is_stalled(nur
     class StalledNode(InMemoryBackend):
         waits = 0
 
-        async def wait_for_outcome(self, item_id: bytes) -> None:
+        async def wait_for_outcome(self, item_ids: Sequence[bytes]) -> None:
             self.waits += 1
             if self.waits == 4:
                 self.advance()
-            await super().wait_for_outcome(item_id)
+            await super().wait_for_outcome(item_ids)
 
     node = StalledNode()
     async with Client((await serve(nursery, node)).url, node.amended_genesis, failover_seconds=0.1) as client:

@@ -142,6 +142,23 @@ def _check_replay(client: CheckingClient) -> None:
     require_equal("account after the replay", list(sender.read_account(height)), list(sender.read_account(later)))
 
 
+def _check_lists(client: CheckingClient) -> None:
+    sender = _start(client)
+    bundle = sender.build()
+    transactions = [{"item": b"\0"}, sender.sign(bundle)["transaction"]]
+    invalid, valid = client.call("seq_sendTransactions", {"transactions": transactions})["results"]
+    require_fields("result for a malformed transaction", {"status": "rejected"}, invalid)
+    require_fields("result for a valid transaction", {"id": to_hex(bundle.id)}, valid)
+    _, receipt = client.require_outcome(bundle.id, [(leg.rollup, leg.digest) for leg in bundle.legs], "")
+    unknown, committed = client.call("seq_getOutcomes", {"ids": [bytes(32), bundle.id]})
+    require_fields("outcome of an unknown id", {"status": "unknown", "proof": None}, unknown)
+    require_fields("outcome of a committed bundle", {"status": receipt["status"]}, committed)
+    require_equal("presence of its proof", True, committed["proof"] is not None)
+    accounts = client.call("seq_getAccounts", {"addresses": [bytes(32), sender.address]})
+    sequences = [account["sequences"][NONCE_KEY] for account in accounts]
+    require_equal("sequence numbers of an unknown account and of the payer", [0, bundle.sequence + 1], sequences)
+
+
 def _check_rejection(client: CheckingClient, reason: str) -> None:
     sender = _Sender(client)
     bundle = sender.build()
@@ -166,6 +183,11 @@ CHECKS = (
         "A bundle commits on two rollups at one height, with proofs",
         "rpc#seq_gettransactionreceipt rpc#seq_getproof rpc#verifying-finality.4 rpc#verifying-finality.5 A8",
         _check_commit,
+    ),
+    RpcCheck(
+        "The methods for several transactions or accounts answer for each of them, in order",
+        "rpc#seq_sendtransactions rpc#seq_getoutcomes rpc#seq_getaccounts",
+        _check_lists,
     ),
     RpcCheck(
         "A false condition in the second leg aborts a bundle and changes neither rollup",
