@@ -3,21 +3,30 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 import anyio
 
-from sequencer.api import methods
-from sequencer.api.results.submissions import ReceiptResponse
-from sequencer.api.waiting import to_wait_ms
-from sequencer.protocol.primitives import Digest
+from sequencer.api.results.submissions import OutcomeResponse, ReceiptResponse
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.transport import Backoff, RpcCaller
+from sequencer.sdk.transport import Backoff
 
 MAX_TURN_FACTOR = 4
 """A turn grows to at most this many times its first length."""
 ANSWER_SHARE = 1 / 3
 """The further part of a turn for which a client awaits the answer to a call that was held for the whole turn."""
 MAX_PAUSE_SECONDS = 2.0
+RETRY_GRID_SECONDS = 0.05
+
+_Outcome = TypeVar("_Outcome", OutcomeResponse, ReceiptResponse)
+
+
+async def sleep_until_retry(due_at: float) -> None:
+    """Wait until a retry is due. Pauses end at multiples of `RETRY_GRID_SECONDS`, so that retries share a request."""
+    if due_at > anyio.current_time():
+        due_at = math.ceil(due_at / RETRY_GRID_SECONDS) * RETRY_GRID_SECONDS
+    await anyio.sleep_until(due_at)
 
 
 class WaitPacer:
@@ -35,7 +44,7 @@ class WaitPacer:
         due_at = self._called_at + self._backoff.next_delay()
         if hint_ms > 0:
             await anyio.sleep(self._backoff.next_delay(hint_ms))
-        await anyio.sleep_until(due_at)
+        await sleep_until_retry(due_at)
         self._called_at = anyio.current_time()
 
 
@@ -64,25 +73,24 @@ class Turns:
             self.seconds = min(2 * self.seconds, self._max_seconds)
 
 
-async def wait_for_receipt(
-    node: RpcCaller, bundle_id: Digest, deadline: float, pacer: WaitPacer
-) -> ReceiptResponse | None:
-    """Return a node's receipt once it is conclusive, or its latest one at `deadline`, or None if it was too busy.
+async def wait_for_outcome(
+    ask: Callable[[], Awaitable[_Outcome]], deadline: float, pacer: WaitPacer
+) -> _Outcome | None:
+    """Return a node's answer once it is conclusive, or its latest one at `deadline`, or None if it was too busy.
 
-    Raises like `RpcCaller.request`, except for the errors that can be retried.
+    `ask` makes a call that the node may hold until `deadline`. Its errors pass through, unless they can be retried.
     """
-    receipt = None
+    outcome = None
     while True:
-        parameters = methods.ReceiptParams(bundle_id, to_wait_ms(deadline - anyio.current_time()))
         hint_ms = 0
         try:
-            receipt = await node.request(methods.GET_TRANSACTION_RECEIPT, parameters)
-            if receipt.is_conclusive:
-                return receipt
+            outcome = await ask()
+            if outcome.is_conclusive:
+                return outcome
         except ResponseError as error:
             if not error.is_retryable:
                 raise
             hint_ms = error.retry_after_ms
         await pacer.pause(hint_ms)
         if anyio.current_time() >= deadline:
-            return receipt
+            return outcome

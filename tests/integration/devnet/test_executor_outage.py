@@ -74,7 +74,7 @@ class User:
     def _send(self, builder: sdk.BundleBuilder, decide_within: int | None = None) -> str:
         payer = self._account
 
-        async def sign(account: AccountResponse) -> SignedBundle:
+        async def sign(account: AccountResponse, nonce_key: int) -> SignedBundle:
             bundle = builder.build(payer, account.pending_sequences[0], account.height, decide_within=decide_within)
             return sdk.sign_bundle(bundle, [payer])
 

@@ -214,7 +214,7 @@ async def test_A57_account_without_gas_deposits_and_withdraws_through_a_gateway_
         leg = Leg(rollup.id, attacker.address, (), (Operation("transact", (MAX_WRAPPER_GAS,)),), None, (b"x",))
         builder = BundleBuilder(client.genesis).add_legs([leg])
 
-        async def sign(account: AccountResponse) -> SignedBundle:
+        async def sign(account: AccountResponse, nonce_key: int) -> SignedBundle:
             wrapper = builder.build(attacker, account.pending_sequences[0], account.height, decide_within=0)
             return sign_bundle(wrapper, [attacker])
 

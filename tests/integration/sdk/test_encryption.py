@@ -111,7 +111,7 @@ async def test_nothing_about_the_plaintext_is_sent_until_its_position_is_certifi
         node.advance(is_certified=False)  # The node now reports a commit, but cannot prove it.
         seen = len(requests)
         await wait_until(lambda: len(requests) >= seen + 5)
-        allowed = {"getNextCommittee", "getAccount", "sendTransaction", "getTransactionReceipt", "status"}
+        allowed = {"getNextCommittee", "getAccounts", "sendTransactions", "getOutcomes", "status"}
         assert {method.removeprefix("seq_") for method, _ in requests} <= allowed
         assert not [secret for secret in secrets if secret in str(requests)]
         node.advance()

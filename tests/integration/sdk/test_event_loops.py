@@ -79,7 +79,7 @@ def test_concurrent_sends_from_one_account_commit_under_asyncio(url: str) -> Non
             account, builder = await fund_new_account(client)
             receipts = await asyncio.gather(*(client.transact(builder, account) for _ in range(10)))
             assert [receipt.status for receipt in receipts] == [Status.COMMIT] * 10
-            assert (await client.get_account(account.address)).sequences[0] == 10
+            assert sum((await client.get_account(account.address)).sequences) == 10
 
     asyncio.run(main())
 
@@ -105,9 +105,15 @@ def test_threads_that_share_a_sync_client_get_distinct_sequence_numbers(url: str
         account, builder = client.run(fund_new_account)
         receipts = list(pool.map(lambda _: client.transact(builder, account), range(4)))
         assert [receipt.status for receipt in receipts] == [Status.COMMIT] * 4
-        assert assert_type(client.get_account(account.address).sequences[0], int) == 4
+        assert sum(assert_type(client.get_account(account.address).sequences, tuple[int, ...])) == 4
     with pytest.raises(LocalError):
         client.get_status()
+
+
+def test_importing_the_sdk_loads_no_package_that_only_servers_and_commands_need() -> None:
+    loaded = run_script("import sys, sequencer.sdk; print(*sys.modules)").split()
+    assert "httpcore" in loaded
+    assert not {"httpx", "jwt", "libp2p", "rich", "starlette", "sequencer.node"}.intersection(loaded)
 
 
 def test_sync_client_declares_every_coroutine_method_for_type_checkers() -> None:

@@ -136,8 +136,8 @@ async def test_false_nonce_or_height_from_a_node_neither_spoils_nor_postpones_a_
         if method == "eth_getTransactionCount":
             return false_nonce
         result = await call(self, method, parameters, path)
-        if method == "seq_getAccount":
-            return result | {"height": result["height"] + 10**6}
+        if method == "seq_getAccounts":
+            return [account | {"height": account["height"] + 10**6} for account in result]
         if method == "seq_getProof":
             proofs.append(result)
             return stale.pop() if stale else result
