@@ -6,6 +6,8 @@
 A swap has a leg on an embedded rollup and one on an external rollup. It is sent to the executor, which gossips it.
 
 The part `summary` measures the latency of one caller and the throughput of many, for swaps, transfers and data.
+`callers` compares 256 concurrent callers that send transfers: on one client, from one account, on separate clients, as
+Ethereum wallets, and on CometBFT if that is on PATH.
 `latency` offers swaps at a fixed rate through the pipelined sender, through `transact` on one client, and through
 `transact` on many clients. `overload` finds the peak, offers three times as much, and measures the latency afterwards.
 The overload ends by cancelling the open calls, while the node keeps the bundles that it has accepted.
@@ -17,26 +19,34 @@ unless a node has refused it.
 from __future__ import annotations
 
 import argparse
+import gc
 import os
+import shutil
 import statistics
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TypeAlias
 
 import trio
 
+from scripts.benchmarks import cometbft
+from sequencer.api.mnemonic import derive_accounts
 from sequencer.cli.output import print_diagnostic
+from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction, sign_transaction
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, Completion, open_sender, operation, sign_bundle
 from sequencer.sdk.errors import ClientError, RejectedError
+from sequencer.sdk.restarts import tolerate_restarts
 from sequencer.testing import Devnet
 from sequencer.testing.bench.network import measure_verify_us
 from sequencer.testing.bench.tables import Row, format_table
 
 ROLLUPS = "alpha,gamma:transfer:executors=1,blobs:data"
+EVM_ROLLUP = "evm-a"
 EXECUTOR = "gamma-0"
 VALIDATOR = "val0"
 ENTRY_BYTES = 60_000
@@ -48,6 +58,8 @@ LIGHT_RATE = 5
 WARM_UP_SECONDS = 3
 OVERLOAD_FACTOR = 3
 RECOVERY_SECONDS = 10
+WALLET_POLL_SECONDS = 0.5
+WALLET_RETRY_SECONDS = 60
 
 AddLegs: TypeAlias = Callable[[BundleBuilder, Account], BundleBuilder]
 
@@ -68,7 +80,7 @@ def add_data(builder: BundleBuilder, payer: Account) -> BundleBuilder:
 class Setup:
     """The options of the command."""
 
-    parts: Sequence[str] = ("summary", "latency", "overload")
+    parts: Sequence[str] = ("summary", "callers", "latency", "overload")
     validators: int = 4
     delay_ms: int = 0
     rate: float = 40
@@ -92,6 +104,10 @@ class Outcomes:
         if len(self.commit_times) < 2:
             return 0
         return (len(self.commit_times) - 1) / (self.commit_times[-1] - self.commit_times[0])
+
+    def add_commit(self, due_at: float) -> None:
+        self.commit_times.append(trio.current_time())
+        self.latencies.append(trio.current_time() - due_at)
 
     def to_row(self, load: str, rate: float | None) -> Row:
         return {
@@ -122,8 +138,7 @@ class Users:
 
     def _record(self, outcomes: Outcomes, due_at: float, status: Status | None, reason: str) -> None:
         if status is Status.COMMIT:
-            outcomes.commit_times.append(trio.current_time())
-            outcomes.latencies.append(trio.current_time() - due_at)
+            outcomes.add_commit(due_at)
         else:
             self.problems.append(f"a bundle has not committed: {reason}")
 
@@ -178,16 +193,70 @@ class Users:
     async def call_repeatedly(self, callers: int, seconds: float) -> Outcomes:
         """Let each caller start its next call of `transact` as soon as its last one has returned."""
         outcomes = Outcomes()
-        deadline = trio.current_time() + seconds
 
-        async def repeat(caller: int) -> None:
-            while trio.current_time() < deadline:
-                await self._transact(caller, trio.current_time(), outcomes)
+        async def call(caller: int) -> None:
+            await self._transact(caller, trio.current_time(), outcomes)
 
-        async with trio.open_nursery() as nursery:
-            for caller in range(callers):
-                nursery.start_soon(repeat, caller)
+        await _repeat([partial(call, caller) for caller in range(callers)], seconds)
         return outcomes
+
+    async def pay_from_first_account(self) -> None:
+        """Make the most obvious call, which names no nonce key."""
+        client = self.clients[0]
+        payer = self.accounts[0]
+        receipt = await client.transact(self.add_legs(BundleBuilder(client.genesis), payer), payer)
+        if receipt.status is not Status.COMMIT:
+            self.problems.append(f"a bundle has not committed: {receipt.reason}")
+
+    async def pay_as_wallet(self, caller: int, address: bytes, key: bytes) -> None:
+        """Ask for a nonce, a price and an estimate, send an Ethereum transaction, and poll for its receipt."""
+        client = self.clients[caller]
+        call = partial(client.call, path=f"evm/{EVM_ROLLUP}")
+        with tolerate_restarts(WALLET_RETRY_SECONDS):
+            nonce = await call("eth_getTransactionCount", [address, "pending"])
+            price = await call("eth_gasPrice", [])
+            gas = await call("eth_estimateGas", [{"from": address, "to": address, "value": "0x1"}])
+            payment = Transaction(
+                type=DYNAMIC_FEE,
+                chain_id=client.genesis.get_rollup_by_name(EVM_ROLLUP).chain_id,
+                sender=address,
+                nonce=int(nonce, 16),
+                gas=int(gas, 16),
+                max_priority_fee_per_gas=1,
+                max_fee_per_gas=10 * int(price, 16),
+                to=address,
+                value=1,
+                data=b"",
+            )
+            digest = await call("eth_sendRawTransaction", [sign_transaction(payment, key).raw])
+            while (receipt := await call("eth_getTransactionReceipt", [digest])) is None:  # noqa: ASYNC110
+                await trio.sleep(WALLET_POLL_SECONDS)
+        if receipt["status"] != "0x1":
+            self.problems.append(f"a payment has reverted: {digest}")
+
+
+async def _repeat(calls: Sequence[Callable[[], Awaitable[None]]], seconds: float) -> Outcomes:
+    """Run the calls concurrently, repeat each as soon as it has returned, and count each return as a commit."""
+    outcomes = Outcomes()
+    deadline = trio.current_time() + seconds
+    gc.freeze()  # An application would not have the test tools and the other clients in its heap.
+
+    async def repeat(call: Callable[[], Awaitable[None]]) -> None:
+        while (called_at := trio.current_time()) < deadline:
+            await call()
+            outcomes.add_commit(called_at)
+
+    async with trio.open_nursery() as nursery:
+        for call in calls:
+            nursery.start_soon(repeat, call)
+    return outcomes
+
+
+async def _call_cometbft(network: cometbft.CometNetwork, seconds: float) -> Row:
+    async with AsyncExitStack() as stack:
+        calls = [await network.connect_caller(stack) for _ in range(CALLERS)]
+        outcomes = await _repeat(calls, seconds)
+    return outcomes.to_row("CometBFT's `broadcast_tx_commit`", None)
 
 
 def _list_due_times(rate: float, seconds: float) -> list[float]:
@@ -205,7 +274,12 @@ class Benchmark:
         self._clients = AsyncExitStack()
 
     async def run(self, part: str) -> list[Row]:
-        parts = {"summary": self._summarize, "latency": self._compare_latencies, "overload": self._overload}
+        parts = {
+            "summary": self._summarize,
+            "callers": self._compare_callers,
+            "latency": self._compare_latencies,
+            "overload": self._overload,
+        }
         async with self._clients:
             users = await self._connect(EXECUTOR, add_swap)
             await users.offer(self._setup.rate, min(WARM_UP_SECONDS, self._setup.seconds))
@@ -245,6 +319,22 @@ class Benchmark:
             )
         return rows
 
+    async def _compare_callers(self) -> list[Row]:
+        seconds = self._setup.seconds
+        single = await self._connect(VALIDATOR, add_transfer)
+        separate = await self._connect(VALIDATOR, add_transfer, CALLERS)
+        wallets = [
+            partial(separate.pay_as_wallet, caller, address, key)
+            for caller, (address, key) in enumerate(derive_accounts(count=CALLERS).items())
+        ]
+        loads = {
+            "One client": await single.call_repeatedly(CALLERS, seconds),
+            "One account, with default arguments": await _repeat([single.pay_from_first_account] * CALLERS, seconds),
+            "Separate clients": await separate.call_repeatedly(CALLERS, seconds),
+            "Ethereum wallets": await _repeat(wallets, seconds),
+        }
+        return [outcomes.to_row(name, None) for name, outcomes in loads.items()]
+
     async def _compare_latencies(self) -> list[Row]:
         rate = self._setup.rate
         seconds = self._setup.seconds
@@ -276,14 +366,29 @@ class Benchmark:
         ]
 
 
+def _measure_cometbft(setup: Setup) -> list[Row]:
+    if shutil.which("cometbft") is None or setup.delay_ms:
+        print_diagnostic(f"CometBFT is left out; to include it, omit --delay-ms and run `{cometbft.INSTALL}`")
+        return []
+    with cometbft.comet_network(setup.validators) as network:
+        return [trio.run(_call_cometbft, network, setup.seconds)]
+
+
 def measure_calls(setup: Setup, problems: list[str]) -> Iterator[str]:
     """Yield the table of each part, which gets a new network, and add missing or wrong outcomes to `problems`."""
     for part in setup.parts:
-        with Devnet(setup.validators, ROLLUPS, time="real", strict=False) as devnet:
+        if part == "callers":
+            rollups = f"{ROLLUPS},{EVM_ROLLUP}:evm"
+            devnet = Devnet(setup.validators, rollups, accounts=CALLERS, time="real", strict=False)
+        else:
+            devnet = Devnet(setup.validators, ROLLUPS, time="real", strict=False)
+        with devnet:
             if setup.delay_ms:
                 for node in devnet.nodes:
                     devnet.delay(node, setup.delay_ms)
             rows = trio.run(Benchmark(devnet, setup, problems).run, part)
+        if part == "callers":
+            rows += _measure_cometbft(setup)
         yield format_table(rows)
 
 

@@ -166,7 +166,8 @@ def measure_latency_stages(session: Session) -> str:
 
 def measure_calls(session: Session) -> str:
     """Calls of `transact` with the public profile: on four validators, and then on two with a delay of 100 ms."""
-    near = ordinary_calls.Setup(parts=("summary",), seconds=ordinary_calls.Setup.seconds * session.time_scale)
+    seconds = ordinary_calls.Setup.seconds * session.time_scale
+    near = ordinary_calls.Setup(parts=("summary", "callers"), seconds=seconds)
     distant = replace(near, parts=("latency", "overload"), validators=2, delay_ms=100)
     return "\n\n".join(
         table for setup in (near, distant) for table in ordinary_calls.measure_calls(setup, session.problems)

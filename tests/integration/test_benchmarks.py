@@ -100,8 +100,9 @@ def test_bundle_benchmarks_of_the_guide_make_their_tables(terminal: Terminal) ->
     assert "50 ms one way" in Path("failures.svg").read_text()
 
 
+@needs_engine
 @pytest.mark.release
 def test_benchmark_of_ordinary_calls_commits_every_kind_of_bundle() -> None:
     output = run_benchmark("ordinary_calls", "--validators=1", "--seconds=1", "--rate=5").stdout
-    for row in ("60 kB of data, by gossip", "`transact` on 100 clients", "Overload"):
+    for row in ("60 kB of data, by gossip", "Ethereum wallets", "`transact` on 100 clients", "Overload"):
         assert f"| {row} |" in output
