@@ -17,7 +17,7 @@ from sequencer.sdk.errors import ResponseError, UnreachableError
 def may_have_been_processed(error: Exception) -> bool:
     """Return whether a submission that has failed with this error may nevertheless have worked."""
     if isinstance(error, UnreachableError):
-        return error.check != "connect"
+        return error.check not in ("connect", "http.413")  # A proxy passes on no body that is too large.
     if not isinstance(error, ResponseError):
         return False
     if error.code == ErrorCode.UNAVAILABLE:

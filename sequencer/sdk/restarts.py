@@ -59,7 +59,8 @@ async def retry_during_restart(router: Router, call: Callable[[], Awaitable[_T]]
             failure = choose_submission_error(error, earlier) if is_submission else error
             earlier = [failure]
             delay = backoff.next_delay(error.retry_after_ms if isinstance(error, ResponseError) else 0)
-            if not (_is_temporary(error) and router.has_reached_a_node and delay < get_remaining_seconds()):
+            may_recover = router.has_reached_a_node and not router.is_closed
+            if not (_is_temporary(error) and may_recover and delay < get_remaining_seconds()):
                 if failure is error:
                     raise
                 raise failure from error

@@ -15,7 +15,7 @@ import anyio
 
 from sequencer.api import methods
 from sequencer.api.encoding import from_json, to_json
-from sequencer.api.errors import make_rejection_error
+from sequencer.api.errors import ErrorCode, make_rejection_error
 from sequencer.api.genesis_condition import add_genesis_condition
 from sequencer.api.min_height import add_min_height, is_read
 from sequencer.api.results.state import AccountResponse
@@ -27,7 +27,7 @@ from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.background import BackgroundTasks
 from sequencer.sdk.call_groups import MAX_GROUP_SIZE, CallQueue, GroupLimit
-from sequencer.sdk.errors import make_response_error
+from sequencer.sdk.errors import ResponseError, UnreachableError, make_response_error
 from sequencer.sdk.transport import MAX_CONNECTIONS, MAX_WAITING_CONNECTIONS, Endpoint, RpcCaller, get_needed_rollups
 
 MAX_SHARED_ITEM_BYTES = 3_072
@@ -82,7 +82,14 @@ class SharedRequests:
         kind = signed.id if _is_large(signed) else frozenset(signed.bundle.rollups)
         send = partial(_send_transactions, genesis_hash)
         queue = self._get_queue(node, methods.SEND_TRANSACTIONS.name, send, genesis_hash, kind)
-        response = await queue.call(signed)
+        try:
+            response = await queue.call(signed)
+        except UnreachableError as error:
+            if error.check != "http.413":
+                raise
+            problem = f"a proxy has refused a transaction of {len(signed.item_bytes)} bytes with HTTP 413"
+            message = f"{node.url}: {problem}; raise its limit on bodies, or use another node"
+            raise ResponseError(ErrorCode.INVALID_REQUEST, message, {"limit": "max_body_bytes"}) from None
         if response.status == "rejected":
             error = make_rejection_error(response)
             raise make_response_error(int(error.code), str(error), to_json(error.data))
