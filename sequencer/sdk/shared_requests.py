@@ -91,8 +91,8 @@ class SharedRequests:
             message = f"{node.url}: {problem}; raise its limit on bodies, or use another node"
             raise ResponseError(ErrorCode.INVALID_REQUEST, message, {"limit": "max_body_bytes"}) from None
         if response.status == "rejected":
-            error = make_rejection_error(response)
-            raise make_response_error(int(error.code), str(error), to_json(error.data))
+            rejection = make_rejection_error(response)
+            raise make_response_error(int(rejection.code), str(rejection), to_json(rejection.data))
 
     async def get_outcome(self, node: Endpoint, item_id: Digest, deadline: float) -> OutcomeResponse:
         """Return a transaction's outcome once it is conclusive, at `deadline`, or when the node holds no more calls."""
