@@ -10,7 +10,7 @@ import trio
 
 from sequencer.node.logs import EVENT_LOG_FILE
 from sequencer.node.store.vote_log import read_records
-from sequencer.protocol.host.recovery import VoteRecord
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.light import VerifiedReceipt
@@ -81,5 +81,6 @@ def read_log(homes: Homes, name: str) -> list[dict[str, Any]]:
 
 
 def read_votes(homes: Homes, name: str) -> set[VoteRecord]:
-    """Return the records in a node's vote log."""
-    return set(read_records(homes.get_home(name) / "votes")[1])
+    """Return the records in a node's vote log, except that of its owner."""
+    _, records = read_records(homes.get_home(name) / "votes")
+    return {record for record in records if record.kind is not RecordKind.OWNER}

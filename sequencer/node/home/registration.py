@@ -7,7 +7,7 @@ from dataclasses import replace
 from sequencer.node.home.home import KEY_DIRECTORY, VALIDATOR_HOSTS, Home, HomeError
 from sequencer.node.home.key_sets import KeySet, add_key_set
 from sequencer.node.store.node_store import VOTE_LOG_DIRECTORY
-from sequencer.node.store.vote_log import read_records
+from sequencer.node.store.vote_log import check_owner, read_records
 from sequencer.protocol.chain.staking import Registration, make_registration
 from sequencer.protocol.codec import WireStruct, decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
@@ -52,7 +52,8 @@ def rotate_keys(home: Home) -> Home:
     """Durably add a new key set to a home, or raise `HomeError` if its node could not sign with it (D1)."""
     _require_validator(home)
     try:
-        read_records(home.path / VOTE_LOG_DIRECTORY)
+        _, records = read_records(home.path / VOTE_LOG_DIRECTORY)
+        check_owner(records, home.keys.vote_log_owner)
     except StoreError as error:
         raise HomeError(home.path, f"the vote log is unusable ({error}); {_NEW_HOME}", "no_vote_log") from None
     keys = KeySet.generate()

@@ -40,6 +40,7 @@ from sequencer.node.store.node_store import (
     read_store_format,
 )
 from sequencer.node.store.vote_log import (
+    PERMANENT_KINDS,
     UnusableVoteLogError,
     has_finalize_vote,
     make_genesis_mark,
@@ -136,9 +137,11 @@ def continue_store(
         # Every log of the predecessor ends before this file, so restoring one makes the validator an observer.
         log_file = old.vote_log_file + 1 if is_validator else 0
         if can_sign:
-            rollbacks = [record for record in votes or () if record.kind is RecordKind.ROLLBACK]
+            # A recovery makes any log usable, whereas another validator's log stays refused after an upgrade.
+            kinds = (RecordKind.ROLLBACK,) if is_recovery else PERMANENT_KINDS
+            carried = [record for record in votes or () if record.kind in kinds]
             mark = make_genesis_mark(genesis.header.digest)
-            log_file = restart_vote_log(home / VOTE_LOG_DIRECTORY, mark, rollbacks, disk, min_number=log_file)
+            log_file = restart_vote_log(home / VOTE_LOG_DIRECTORY, mark, carried, disk, min_number=log_file)
             remove_file(home / OBSERVER_FILE)
         if not old.keeps_history:
             _move_history(home, aside, disk, with_vote_log=not can_sign)

@@ -14,8 +14,6 @@ from sequencer.protocol.committee import Committee
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.primitives import Position, ValidatorIndex, View
 
-MAX_RESUME_AGE_MS = 10_000
-"""A validator whose newest block is older than this at startup hears from a quorum before it votes."""
 ROLLBACK_REASON = (
     "this validator's key has signed messages that are missing from its vote log; the home was restored from a backup "
     'or another node uses the same key (D3); see "Backups" in docs/operations.md'

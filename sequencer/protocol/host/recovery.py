@@ -35,6 +35,8 @@ class RecordKind(enum.IntEnum):
     """Records which of several conflicting batches the validator acknowledged, as it may acknowledge only one (L4d)."""
     ROLLBACK = 8
     """Records that the log lacks some signatures of the key in `digest`, which must not sign again (D3)."""
+    OWNER = 9
+    """Names the validator to which the log belongs, by the public key in `digest`. Only the store reads it (D1)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,6 @@ from sequencer.node.store.block_store import INDEX_FILE
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import SNAPSHOT_DIRECTORY
 from sequencer.node.store.states import STATE_DIRECTORY
-from sequencer.ordering.consensus.rollback import MAX_RESUME_AGE_MS
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Validators
 from sequencer.protocol.host.recovery import RecordKind
@@ -33,8 +32,8 @@ from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.ports import find_free_addresses
 from sequencer.testing.rpc import call
 
-BACKUP_AGE_SECONDS = MAX_RESUME_AGE_MS / 1_000 + 1
-"""A validator that starts from a younger backup may vote before it notices (D3b)."""
+BACKUP_AGE_SECONDS = 11.0
+"""How long a validator runs after its backup, so that the chain has signatures that the backup lacks (D3)."""
 
 
 class Operator:

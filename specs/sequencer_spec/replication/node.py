@@ -32,8 +32,6 @@ CONNECT_WAIT_MS = 1_000
 """The first round of state sync waits this long for all validators to connect (R2f)."""
 FIRST_PAUSE_MS = 1_000
 """The pause after the first failed round of state sync (R2f)."""
-MAX_RESUME_AGE_MS = 10_000
-"""A validator whose newest block is older at startup first waits to hear from a quorum (D3b)."""
 
 
 @dataclass(frozen=True)
@@ -248,8 +246,8 @@ class Node:
         self.take_seat(self.head.epoch)
 
     def take_seat(self, epoch: Epoch) -> None:
-        """Enter an epoch at startup or with a new key, and pause if the newest block may be from a backup (D3b)."""
-        self.is_paused = self.now_ms - self.head.time_ms > MAX_RESUME_AGE_MS
+        """Enter an epoch at startup or with a new key, and pause because the disk may be a backup (D3b)."""
+        self.is_paused = True
         self.enter(epoch)
 
     def enter(self, epoch: Epoch) -> None:

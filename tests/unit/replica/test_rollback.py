@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import random
 from copy import copy
 from dataclasses import replace
 
 import pytest
 
-from sequencer.ordering.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON, RollbackDetector
+from sequencer.ordering.consensus.rollback import ROLLBACK_REASON, RollbackDetector
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host.events import MessageReceived, SnapshotInstalled, TimerFired
 from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.testing.chaos.vote_audit import SignedRecord, find_equivocations
 from tests.support.core.committee import PARAMETERS, make_genesis
 from tests.support.core.replicas import FakeDisk, ReplicaCluster, is_executed, make_bundle
 from tests.unit.replica.sync.test_snapshot_installer import make_fetched
 
 RESTORED = 3
+OUTAGE_MS = 10_000
 
 
 class CheckedCluster(ReplicaCluster):
@@ -97,7 +100,7 @@ def test_D3b_byzantine_peer_that_claims_newer_batches_stops_neither_votes_nor_th
 
 
 def test_D3b_restored_validator_signs_nothing_new_while_it_hears_no_quorum() -> None:
-    cluster = make_restored_cluster(0, 3_000, MAX_RESUME_AGE_MS)
+    cluster = make_restored_cluster(0, 3_000, 0)
     cluster.stop(RESTORED)
     logged = list(cluster.disks[RESTORED].votes)
     cluster.is_dropped = lambda source, target, message: target == RESTORED
@@ -106,10 +109,38 @@ def test_D3b_restored_validator_signs_nothing_new_while_it_hears_no_quorum() -> 
     assert cluster.disks[RESTORED].votes == logged
 
 
+@pytest.mark.parametrize("is_halted", [False, True], ids=["running", "halted"])
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(2, 20))])
+def test_D3b_recent_backup_whose_links_connect_late_signs_no_conflict(seed: int, is_halted: bool) -> None:
+    draws = random.Random(seed)
+    cluster = CheckedCluster()
+    cluster.run(draws.randrange(600, 2_700))
+    backup = copy_disk(cluster.disks[RESTORED])
+    if is_halted:
+        cluster.stop(2)
+    if draws.random() < 0.5:
+        cluster.submit(draws.choice([0, RESTORED]), make_bundle(cluster.genesis, 0))
+    cluster.run(cluster.now_ms + draws.randrange(3_000))
+    original = cluster.stop(RESTORED)
+
+    cluster.disks[RESTORED] = backup
+    cluster.start(RESTORED, backup.recover())
+    cluster.disconnect(*[(RESTORED, peer) for peer in cluster.replicas if peer != RESTORED])
+    cluster.submit(RESTORED, make_bundle(cluster.genesis, 0, nonce_key=1))
+    cluster.run(cluster.now_ms + 2_000)
+    cluster.heal()
+    cluster.run(cluster.now_ms + 2_500)
+
+    records = [*original.votes, *backup.votes]
+    signed = [SignedRecord("restored", record.kind, record.number, record.digest) for record in records]
+    assert find_equivocations(signed) == []
+    assert not any(replica.get_evidence() for replica in cluster.replicas.values())
+
+
 def test_D3_backup_of_an_earlier_epoch_signs_nothing_that_its_key_has_signed() -> None:
     cluster = CheckedCluster(make_genesis(parameters=replace(PARAMETERS, epoch_ms=5_000)))
     backup = FakeDisk()
-    cluster.run(MAX_RESUME_AGE_MS + 2_500)
+    cluster.run(12_500)
     signed = {(record.epoch, record.number) for record in list_view_records(cluster)}
     cluster.stop(RESTORED)
     cluster.run(cluster.now_ms + 1_500)
@@ -131,12 +162,13 @@ def list_view_records(cluster: ReplicaCluster) -> list[VoteRecord]:
 
 
 @pytest.mark.parametrize("returning", [(0, 1, 2), (0, 1, 2, 3)])
-def test_D3b_quorum_resumes_after_a_long_outage_of_all_validators(returning: tuple[int, ...]) -> None:
+@pytest.mark.parametrize("gap_ms", [0, OUTAGE_MS])
+def test_D3b_quorum_resumes_after_an_outage_of_all_validators(returning: tuple[int, ...], gap_ms: int) -> None:
     cluster = CheckedCluster(make_genesis(parameters=replace(PARAMETERS, epoch_ms=5_000)))
     cluster.run(1_200)
     disks = [cluster.stop(index) for index in range(4)]
     for index in returning:
-        cluster.run(cluster.now_ms + MAX_RESUME_AGE_MS + 1)
+        cluster.run(cluster.now_ms + gap_ms)
         cluster.start(index, disks[index].recover())
     cluster.run(cluster.now_ms + 60_000, lambda: all(each.committee.epoch >= 2 for each in cluster.replicas.values()))
     assert {(each.committee.epoch >= 2, each.observer_reason) for each in cluster.replicas.values()} == {(True, None)}
@@ -145,7 +177,7 @@ def test_D3b_quorum_resumes_after_a_long_outage_of_all_validators(returning: tup
 def sync_state_after_outage(cluster: ReplicaCluster, disk: FakeDisk) -> None:
     """Restart the validator from `disk`, and install a peer's snapshot after the HELLOs of all peers have arrived."""
     cluster.stop(RESTORED)
-    cluster.run(cluster.now_ms + MAX_RESUME_AGE_MS + 1)
+    cluster.run(cluster.now_ms + OUTAGE_MS)
     cluster.disks[RESTORED] = disk
     cluster.is_dropped = lambda source, target, message: target == RESTORED and not isinstance(message, Hello)
     replica = cluster.start(RESTORED, disk.recover())

@@ -15,8 +15,6 @@ from sequencer_spec.peer_messages import LinkReport
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
-MAX_RESUME_AGE_MS = 10_000
-
 
 class ExecutionResult(NamedTuple):
     """What consensus needs to know about an executed block (E2, L9)."""
@@ -96,8 +94,6 @@ class ValidatorState:
         """The peers that have forwarded each view's proposal."""
 
         self.closing_time_ms = genesis.time_ms + self.parameters.epoch_ms
-        self.was_stale = host.wall_ms - self.chain[-1].time_ms > MAX_RESUME_AGE_MS
-        """Whether the newest block was so old at startup that the disk may be a backup (D3b)."""
         self.has_stopped = False
         """Whether the validator can prove the closing block final, and therefore no longer votes (E4b)."""
 
@@ -142,8 +138,7 @@ class ValidatorState:
     @property
     def is_voting(self) -> bool:
         """Whether the validator still proposes and votes (C2b, D3, E4b)."""
-        is_paused = self.was_stale and not self.committee.is_quorum(self.lanes.confirmations)
-        return self.host.can_sign and not self.has_stopped and not is_paused
+        return self.host.can_sign and not self.has_stopped
 
     @property
     def is_cut_frozen(self) -> bool:
@@ -182,6 +177,8 @@ class ValidatorState:
 
     def may_sign(self, kind: int, view: int) -> bool:
         """Return whether the validator may sign a new proposal or vote of this kind for `view` (P1, V1, V11, V12)."""
+        if not self.committee.is_quorum(self.lanes.confirmations):  # The disk may be a backup (D3b).
+            return False
         return self.is_voting and voting.may_sign(
             kind=kind,
             view=view,

@@ -347,4 +347,5 @@ def abandon_view(state: ValidatorState) -> None:
 
     kind = FINALIZE if (FINALIZE, view) in state.signed else NULLIFY
     digest = state.signed.get((kind, view), ZERO_DIGEST)
-    cast_vote(state, kind, view, digest)
+    if (kind, view) in state.signed or state.may_sign(kind, view):
+        cast_vote(state, kind, view, digest)

@@ -410,3 +410,15 @@ def test_U4_recovery_keeps_the_archived_blocks_of_a_rollup_that_has_sealed_none_
 )
 def test_discarding_the_database_is_advised_only_if_it_may_be_damaged(cause: str, is_cured: bool) -> None:
     assert (REMEDY in explain_database_error(StoreError(cause))) == is_cured
+
+
+@pytest.mark.parametrize("genesis", [UPGRADE, RECOVERY], ids=["upgrade", "recovery"])
+@pytest.mark.parametrize("is_own", [True, False], ids=["own", "foreign"])
+def test_D1_only_a_recovery_makes_the_log_of_another_validator_usable(
+    home: Path, genesis: Genesis, is_own: bool
+) -> None:
+    NodeStore(home, DISK, options=OPTIONS, owner=make_digest(1 if is_own else 2)).close()
+    make_unreadable(home)
+    proceed(home, genesis)
+    with closing(NodeStore(home, DISK, options=OPTIONS, owner=make_digest(1))) as store:
+        assert (store.load().observer_reason is None) == (is_own or genesis is RECOVERY)

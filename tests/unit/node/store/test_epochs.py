@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.node.store.disk import Disk
+from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.host.effects import (
@@ -134,3 +136,23 @@ def test_E5_corrupt_proof_is_counted_and_not_served(tmp_path: Path) -> None:
         assert store.load().epoch_changes == changes[::2]
         assert store.load_epoch_changes(GetEpochChanges(0)).changes == changes[:1]
         assert "epoch_changes_corrupt" in store.get_statistics().counters
+
+
+def test_D1_log_refuses_another_validator_after_a_rotation_and_in_a_later_epoch(tmp_path: Path) -> None:
+    home = make_home(tmp_path)
+    options = StoreOptions(max_vote_log_records=1)
+    vote = PersistVote(make_vote(RecordKind.NOTARIZE, 9))
+    steps: list[list[PersistVote | PersistBlock | PersistEpoch]] = [
+        [],
+        [vote, PersistBlock(make_chain()[0])],
+        [PersistEpoch(1)],
+    ]
+    for file_number, effects in enumerate(steps, start=1):
+        with closing(NodeStore(home, Disk(), owner=make_digest(1), options=options)) as store:
+            assert store.load().observer_reason is None
+            store.perform(effects)
+        assert [int(path.stem) for path in home.glob("votes/*.log")] == [file_number]
+        with closing(NodeStore(home, Disk(), owner=make_digest(2))) as store:
+            loaded = store.load()
+        assert loaded.observer_reason is not None
+        assert loaded.votes == ()
