@@ -63,7 +63,8 @@ class LaneHandover:
         if turn.delay_ms and turn.due_ms < entry.ready_ms + turn.delay_ms:
             # Every validator unparks it after the same block, so the ranks must take their turns from there.
             turn.due_ms = entry.ready_ms + turn.delay_ms
-            self._set_timer(turn.due_ms, entry)
+            if now.mono_ms < turn.due_ms:
+                self._set_timer(turn.due_ms, entry)
         return now.mono_ms >= turn.due_ms
 
     def _try_add(self, key: QueueKey, entry: MempoolEntry, now: Instant) -> bool:

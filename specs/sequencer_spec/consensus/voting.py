@@ -67,7 +67,7 @@ def may_sign(
 def is_stable(view: int, finalized_view: int) -> bool:
     """Return whether a view is close enough to the finalized view for optimistic tips (P2).
 
-    Advances of several batches (L9b) and the check for censorship (V8) have the same condition.
+    The check for censorship (V8) has the same condition.
     """
     return view - finalized_view <= MAX_STABLE_DISTANCE
 

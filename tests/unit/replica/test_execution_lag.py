@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 import pytest
 
@@ -13,8 +14,8 @@ from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from tests.support.core.evm import CHAIN_A, CHAIN_B, MAX_ITEM_GAS, EvmHarness, encode_plain, make_evm_genesis
 from tests.support.core.executor_cluster import ExecutorCluster
-from tests.support.core.executors import GAMMA, GENESIS, put
-from tests.support.core.replicas import is_running_evm
+from tests.support.core.executors import ALPHA, GAMMA, GENESIS, put
+from tests.support.core.replicas import is_executed, is_running_evm
 
 LOOP = bytes.fromhex("5b5f56")
 """JUMPDEST, PUSH0, JUMP."""
@@ -103,3 +104,30 @@ def test_O1c_network_with_executors_keeps_ordering_during_a_slow_transaction(gen
     cluster.submit_loop()
     cluster.run(10_000)
     assert cluster.count_proposals() > cluster.heights[0] + 15
+
+
+@pytest.mark.parametrize(
+    ("slow", "stopped", "power"), [([2, 3], [], 100), ([2], [3], 100), ([2], [3], 1)], ids=["two", "one", "never_leads"]
+)
+def test_L9b_chain_recovers_if_the_quorum_needs_voters_that_lack_the_spam_window(
+    genesis: Genesis, slow: list[int], stopped: list[int], power: int
+) -> None:
+    parameters = replace(genesis.parameters, max_delivery_lag=4)
+    validators = tuple(
+        replace(validator, power=power if index in slow else 100) for index, validator in enumerate(genesis.validators)
+    )
+    cluster = SlowCluster(replace(genesis, parameters=parameters, validators=validators), slow)
+    for index in stopped:
+        cluster.stop(index)
+    cluster.submit_loop()
+    cluster.run(10_000, lambda: cluster.heights[0] > parameters.max_delivery_lag)
+    bundles = []
+    for number in range(100):
+        bundles.append(cluster.chain.sign(put(ALPHA, f"key{number}")))
+        cluster.submit(1, bundles[-1])
+        cluster.run(cluster.now_ms + 25)
+    cluster.run(15_000)
+    assert cluster.heights[0] > cluster.heights[2] + parameters.max_delivery_lag
+
+    cluster.run(30_000, lambda: is_executed(cluster, bundles[-1].id))
+    assert all(is_executed(cluster, bundle.id) for bundle in bundles)

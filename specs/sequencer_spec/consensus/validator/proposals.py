@@ -67,7 +67,7 @@ def choose_cut(state: ValidatorState, parent: BlockHeader) -> Cut:
     if state.is_cut_frozen:
         return parent.cut
     is_stable = voting.is_stable(state.view.number, state.finalized_view)
-    limits = state.get_lane_limits(parent) if is_stable else None
+    limits = state.get_lane_limits(parent)
     if limits is None:  # Advancing by one batch is valid whatever the spam window holds.
         limits = [1] * state.committee.size
     return tuple(state.lanes.choose_tip(lane, tip, limits[lane], is_stable) for lane, tip in enumerate(parent.cut))

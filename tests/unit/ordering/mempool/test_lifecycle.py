@@ -172,6 +172,16 @@ def test_O7_nothing_is_gossiped_during_a_stall_or_while_catching_up_after_it() -
     assert pool.published() == []
 
 
+def test_O7_full_node_repeats_nothing_during_an_outage_and_then_resumes_with_short_intervals() -> None:
+    pool = MempoolHarness(index=None, has_lane=False)
+    pool.advance_to(5 * GOSSIP_MS)
+    pool.submit(make_bundle())
+    for delays in range(5, 71):
+        pool.advance_to(delays * GOSSIP_MS)
+    assert len(pool.published()) == 1
+    assert run_empty_blocks(pool, 77 * GOSSIP_MS) == [delays * GOSSIP_MS for delays in (71, 72, 74)]
+
+
 def test_full_node_gossips_immediately() -> None:
     pool = MempoolHarness(index=None, has_lane=False)
     bundle = make_bundle()
@@ -187,6 +197,7 @@ def test_full_node_keeps_gossiping_at_doubling_intervals() -> None:
     times = []
     for now_ms in range(0, 100_000, 500):
         pool.advance_to(now_ms)
+        pool.execute()
         times.extend([now_ms // GOSSIP_MS] * len(pool.published()))
     assert times == [0, 1, 2, 4, 8, 16, 32]
 
@@ -405,8 +416,8 @@ def test_E5d_validator_that_leaves_while_cut_off_keeps_an_accepted_transaction()
     assert pool.mempool.list_waiting() == [held.item_bytes]
     pool.mempool.rebind(4, None, pool.accounts, None)
     pool.mempool.resume(at(0))
-    for _ in range(5):
-        pool.now_ms += MAX_AGE_MS
+    for _ in range(5 * MAX_AGE_MS // GOSSIP_MS):
+        pool.now_ms += GOSSIP_MS
         pool.mempool.on_timer(at(pool.now_ms))
         pool.execute()
     assert pool.mempool.list_waiting() == [accepted.item_bytes]

@@ -48,7 +48,7 @@ def test_O12_full_node_gossips_a_bundle_and_its_successors_only_once_its_executo
     node.submit(*first, last, successor)
     node.advance_to(0)
     assert set(node.published()) == {bundle.item_bytes for bundle in first}
-    node.advance_to(10 * PARAMETERS.gossip_delay_ms)
+    node.advance_to(3 * PARAMETERS.gossip_delay_ms)
     assert set(node.published()) == {bundle.item_bytes for bundle in first}
     node.execute(*first)
     node.advance_to(node.now_ms)
