@@ -24,6 +24,8 @@ export interface SendOptions {
   payer?: Account;
   /** The signers of the legs on other rollups, apart from the payer. */
   signers?: Account[];
+  /** Abort with CONTENDED instead of waiting behind another bundle. On an external rollup, this needs a `payer`. */
+  noWait?: boolean;
   timeoutMs?: number;
 }
 
@@ -46,7 +48,7 @@ export interface Simulation {
 
 /** Returns the route of a bundle. Throws a MalformedError if a field is unknown or cannot be honoured on that route. */
 export function chooseRoute(genesis: Genesis, legs: (TransactionRequest | LegRequest)[], options: SendOptions): Route {
-  checkFields(options, "options", ["validUntil", "conditions", "payer", "signers", "timeoutMs"]);
+  checkFields(options, "options", ["validUntil", "conditions", "payer", "signers", "noWait", "timeoutMs"]);
   const { validUntil, conditions = [], payer, signers = [] } = options;
   if (validUntil !== undefined) bigUint(1n, MAX_U64).write(validUntil, "options.validUntil");
   check(Array.isArray(conditions), "options.conditions", "a list");
@@ -65,7 +67,10 @@ export function chooseRoute(genesis: Genesis, legs: (TransactionRequest | LegReq
   }
   const remedy = "omitted unless all legs are on embedded EVM rollups; check them in a contract";
   check(conditions.length === 0, "options.conditions", remedy);
-  if (!isMixed && !payer) return "gateway";
+  if (!isMixed && !payer) {
+    check(!options.noWait, "options.noWait", "given together with a payer, because a gateway's wrapper always waits");
+    return "gateway";
+  }
   check(payer?.sign, "options.payer", "the account that pays for the wrapper, as seedToAccount returns it");
   return "payer";
 }

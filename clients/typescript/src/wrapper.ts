@@ -8,6 +8,8 @@ import { payerMarker } from "./encryption.js";
 import { checkLeg, evmBinding, getEvmRollup, signLegs, type EvmLeg } from "./evm.js";
 import type { Genesis } from "./genesis.js";
 
+/** The default deadline of transactions with a payer marker, which the validity of their payer's bundle limits instead. */
+export const NO_DEADLINE = 2n ** 53n - 1n;
 const MAILBOX = "0x000000000000000000000000000000000000b0d2";
 const SENT = toEventSelector("Sent(bytes32,bytes,address,uint256,address,bytes32)");
 const SENT_DATA = parseAbiParameters("bytes, address, uint256, address, bytes32");
@@ -31,8 +33,8 @@ export interface WrappedLeg extends EvmLeg {
 export interface WrapperRequest extends Omit<BundleRequest, "legs"> {
   /** Transactions on any Ethereum rollups, and legs on other rollups. */
   legs: (WrappedLeg | LegRequest)[];
-  /** The last block timestamp, in seconds, at which the transactions may execute. */
-  deadline: bigint;
+  /** The last block timestamp, in seconds, at which the transactions may execute. By default only the wrapper expires. */
+  deadline?: bigint;
 }
 
 export const isTransaction = <T extends object>(leg: T | LegRequest): leg is T => "account" in leg;
@@ -47,7 +49,7 @@ export function readMessages(logs: { address: Hex; topics: Hex[]; data: Hex }[])
 
 /** Signs the transactions offline, and returns the wrapper for `signBundle`. They are valid in no other wrapper. */
 export async function buildWrapper(genesis: Genesis, request: WrapperRequest): Promise<Bundle> {
-  const { deadline, ...header } = request;
+  const { deadline = NO_DEADLINE, ...header } = request;
   const { payer } = header;
   const placeholders = request.legs.map((leg) => (isTransaction<WrappedLeg>(leg) ? { rollup: leg.rollup, access: [] } : leg));
   const bundle = buildBundle(genesis, { ...header, legs: placeholders });

@@ -13,7 +13,7 @@ import {
   seedToAccount,
   signBundle,
 } from "sequencer-client";
-import { BlockVerifier, encryptBundle, VerificationError, verifyReceipt, verifyState } from "sequencer-client";
+import { BlockVerifier, buildWrapper, encryptBundle, VerificationError, verifyReceipt, verifyState } from "sequencer-client";
 import type { Account, EvmCondition, FinalBlock, LegRequest, Receipt } from "sequencer-client";
 
 const url = process.env.RPC!;
@@ -207,6 +207,7 @@ test("sendBundle refuses unknown fields and the options that the rollups cannot 
     ["options.payer", [inner], { payer: alice }],
     ["options.payer", [outer], { payer: alice.address }],
     ["options.payer", [inner, pay("alpha", bob.address, 1n)], {}],
+    ["options.noWait", [outer], { noWait: true }],
     ["options.signers", [outer], { signers: [bob] }],
     ["bundle.legs[0].conditions", [{ ...outer, conditions }], {}],
     ["bundle.legs[0].account", [{ ...outer, account: account.address }], {}],
@@ -315,6 +316,34 @@ test("an encrypted bundle commits, and no request has its content or its id befo
   assert.deepEqual([await goldAfter(receipt, "alpha", carol), await goldAfter(receipt, "beta", carol)], [7n, 8n]);
 });
 
+test("a plaintext has noWait only on request", async () => {
+  const legs = [pay("alpha", bob.address, 1n)];
+  const request = { payer: alice.address, legs, sequence: 0n, validFrom: 0n, validUntil: 2n ** 40n, maxPrice: 100 };
+  for (const noWait of [undefined, true]) {
+    const { plaintext } = await client.encryptBundle({ ...request, noWait }, [alice]);
+    const expected = await signBundle(await client.prepareBundle({ ...request, noWait: noWait ?? false }), [alice]);
+    assert.equal(plaintext.id, expected.id);
+  }
+});
+
+test("a payer's wrapper has noWait only on request", async (t) => {
+  const { mock } = t.mock.method(client, "prepareBundle");
+  for (const noWait of [undefined, true]) {
+    const { status } = await client.sendBundle([{ rollup: "outer", account, to: newAddress(20) }], { payer: alice, noWait });
+    const header = await mock.calls.at(-1)!.result!;
+    assert.deepEqual([status, header.noWait], ["committed", noWait ?? false]);
+  }
+});
+
+test("an encrypted wrapper without a deadline commits", async () => {
+  const { networkId, ...header } = await client.prepareBundle({ payer: alice.address, legs: [{ rollup: "outer" }] });
+  const nonce = Number(await client.requestChain("outer", "eth_getTransactionCount", account.address, "pending"));
+  const legs = [{ rollup: "outer", account, to: newAddress(20), gas: 100_000n, nonce }];
+  const wrapper = await buildWrapper(genesis, { ...header, legs });
+  const encrypted = await encryptBundle(genesis, wrapper, [alice], await client.getRecipients());
+  assert.equal((await client.sendEncrypted(encrypted)).status, "committed");
+});
+
 test("a leg on a client rollup commits with other legs, aborts them, and can be plain or encrypted", async () => {
   const onBook = (amount: number, memo = makeBinding(alice.address)) =>
     clientLeg({ rollup: "book", transactions: [toHex(`alice bob ${amount} ${memo}`)], gas: 50_000n });
@@ -352,7 +381,7 @@ test("an encrypted EVM bundle commits, and the effects of its transaction are pr
   const to = newAddress(20);
   const legs = ["evm-a", "evm-b"].map((rollup) => ({ rollup, account, to, value: 5n, gas: 100_000n }));
   const numbered = await Promise.all(legs.map(async (leg) => ({ ...leg, nonce: await nonceOf(leg.rollup, account) })));
-  const encrypted = await client.encryptEvmBundle({ legs: numbered, validUntil: 2n ** 40n }, alice);
+  const encrypted = await client.encryptEvmBundle({ legs: numbered }, alice);
   const receipt = await client.sendEncrypted(encrypted);
   assert.deepEqual([receipt.status, await ether("evm-b", to)], ["committed", 5n]);
   const { digest: id, rollup } = receipt.legs[1]!;

@@ -160,7 +160,7 @@ async def test_client_takes_the_committees_from_the_next_node_after_a_substituti
         assert (await client.get_committees()).committees[1] == client.genesis.get_committee(1)
 
 
-async def test_encrypted_transaction_sets_no_wait_and_a_timeout_names_the_encrypted_bundle(
+async def test_encrypted_transaction_may_wait_and_a_timeout_names_the_encrypted_bundle(
     nursery: trio.Nursery,
 ) -> None:
     server = await start(nursery)
@@ -172,7 +172,7 @@ async def test_encrypted_transaction_sets_no_wait_and_a_timeout_names_the_encryp
         assert raised.value.bundle_id == encrypted.item_id
         bundle = (await server.node.get_bundle_trace(plaintext.item_id)).bundle
         assert bundle is not None
-        assert bundle.no_wait
+        assert not bundle.no_wait
 
 
 async def test_balance_that_covers_only_one_fee_is_refused_early_or_explained(nursery: trio.Nursery) -> None:
