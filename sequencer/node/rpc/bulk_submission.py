@@ -85,6 +85,8 @@ class BulkSubmission:
         slots.release()
 
     async def _submit(self, request: SubmitRequest, throttle: Throttle) -> SubmitResponse:
+        if self._backend.is_in_initial_sync:  # An old state would reject valid items.
+            return _make_retry_response(request)
         try:
             with trio.fail_after(self._limits.max_request_seconds):
                 check_alarm(self._backend)

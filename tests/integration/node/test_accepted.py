@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
-import pytest
-
-from sequencer.node.home.replica_config import make_replica_config
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import Homes
 from tests.support.node_calls import get_gold
+from tests.support.waiting import sleep_between_polls
 
 
 async def test_O5_transactions_accepted_just_before_sigkill_commit_without_being_resent(
-    world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    world: World, tmp_path: Path
 ) -> None:
     homes = Homes(tmp_path, world)
     alice = homes.accounts["alice"]
@@ -25,13 +21,12 @@ async def test_O5_transactions_accepted_just_before_sigkill_commit_without_being
     builder = BundleBuilder(homes.genesis).add_leg("alpha", alice, [operation("transfer", "gold", bob.address, 1)])
     bundles = [sign_bundle(builder.build(alice, sequence, 0), [alice]) for sequence in range(40)]
 
-    def skip_lane_confirmation(*arguments: Any) -> Any:
-        """Make a validator that has never had peers behave like one that has lost them (D3b)."""
-        return replace(make_replica_config(*arguments), is_rollback_checked=False)
-
-    with monkeypatch.context() as patch:
-        patch.setattr("sequencer.node.node.make_replica_config", skip_lane_confirmation)
-        await homes.start("val0")
+    await homes.start()
+    async with homes.client("val0") as client:
+        # The validator must first end its initial sync, and hear from a quorum (D3b).
+        while (await client.get_status()).problems:
+            await sleep_between_polls()
+    await homes.kill("val1", "val2", "val3")
     async with homes.client("val0") as client:
         assert {result.status for result in await client.send_many(bundles)} == {"accepted"}
         await homes.kill("val0")
