@@ -21,43 +21,66 @@ const shownBalances = new Map();
 let wallet;
 
 async function swap(amount, minimum) {
+  // An attempt can run after the page has reported its failure. The user must learn that before she swaps again.
+  const earlier = JSON.parse(localStorage.getItem(getAttemptKey()));
+  if (earlier && (await showFinalStatus(earlier, "Your earlier swap"))) return;
+
   const owner = wallet.account.address;
   const account = await bundles.getAccount("east", owner);
   await approve(account, amount);
 
   show("Sign the swap in your wallet.");
-  const signed = await bundles.sign(wallet, [
+  const calls = [
     { rollup: "east", to: gold, abi, functionName: "transferFrom", args: [owner, account, amount] },
     { rollup: "east", to: gold, abi, functionName: "bridge", args: [west.chain.id, account, amount] },
     { rollup: "west", to: gold, abi, functionName: "claim", args: [east.chain.id, account] },
     { rollup: "west", to: gold, abi, functionName: "approve", args: [pool, amount] },
     { rollup: "west", to: pool, abi, functionName: "swap", args: [gold, amount, minimum, owner] },
-  ]);
+  ];
+  // With the same nonce, at most one of the attempts runs.
+  const signed = await bundles.sign(wallet, calls, { nonce: earlier?.nonce });
+  localStorage.setItem(getAttemptKey(), JSON.stringify(signed.bundle));
 
   show("The relayer is sending the swap.");
   const answer = await send("relay", signed).catch((error) => error);
   try {
     await showOutcome(signed.bundle, answer);
   } catch (error) {
-    throw new Error(`The outcome is unknown, so check your balances before you swap again.\n${error.message}`);
+    throw new Error(`The outcome is unknown. You can try again, because at most one attempt runs.\n${error.message}`);
   }
 }
 
 /** Asks the chains for the outcome, because the relayer's answer can be lost or false. */
 async function showOutcome(bundle, answer) {
-  const status = await bundles.getStatus(bundle);
-  await showBalances();
-  if (status === "executed") {
-    show("The swap has committed on both chains.", "success");
-    return;
-  }
+  if (await showFinalStatus(bundle, "The swap")) return;
   const deadline = new Date(1000 * Number(bundle.deadline)).toLocaleTimeString();
   const lines = [
     "The swap has not run, and nothing has moved.",
     `Reason: ${answer.message ?? "the relayer gave none"}`,
     `Until ${deadline}, it can still run on the terms that you signed.`,
+    "If you try again, at most one of the attempts runs.",
   ];
   show(lines.join("\n"), "failure");
+}
+
+/** Updates the balances. If the attempt's nonce is used, this also reports and forgets the attempt, and returns true. */
+async function showFinalStatus(bundle, subject) {
+  const status = await bundles.getStatus(bundle);
+  await showBalances();
+  if (status === "unused") return false;
+  const endings = {
+    executed: "has committed on both chains.",
+    replaced: "was replaced by another bundle of yours, such as an earlier attempt. Check your balances.",
+    cancelled: "was cancelled.",
+  };
+  show(`${subject} ${endings[status]}`, status === "executed" ? "success" : "");
+  localStorage.removeItem(getAttemptKey());
+  return true;
+}
+
+/** Returns the key under which the browser keeps the user's open attempt, so that it survives a reload. */
+function getAttemptKey() {
+  return `attempt/${east.chain.id}/${contract}/${wallet.account.address.toLowerCase()}`;
 }
 
 /** Lets the user's bundle account move her GOLD, unless she has done so before. Only she controls that account. */

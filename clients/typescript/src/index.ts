@@ -36,5 +36,5 @@ export { verifyProof, type ProofKind, type ProofRequest, type Proven } from "./r
 export { verifyState, type ProvenState, type StateQuery } from "./state.js";
 export { BlockVerifier, type FinalBlock } from "./stream.js";
 export { WalletBundles, walletBundlesAbi } from "./wallet.js";
-export type { SignedWalletBundle, Wallet, WalletBundle, WalletCall } from "./wallet.js";
+export type { SignedWalletBundle, Wallet, WalletBundle, WalletBundleOptions, WalletCall } from "./wallet.js";
 export { buildWrapper, type Message, type WrappedLeg, type WrapperRequest } from "./wrapper.js";

@@ -3,7 +3,7 @@ import { bytesToHex, type Hex } from "viem";
 import { check } from "./codec.js";
 import { encode, type Value } from "./encoding.js";
 
-const MAX_ITEM_BYTES = 65_536;
+export const MAX_ITEM_BYTES = 65_536;
 
 export const ItemKind = { BUNDLE: 1, DELIVER: 5, SYSTEM: 6, EVM_BUNDLE: 7 } as const;
 

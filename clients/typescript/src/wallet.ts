@@ -1,19 +1,28 @@
 /** Signs and relays wallet bundles, which need only one EIP-712 signature (docs/guides/wallets.md). */
 import { decodeFunctionResult, encodeAbiParameters, encodeFunctionData, getAbiItem, isAddress, parseAbi } from "viem";
-import { keccak256, size, stringToBytes, toFunctionSignature, toHex, type Abi, type Address, type Hex } from "viem";
+import { encodePacked, keccak256, size, slice, stringToBytes, toFunctionSignature, toHex, zeroHash } from "viem";
+import type { Abi, Address, Hex } from "viem";
 import type { Client } from "./client.js";
 import { check, checkFields } from "./codec.js";
 import { RpcError } from "./errors.js";
 import { getEvmRollup, type EvmLeg } from "./evm.js";
 import type { Rollup } from "./genesis.js";
+import { MAX_ITEM_BYTES } from "./item.js";
 import { getTimestamp, type SendOptions } from "./preparation.js";
 import type { BundleOutcome } from "./reports.js";
 
 /** This includes the time for which a person reads the bundle in her wallet. */
 const VALID_SECONDS = 300n;
 const MAX_LEGS = 16;
+const MAX_MESSAGES = 16;
+const SERIES_BYTES = 24;
+const SIGNATURE_BYTES = 65;
+// These bound what a relayer adds to the calldata: once, for each leg, and for each of the contract's messages.
+const WRAPPER_BYTES = 256;
+const LEG_BYTES = 352;
+const MESSAGE_BYTES = 96;
 const EXECUTION_REVERTED = 3;
-const STATUSES = ["unused", "executed", "cancelled"] as const;
+const STATUSES = ["unused", "executed", "cancelled", "replaced"] as const;
 
 /** The contract's ABI. The owner calls `cancel` and `execute` with ordinary transactions. */
 export const walletBundlesAbi = parseAbi([
@@ -21,11 +30,12 @@ export const walletBundlesAbi = parseAbi([
   "struct Bundle { address owner; bytes32 nonce; uint256 deadline; Leg[] legs; }",
   "function networkId() view returns (bytes32)",
   "function getAccount(address owner) view returns (address)",
-  "function getStatus(address owner, bytes32 nonce) view returns (uint8)",
+  "function getNextNonce(address owner, bytes24 series) view returns (bytes32)",
+  "function getStatus(Bundle bundle) view returns (uint8)",
   "function runLeg(Bundle bundle, uint256 index, string method, bytes data, bytes signature)",
   "function cancel(bytes32 nonce)",
   "function execute(address to, uint256 value, bytes data)",
-  "event Executed(address indexed owner, bytes32 indexed nonce)",
+  "event Executed(address indexed owner, bytes32 indexed nonce, bytes32 digest)",
   "event Cancelled(address indexed owner, bytes32 indexed nonce)",
 ]);
 
@@ -58,6 +68,17 @@ export interface WalletBundle {
   /** The last block timestamp, in seconds, at which the bundle can run. */
   deadline: Hex;
   legs: { chainId: Hex; to: Address; value: Hex; method: string; data: Hex }[];
+}
+
+export interface WalletBundleOptions {
+  /** The last block timestamp, in seconds. The default is five minutes from now. */
+  deadline?: bigint;
+  /**
+   * By default, the owner's bundles on the same set of chains get the same nonce until one has run or is cancelled, so a
+   * retry replaces an attempt that has not run. Pass that attempt's nonce if it may have run, or 32 random bytes for a
+   * bundle that is independent of all others.
+   */
+  nonce?: Hex;
 }
 
 /** What the owner gives to a relayer. */
@@ -94,17 +115,29 @@ export class WalletBundles {
     return decodeFunctionResult({ ...method, data });
   }
 
-  /** Returns an unsigned bundle with a random nonce. The default deadline is five minutes from now. */
-  async prepare(owner: Address, calls: readonly WalletCall[], options: { deadline?: bigint } = {}): Promise<WalletBundle> {
-    checkFields(options, "options", ["deadline"]);
+  /** Returns an unsigned bundle, or throws a MalformedError if it is too large to relay. */
+  async prepare(owner: Address, calls: readonly WalletCall[], options: WalletBundleOptions = {}): Promise<WalletBundle> {
+    checkFields(options, "options", ["deadline", "nonce"]);
     checkLength(calls, "calls");
     const legs = calls.map((call, index) => this.#makeLeg(call, `calls[${index}]`));
     const deadline = options.deadline ?? (await getTimestamp(this.client, calls)) + VALID_SECONDS;
     check(typeof deadline === "bigint", "options.deadline", "a timestamp in seconds, as a bigint");
-    const nonce = toHex(crypto.getRandomValues(new Uint8Array(32)));
-    const bundle = { owner, nonce, deadline: toHex(deadline), legs };
-    await this.#checkBundle(bundle);
-    return bundle;
+    const bundle = { owner, nonce: options.nonce ?? zeroHash, deadline: toHex(deadline), legs };
+    const rollups = await this.#checkBundle(bundle);
+    checkSize(bundle);
+    return { ...bundle, nonce: options.nonce ?? (await this.#fetchNextNonce(owner, rollups)) };
+  }
+
+  /** Returns the owner's next nonce in the series that belongs to this set of chains. */
+  async #fetchNextNonce(owner: Address, rollups: Rollup[]): Promise<Hex> {
+    const chains = [...new Set(rollups)].sort((first, second) => Number(first.evmChainId - second.evmChainId));
+    const chainIds = encodePacked(["uint256[]"], [chains.map(({ evmChainId }) => evmChainId)]);
+    const method = { abi: walletBundlesAbi, functionName: "getNextNonce" } as const;
+    const request = encodeFunctionData({ ...method, args: [owner, slice(keccak256(chainIds), 0, SERIES_BYTES)] });
+    const results = await Promise.all(chains.map(({ name }) => this.#call(name, request)));
+    const nonces = results.map((data) => decodeFunctionResult({ ...method, data }));
+    // Only one of the chains knows of a cancellation.
+    return nonces.reduce((highest, nonce) => (BigInt(nonce) > BigInt(highest) ? nonce : highest));
   }
 
   /** Returns the argument of viem's `signTypedData`. Its domain has no chain id, so the wallet can be on any chain. */
@@ -115,7 +148,7 @@ export class WalletBundles {
   }
 
   /** Prepares a bundle, and asks the wallet for one signature. */
-  async sign(wallet: Wallet, calls: readonly WalletCall[], options: { deadline?: bigint } = {}): Promise<SignedWalletBundle> {
+  async sign(wallet: Wallet, calls: readonly WalletCall[], options: WalletBundleOptions = {}): Promise<SignedWalletBundle> {
     check(wallet?.account, "wallet", "a viem wallet client with an `account`, as wagmi's getWalletClient returns it");
     const bundle = await this.prepare(wallet.account.address, calls, options);
     const signature = await wallet.signTypedData(this.makeTypedData(bundle));
@@ -138,25 +171,23 @@ export class WalletBundles {
     const { bundle, signatures } = signed;
     const rollups = await this.#checkBundle(bundle);
     check(Array.isArray(signatures) && signatures.length === rollups.length, "signatures", "a list with one for each leg");
-    const struct = toStruct(bundle);
-    const legs = struct.legs.map((leg) => {
-      return { ...leg, methodHash: keccak256(stringToBytes(leg.method)), dataHash: keccak256(leg.data) };
-    });
     const transactions = rollups.map(({ name }, index) => {
       checkBytes(signatures[index], `signatures[${index}]`);
-      const leg = legs[index]!;
-      const args = [{ ...struct, legs }, BigInt(index), leg.method, leg.data, signatures[index]!] as const;
-      const data = encodeFunctionData({ abi: walletBundlesAbi, functionName: "runLeg", args });
+      const data = encodeLeg(bundle, index, signatures[index]!);
       return { rollup: name, account, to: this.address, data };
     });
     const needsWrapper = rollups.some(({ kind }) => kind !== "embedded");
     return this.client.sendBundle(transactions, { ...options, payer: needsWrapper ? options.payer : undefined });
   }
 
-  /** Returns what the chains report about a bundle's nonce. An unused bundle can still run until its deadline. */
+  /**
+   * Returns what the chains report about a bundle.
+   *
+   * An unused bundle can still run until its deadline. A replaced one cannot, because another has used its nonce.
+   */
   async getStatus(bundle: WalletBundle): Promise<(typeof STATUSES)[number]> {
     const rollups = await this.#checkBundle(bundle);
-    const data = encodeFunctionData({ abi: walletBundlesAbi, functionName: "getStatus", args: [bundle.owner, bundle.nonce] });
+    const data = encodeFunctionData({ abi: walletBundlesAbi, functionName: "getStatus", args: [toHashedStruct(bundle)] });
     for (const { name } of new Set(rollups)) {
       const status = STATUSES[Number(await this.#call(name, data))];
       check(status, "address", "that of a contract whose getStatus returns a known status");
@@ -228,6 +259,45 @@ export class WalletBundles {
 function toStruct(bundle: WalletBundle) {
   const legs = bundle.legs.map((leg) => ({ ...leg, chainId: BigInt(leg.chainId), value: BigInt(leg.value) }));
   return { ...bundle, deadline: BigInt(bundle.deadline), legs };
+}
+
+/** Returns a bundle as the contract takes it, with the hashes of each leg's method and data. */
+function toHashedStruct(bundle: WalletBundle) {
+  const struct = toStruct(bundle);
+  const legs = struct.legs.map((leg) => {
+    return { ...leg, methodHash: keccak256(stringToBytes(leg.method)), dataHash: keccak256(leg.data) };
+  });
+  return { ...struct, legs };
+}
+
+/** Returns the calldata with which a relayer runs one leg. */
+function encodeLeg(bundle: WalletBundle, index: number, signature: Hex): Hex {
+  const { method, data } = bundle.legs[index]!;
+  const args = [toHashedStruct(bundle), BigInt(index), method, data, signature] as const;
+  return encodeFunctionData({ abi: walletBundlesAbi, functionName: "runLeg", args });
+}
+
+/** Returns how many messages the contract sends between legs on these chains, as its `_needsMessage` decides. */
+function countMessages(chainIds: Hex[]): number {
+  let count = 0;
+  for (let later = 1; later < chainIds.length; later++) {
+    for (let earlier = 0; earlier < later; earlier++) {
+      const between = chainIds.slice(earlier + 1, later);
+      if (!between.includes(chainIds[earlier]!) && !between.includes(chainIds[later]!)) count++;
+    }
+  }
+  return count;
+}
+
+/** Refuses a bundle if relaying it with a key's signature needs too many messages or bytes. */
+function checkSize(bundle: WalletBundle): void {
+  const messages = countMessages(bundle.legs.map((leg) => leg.chainId));
+  const remedy = "use fewer chains or calls, or group them by chain";
+  check(messages <= MAX_MESSAGES, "calls", `linked by at most ${MAX_MESSAGES} messages, not ${messages}; ${remedy}`);
+  const signature = toHex(new Uint8Array(SIGNATURE_BYTES));
+  let bytes = WRAPPER_BYTES + messages * MESSAGE_BYTES;
+  for (const index of bundle.legs.keys()) bytes += LEG_BYTES + size(encodeLeg(bundle, index, signature));
+  check(bytes <= MAX_ITEM_BYTES, "calls", `at most ${MAX_ITEM_BYTES} bytes when relayed, not ${bytes}; use fewer calls or less data`);
 }
 
 function checkLength(list: unknown, path: string): void {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import chdir
+from contextlib import chdir, suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -84,9 +84,11 @@ class Scenario:
     payer: Account
     key: bytes
 
-    async def sign(self, rollups: Sequence[str], amount: int = 1, method: str = ADD) -> SignedWalletBundle:
+    async def sign(
+        self, rollups: Sequence[str], amount: int = 1, method: str = ADD, nonce: bytes | None = None
+    ) -> SignedWalletBundle:
         calls = [WalletCall(rollup, self.target, method, [amount]) for rollup in rollups]
-        return await self.bundles.sign(calls, key=self.key)
+        return await self.bundles.sign(calls, key=self.key, nonce=nonce)
 
     async def relay(self, signed: SignedWalletBundle) -> None:
         await self.bundles.relay(signed, key=RELAYER_KEY, payer=self.payer)
@@ -187,7 +189,7 @@ async def test_relayer_that_omits_swaps_changes_mixes_or_repeats_legs_has_no_eff
 ) -> None:
     signed = await scenario.sign(rollups)
     first, second = await scenario.list_legs(signed)
-    other_first, other_second = await scenario.list_legs(await scenario.sign(rollups, amount=10))
+    other_first, other_second = await scenario.list_legs(await scenario.sign(rollups, amount=10, nonce=bytes(32)))
     first_filler, second_filler = (change_call(leg, to=b"\x77" * 20) for leg in (first, second))
     changed_leg = structs.replace(signed.bundle.legs[1], data=(100).to_bytes(32))
     changed = structs.replace(signed.bundle, legs=(signed.bundle.legs[0], changed_leg))
@@ -242,17 +244,88 @@ async def test_relayer_cannot_starve_an_inner_call_whose_failure_the_target_igno
     assert await scenario.read_totals(rollups) == [1, 1]
 
 
-@pytest.mark.parametrize(("count", "total_bytes"), [(16, 8_000), (2, 50_000)])
-async def test_largest_bundles_of_the_guide_commit(scenario: Scenario, count: int, total_bytes: int) -> None:
-    rollups = ["attested", "geth"]
-    data = encode_call(ADD, 1).ljust(total_bytes // count - 96, b"\x01")
-    calls = [
-        WalletCall(rollup, scenario.target, "callBack(address,bytes)", [scenario.target, data])
-        for rollup in sorted(rollups * (count // 2))
-    ]
-    signed = await scenario.bundles.sign(calls, key=scenario.key)
+@on_each_pair
+@pytest.mark.parametrize(("count", "total_bytes"), [(16, 8_000), (2, 60_000)])
+async def test_largest_bundle_that_the_client_signs_has_the_size_of_the_guide_and_commits(
+    scenario: Scenario, rollups: Sequence[str], count: int, total_bytes: int
+) -> None:
+    async def sign(extra_bytes: int) -> SignedWalletBundle:
+        sizes = [total_bytes // count - 96] * count
+        sizes[0] += extra_bytes
+        calls = [
+            WalletCall(rollup, scenario.target, "callBack(address,bytes)", [scenario.target, data.ljust(size, b"\x01")])
+            for rollup, size in zip(sorted([*rollups] * (count // 2)), sizes, strict=True)
+        ]
+        return await scenario.bundles.sign(calls, key=scenario.key)
+
+    data = encode_call(ADD, 1)
+    extra_bytes = 0
+    for step in (4_096, 2_048, 1_024, 512, 256, 128, 64, 32):
+        with suppress(LocalError):
+            await sign(extra_bytes + step)
+            extra_bytes += step
+    with pytest.raises(LocalError) as caught:
+        await sign(extra_bytes + 32)
+    assert caught.value.check == "calls.size"
+    signed = await sign(extra_bytes)
     await scenario.relay(signed)
     assert await scenario.bundles.get_status(signed.bundle) == "executed"
+
+
+async def test_bundle_with_sixteen_messages_commits_and_one_with_more_is_not_signed(scenario: Scenario) -> None:
+    rollups = ["embedded", "attested"] * 4 + ["embedded"] * 2
+    signed = await scenario.sign(rollups)
+    assert sum(len(leg.messages) for leg in await scenario.list_legs(signed)) == 16
+    await scenario.relay(signed)
+    with pytest.raises(LocalError) as caught:
+        await scenario.sign([*rollups, "embedded"])
+    assert caught.value.check == "calls.messages"
+
+
+@on_each_pair
+async def test_retry_replaces_its_first_attempt_although_independent_bundles_have_run_in_between(
+    scenario: Scenario, rollups: Sequence[str]
+) -> None:
+    first = await scenario.sign(rollups, amount=100)
+    first_legs = await scenario.list_legs(first)
+    independent = [await scenario.sign(rollups, nonce=nonce) for nonce in (bytes(32), b"\xff" * 32)]
+    independent += [await scenario.sign([rollup]) for rollup in rollups]
+    for signed in reversed(independent):
+        await scenario.relay(signed)
+    retry = await scenario.sign(rollups[::-1], amount=10)
+    await scenario.relay(retry)
+    assert "REVERT" in await scenario.force(*first_legs)
+    assert await scenario.bundles.get_status(first.bundle) == "replaced"
+    assert await scenario.bundles.get_status(retry.bundle) == "executed"
+    assert await scenario.read_totals(rollups) == [13, 13]
+
+
+async def test_retry_with_the_nonce_of_an_attempt_that_has_run_is_replaced_even_on_other_chains(
+    scenario: Scenario,
+) -> None:
+    first = await scenario.sign(["attested", "geth"])
+    await scenario.relay(first)
+    retry = await scenario.sign(["embedded", "attested"], nonce=first.bundle.nonce)
+    with pytest.raises(RevertedError, match="replaced"):
+        await scenario.relay(retry)
+    assert await scenario.bundles.get_status(retry.bundle) == "replaced"
+
+
+async def test_relayer_cannot_mix_the_legs_of_two_attempts(scenario: Scenario) -> None:
+    rollups = ["attested", "geth"]
+    first, _ = await scenario.list_legs(await scenario.sign(rollups))
+    _, second = await scenario.list_legs(await scenario.sign(rollups, amount=10))
+    assert (await scenario.force(first, second)).startswith("NO:")
+
+
+async def test_next_bundle_commits_after_cancellations_on_alternating_chains(scenario: Scenario) -> None:
+    rollups = ["attested", "embedded"]
+    for rollup in rollups:
+        await scenario.fund(rollup, get_address(scenario.key))
+        signed = await scenario.sign(rollups)
+        await scenario.bundles.cancel(rollup, signed.bundle, key=scenario.key)
+    await scenario.relay(await scenario.sign(rollups))
+    assert await scenario.read_totals(rollups) == [1, 1]
 
 
 async def test_legs_around_a_third_chain_exchange_a_message_that_it_cannot_forge(scenario: Scenario) -> None:
@@ -373,9 +446,9 @@ def test_signatures_and_used_nonces_on_a_registered_rollup_survive_an_upgrade(mo
     def relay(signed: SignedWalletBundle) -> None:
         evm.run(lambda client: WalletBundles(client, contract).relay(signed, key=RELAYER_KEY))
 
-    def sign() -> SignedWalletBundle:
+    def sign(nonce: bytes | None = None) -> SignedWalletBundle:
         calls = [WalletCall(rollup, b"\x77" * 20) for rollup in rollups]
-        return evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=SIGNER_KEY))
+        return evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=SIGNER_KEY, nonce=nonce))
 
     monkeypatch.chdir(ROOT)
     monkeypatch.setattr(wallet, "compile_contracts", compile_once)
@@ -388,7 +461,7 @@ def test_signatures_and_used_nonces_on_a_registered_rollup_survive_an_upgrade(mo
         with SyncEvmClient(devnet.ready["rpc"]) as evm:
             contract = evm.run(WalletBundles.deploy, rollups, key=RELAYER_KEY).address
             used = sign()
-            unused = sign()
+            unused = sign(nonce=bytes(32))
             relay(used)
 
             devnet.schedule_upgrade()
@@ -397,3 +470,4 @@ def test_signatures_and_used_nonces_on_a_registered_rollup_survive_an_upgrade(mo
             relay(unused)
             with pytest.raises(RevertedError, match="already run"):
                 relay(used)
+            relay(sign())

@@ -26,7 +26,7 @@ pytestmark = needs_node
 
 BEFORE_GUIDE = """
 import { createWalletClient, http, publicActions } from "viem";
-const { CONTRACT, TOKEN, BOB, OWNER_KEY, RELAYER_KEY, EAST, FROM_PYTHON } = process.env;
+const { CONTRACT, TOKEN, BOB, OWNER_KEY, RELAYER_KEY, EAST, FROM_PYTHON, FIRST_ATTEMPT } = process.env;
 const wallet = createWalletClient({ account: privateKeyToAccount(OWNER_KEY), transport: http(EAST) });
 """
 AFTER_GUIDE = """
@@ -39,6 +39,22 @@ await waitForTransactionReceipt({ hash: await cancel(unwanted), pollingInterval:
 console.log(await bundles.getStatus(unwanted.bundle), await relay(unwanted).catch((error) => error.name));
 await waitForTransactionReceipt({ hash: await takeBack(TOKEN, 30n), pollingInterval: 200 });
 console.log(await new WalletBundles(client, TOKEN).getAccount("east", BOB).catch((error) => error.name));
+
+const attempt = JSON.parse(FIRST_ATTEMPT);
+console.log(await bundles.getStatus(attempt.bundle), await relay(attempt).catch((error) => error.name));
+const pair = [{ rollup: "west", to: BOB }, { rollup: "east", to: BOB }];
+await waitForTransactionReceipt({ hash: await cancel(await bundles.sign(wallet, pair)), pollingInterval: 200 });
+const next = await bundles.sign(wallet, pair);
+const independent = await bundles.sign(wallet, pair, { nonce: `0x${"ab".repeat(32)}` });
+console.log(next.bundle.nonce.slice(18) === attempt.bundle.nonce.slice(18) ? "same series" : "other series");
+console.log((await relay(independent)).status, (await relay(next)).status);
+
+const withData = (bytes) => [{ rollup: "east", to: TOKEN, data: `0x${"01".repeat(bytes)}` }];
+const withSixteenMessages = [...pair, ...pair, ...pair, ...pair, pair[0], pair[0]];
+const refusing = { account: wallet.account, signTypedData: () => Promise.reject({ path: "asked" }) };
+for (const calls of [withData(64_224), withData(64_225), withSixteenMessages, [...withSixteenMessages, pair[0]]]) {
+  console.log(await bundles.sign(refusing, calls).catch((error) => error.path));
+}
 """
 
 
@@ -96,7 +112,7 @@ class BrowserWallet:
     "options", [pytest.param("", marks=pytest.mark.release), pytest.param("--geth", marks=needs_geth)]
 )
 @pytest.mark.guide("wallets", "Try the example")
-def test_page_swaps_with_one_signature_and_moves_nothing_at_an_impossible_price(
+def test_page_swaps_with_one_signature_at_most_once_and_never_at_an_impossible_price(
     terminal: Terminal, options: str
 ) -> None:
     from playwright.sync_api import Route, expect, sync_playwright
@@ -110,6 +126,18 @@ def test_page_swaps_with_one_signature_and_moves_nothing_at_an_impossible_price(
         route.fetch()
         route.abort()
 
+    def withhold(route: Route) -> None:
+        withheld.append(route.request.post_data_json)
+        route.abort()
+
+    def swap_without_relayer() -> None:
+        page.route("**/relayer", withhold, times=1)
+        click("Swap", "has not run")
+
+    def relay_withheld(index: int) -> Any:
+        return page.request.post(f"{example['page']}/relayer", data=withheld[index]).json()
+
+    withheld: list[Any] = []
     example = terminal.run("example wallet", options)
     wallet = BrowserWallet()
     with sync_playwright() as playwright:
@@ -139,6 +167,26 @@ def test_page_swaps_with_one_signature_and_moves_nothing_at_an_impossible_price(
         click("Swap", "committed on both chains")
         assert cells.all_inner_texts()[:2] == ["80", "-10"]
         assert wallet.transaction_count == 1
+
+        page.unroute("**/relayer")
+        swap_without_relayer()
+        page.get_by_label("Minimum SILVER").fill("18")
+        click("Swap", "The swap has committed")
+        assert "replaced" in relay_withheld(0)["error"]["message"]
+
+        swap_without_relayer()
+        page.reload()
+        click("Connect wallet", "You are connected")
+        assert "result" in relay_withheld(1)
+        click("Swap", "Your earlier swap has committed")
+        assert cells.all_inner_texts()[:2] == ["60", "-10"]
+
+        swap_without_relayer()
+        page.get_by_label("Minimum SILVER").fill("17")
+        swap_without_relayer()
+        assert "result" in relay_withheld(2)
+        click("Swap", "was replaced")
+        assert cells.all_inner_texts()[:2] == ["50", "-10"]
 
         wallet.is_refusing = True
         click("Swap", "User rejected")
@@ -171,7 +219,8 @@ def test_programs_of_the_guide_sign_relay_cancel_and_take_tokens_back(terminal: 
         (token,) = {evm.deploy(rollup, initcode, key=relayer_key, salt=bytes(32)) for rollup in rollups}
         evm.run(names["pay_on_both"], contract, token, bob, owner_key, relayer_key)
         calls = [WalletCall(rollup, token, "transfer(address,uint256)", [bob, 1]) for rollup in rollups]
-        signed = evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=owner_key))
+        signed = evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=owner_key, nonce=bytes(32)))
+        attempt = evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=owner_key))
 
         package = compile_package(tmp_path)
         program = read_program("js", "Sign in the page", "Relay on your server", "Cancel, or take assets back")
@@ -186,6 +235,7 @@ def test_programs_of_the_guide_sign_relay_cancel_and_take_tokens_back(terminal: 
             RELAYER_KEY=to_hex(relayer_key),
             EAST=f"{url}/evm/east",
             FROM_PYTHON=json.dumps(signed.to_json()),
+            FIRST_ATTEMPT=json.dumps(attempt.to_json()),
         )
         assert output.splitlines() == [
             "committed",
@@ -193,6 +243,10 @@ def test_programs_of_the_guide_sign_relay_cancel_and_take_tokens_back(terminal: 
             "committed",
             "cancelled SimulationError",
             "MalformedError",
+            "replaced SimulationError",
+            "same series",
+            "committed committed",
+            *["asked", "calls"] * 2,
         ]
         balance_of = "balanceOf(address)(uint256)"
         assert [evm.read(rollup, token, balance_of, bob) for rollup in rollups] == [11, 13]

@@ -1,0 +1,98 @@
+"""A user who signs a payment again after a timeout pays once, even if a stranger then sends her first attempt."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import chdir
+
+import pytest
+import trio
+
+from sequencer.sdk import Account, ResponseError
+from sequencer.sdk.evm import (
+    Call,
+    RevertedError,
+    SignedWalletBundle,
+    SyncEvmClient,
+    WalletBundles,
+    WalletCall,
+    compile_contracts,
+    derive_key,
+    get_address,
+    wallet,
+)
+from sequencer.testing import Devnet
+from tests.support.repository import ROOT
+from tests.support.tools import needs_node
+from tests.support.waiting import pass_virtual_time
+
+pytestmark = [pytest.mark.release, needs_node]
+
+CHAINS = ("east", "west")
+OWNER, RELAYER, STRANGER = map(derive_key, range(3))
+PAYEE = b"\x77" * 20
+SECONDS = 120
+
+
+@pytest.fixture(scope="module")
+def compiled() -> dict[str, bytes]:
+    """Compile the contract in advance, because virtual time cannot start the compiler."""
+    with chdir(ROOT):
+        return compile_contracts(wallet._SOURCE)
+
+
+@pytest.fixture(params=[50, 300])
+def devnet(request: pytest.FixtureRequest) -> Iterator[Devnet]:
+    with Devnet(1, "east:evm:executors=1,west:evm:executors=1", time="virtual", seed=1, strict=False) as network:
+        for node in network.nodes:
+            network.delay(node, request.param)
+        yield network
+
+
+def time_out(devnet: Devnet, send: Callable[[], object]) -> None:
+    """Make a bundle time out, and let its rollup recover."""
+    with devnet.drop("verdicts", sender="west-0"), pytest.raises(RevertedError, match="TIMEOUT"):
+        send()
+    trio.run(pass_virtual_time, 10)
+
+
+def test_wallet_bundle_that_has_timed_out_is_replaced_by_its_retry(
+    compiled: dict[str, bytes], devnet: Devnet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def sign() -> SignedWalletBundle:
+        calls = [WalletCall(chain, PAYEE, value=5) for chain in CHAINS]
+        return evm.run(lambda _: bundles.sign(calls, key=OWNER))
+
+    def relay(signed: SignedWalletBundle, key: bytes) -> None:
+        evm.run(lambda _: bundles.relay(signed, key=key, payer=payer, seconds=SECONDS))
+
+    monkeypatch.setattr(wallet, "compile_contracts", lambda _: compiled)
+    with devnet.client() as client, SyncEvmClient(devnet.list_urls()) as evm:
+        payer = Account(client.get_dev_accounts()[0].seed)
+        bundles = evm.run(WalletBundles.deploy, CHAINS, key=RELAYER)
+        account = evm.run(lambda _: bundles.get_account("east", get_address(OWNER)))
+        evm.send_bundle([Call(chain, account, value=100, key=OWNER) for chain in CHAINS])
+        first = sign()
+        time_out(devnet, lambda: relay(first, RELAYER))
+        retry = sign()
+        relay(retry, RELAYER)
+        with pytest.raises(RevertedError, match="replaced"):
+            relay(first, STRANGER)
+        assert [evm.get_balance(chain, PAYEE) for chain in CHAINS] == [5, 5]
+        assert evm.run(lambda _: bundles.get_status(first.bundle)) == "replaced"
+        assert evm.run(lambda _: bundles.get_status(retry.bundle)) == "executed"
+
+
+def test_bundle_that_has_timed_out_at_a_gateway_is_refused_after_its_retry(devnet: Devnet) -> None:
+    def send_first() -> None:
+        evm.submit(first)
+        evm.wait(first, SECONDS).require_commit()
+
+    calls = [Call(chain, PAYEE, value=5, key=OWNER) for chain in CHAINS]
+    with SyncEvmClient(devnet.list_urls()) as evm:
+        first = evm.sign_bundle(calls)
+        time_out(devnet, send_first)
+        evm.send_bundle(calls)
+        with pytest.raises(ResponseError, match=r"(?i)nonce"):
+            send_first()
+        assert [evm.get_balance(chain, PAYEE) for chain in CHAINS] == [5, 5]
