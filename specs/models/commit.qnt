@@ -8,7 +8,7 @@ module commit {
   pure val GRACE = 6
   pure val BLOCKING = 7
   pure val BLOCKING_PERIODS = 3
-  pure val EXTERNAL_LIMIT = BLOCKING_PERIODS * BLOCKING - GRACE
+  pure val EXTENDED_LIMIT = BLOCKING_PERIODS * BLOCKING - GRACE
   pure val IDLE_MS = 500
   pure val CATCH_UP = 3
 
@@ -89,18 +89,17 @@ module commit {
       val answered = found.fold(asked, (a, c) => { ...a, verdict: c.verdict, output: c.output })
       l.replaceAt(i, { ...b, legs: b.legs.replaceAt(k, answered) })
 
-  /// Change each undecided bundle that has bundle i as an ancestor on an external rollup.
+  /// Change each undecided bundle that needs a verdict and has bundle i as an ancestor.
   pure def updateQueue(l: List[Bundle], i: int, change: Bundle => Bundle): List[Bundle] =
     l.foldl([], (updated, b) =>
-      val isQueued = b.legs.select(g => g.rollup.in(EXTERNAL) and i.in(g.ancestors)) != []
-      updated.append(if (isQueued and b.status == "PENDING") change(b) else b))
+      val isQueued = b.legs.select(g => i.in(g.ancestors)) != []
+      updated.append(if (isQueued and b.status == "PENDING" and b.within > 0) change(b) else b))
 
-  /// A25d: The blocking limit starts again at tick h for a bundle that has only external rollups.
+  /// A25d: The blocking limit starts again at tick h.
   pure def renew(b: Bundle, h: int): Bundle =
     val latest = b.ordered.tick() + lesser(b.within, BLOCKING_PERIODS * BLOCKING)
     val deadline = lesser(h + BLOCKING, latest)
-    val isExternal = b.legs.select(g => not(g.rollup.in(EXTERNAL))) == []
-    if (isExternal and not(b.expired) and deadline > b.deadline) { ...b, deadline: deadline } else b
+    if (not(b.expired) and deadline > b.deadline) { ...b, deadline: deadline } else b
 
   /// A8d: Re-evaluate the undecided bundles in log order.
   pure def settle(start: List[Bundle], cs: Set[Certificate], current: Block): List[Bundle] =
@@ -116,9 +115,8 @@ module commit {
   /// A25d: Abort bundle i at tick h. Those behind it get time for new verdicts, or expire if they would lack it too.
   pure def timeOut(l: List[Bundle], i: int, h: int, suspensions: int -> int): List[Bundle] =
     val hasLackedTime = l[i].legs.select(g => g.verdict == "" and g.known > 0 and (h - g.known).in(1.to(GRACE - 1))) != []
-    def hasAnswered(g) = and {
-      g.rollup.in(EXTERNAL), suspensions.get(g.rollup) == 0, g.verdict != "" or g.early != Set(),
-    }
+    def hasAnswered(g) =
+      not(g.rollup.in(EXTERNAL)) or (suspensions.get(g.rollup) == 0 and (g.verdict != "" or g.early != Set()))
     l.replaceAt(i, { ...l[i], status: "TIMEOUT" }).updateQueue(i, queued =>
       val b = if (queued.legs.select(g => not(hasAnswered(g))) == []) queued.renew(h) else queued
       if (hasLackedTime and b.deadline < h + GRACE) { ...b, deadline: h, expired: true } else b)
@@ -139,18 +137,19 @@ module commit {
   /// A25: A new bundle shortens the deadlines of the ancestors whose bystander it is.
   pure def shorten(start: List[Bundle], b: Bundle): List[Bundle] =
     b.legs.foldl(start, (outer, g) => g.ancestors.fold(outer, (l, j) =>
-      val limit = b.ordered.tick() + (if (g.rollup.in(EXTERNAL)) EXTERNAL_LIMIT else BLOCKING)
+      val limit = b.ordered.tick() + EXTENDED_LIMIT
       if (l[j].unshared(b) != Set() and l[j].deadline > limit) l.replaceAt(j, { ...l[j], deadline: limit }) else l))
 
-  /// A25c: A bundle is due at tick h if it keeps a bystander on an external rollup waiting for a stalled one.
-  pure def expireStalled(start: List[Bundle], h: int, answers: int -> int): List[Bundle] =
+  /// A25c: A bundle is due at tick h if it keeps a bystander waiting for a stalled rollup beyond the blocking limit.
+  pure def expireStalled(start: List[Bundle], h: int, answers: int -> int, suspensions: int -> int): List[Bundle] =
     def lacks(b, r) = b.status == "PENDING" and b.legOn(r) >= 0 and b.leg(r).verdict == ""
-    val stalled = EXTERNAL.filter(r => h - answers.get(r) >= BLOCKING and
-      start.select(b => lacks(b, r) and b.leg(r).known > 0 and h - b.leg(r).known >= BLOCKING) != [])
+    val stalled = EXTERNAL.filter(r => h - answers.get(r) >= BLOCKING and (suspensions.get(r) > 0 or
+      start.select(b => lacks(b, r) and b.leg(r).known > 0 and h - b.leg(r).known >= BLOCKING) != []))
     start.select(b => b.deadline > 0).foldl(start, (outer, b) =>
-      val ancestors = b.legs.foldl(Set(), (a, g) => if (g.rollup.in(EXTERNAL)) a.union(g.ancestors) else a)
+      val ancestors = b.legs.foldl(Set(), (a, g) => a.union(g.ancestors))
       ancestors.fold(outer, (l, j) =>
-        val isDue = l[j].unshared(b).intersect(stalled).exists(r => lacks(l[j], r))
+        val isDue = l[j].deadline <= h + EXTENDED_LIMIT - BLOCKING and
+          l[j].unshared(b).intersect(stalled).exists(r => lacks(l[j], r))
         if (isDue) l.replaceAt(j, { ...l[j], deadline: h }) else l))
 
   action init =
@@ -218,13 +217,14 @@ module commit {
       event' = Heartbeat(r), log' = log, certificates' = certificates, block' = block, lastAnswer' = lastAnswer,
     }
 
-  /// A8f and A13: Time out in log order, and suspend the rollups that had the whole grace period.
+  /// A8f and A13: Time out in log order, and suspend the rollups that have been silent for the blocking limit.
   action endBlock =
-    val result = range(0, log.length()).foldl((log.expireStalled(now, lastAnswer), suspended), (s, i) =>
+    val result = range(0, log.length()).foldl((log.expireStalled(now, lastAnswer, suspended), suspended), (s, i) =>
       val b = s._1[i]
       if (b.status != "PENDING" or b.within == 0 or b.deadline > now) s
       else
-        val late = b.legs.select(g => g.verdict == "" and g.known > 0 and now - g.known >= GRACE)
+        val late = b.legs.select(g =>
+          g.verdict == "" and g.known > 0 and now - g.known >= BLOCKING and now - lastAnswer.get(g.rollup) >= BLOCKING)
         val suspensions = late.foldl(s._2, (m, g) => m.set(g.rollup, block.height))
         Tup(s._1.timeOut(i, now, suspensions).settle(certificates, block), suspensions))
     // Most blocks take a whole tick, so that short traces reach their deadlines.
@@ -245,9 +245,9 @@ module commit {
       if (value <= g.limit) g.verdict == "YES" and g.output == value + g.effect(log[i].inputOf(k)) else g.verdict == "NO"
     }))
 
-  /// Every bundle is decided within `decide_within` ticks, and one on the embedded rollup alone within BLOCKING ticks.
+  /// Every bundle is decided within `decide_within` ticks, or three blocking limits if it needs no executors.
   val bounded = log.select(b =>
-    b.status == "PENDING" and now > b.ordered.tick() + (if (b.within == 0) BLOCKING else b.within)) == []
+    b.status == "PENDING" and now > b.ordered.tick() + (if (b.within == 0) BLOCKING_PERIODS * BLOCKING else b.within)) == []
 
   /// Neither fast blocks nor a halt bring a deadline closer than GRACE blocks and GRACE - 1 times IDLE_MS,
   /// less the uncounted time of the bundle's block. Only a stall or the timeout of an ancestor can abort it earlier.

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from itertools import count
 from typing import TypeAlias
 
+from sequencer.execution.atomicity.config import MAX_BLOCKING_PERIODS
 from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
@@ -20,6 +21,7 @@ from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.items.attestation import (
     BundleVerdict,
     ExecutorVote,
+    RootAttestation,
     Verdict,
     VerdictList,
     compute_assumption,
@@ -52,7 +54,9 @@ _LARGE, _SMALL, _SLOW, _SECURED = range(1, 5)
 class PriceTrial:
     """A network with one client, who accepts only the lowest price. Each block takes one tick of half a second."""
 
-    def __init__(self, rng: random.Random) -> None:
+    def __init__(self, rng: random.Random, blocking_periods: int) -> None:
+        """Create a network whose executor keeps a bystander waiting for up to so many blocking limits."""
+        self.blocking_periods = blocking_periods
         scheme = SimulatedScheme()
         self.rng = rng
         self._signer = scheme.make_signer("client")
@@ -159,22 +163,34 @@ class PriceTrial:
             flags=0,
             cut=parent.cut,
         )
-        ordered = [*items, *self._make_due_verdicts()]
+        ordered = [*items, *map(self._certify, self._list_attestations())]
         self.engine.begin(header, [(item, check_item(item, genesis.item_rules, self._verifier)) for item in ordered])
         results = self.engine.complete().results
         self._sequence = self.engine.admission.get_sequence(self._account, 0)
         return all(result.status in (Status.COMMIT, Status.PENDING) for result in results)
 
-    def _make_due_verdicts(self) -> Iterator[bytes]:
-        """Yield a YES certificate for each bundle that is about to time out, which would suspend the rollup."""
-        for bundle in self.list_waiting():
-            if self.engine.state.items.get_deadline(bundle.id) == self.engine.state.height + 1:
+    def _list_attestations(self) -> Iterator[VerdictList | RootAttestation]:
+        """Yield a YES for each bundle that may wait no longer, and the roots that show a running executor (A25c)."""
+        state = self.engine.state
+        waiting = self.list_waiting()
+        blocked_since = state.height + 1 - self.blocking_periods * state.amended_genesis.blocking_ticks
+        blockers = {
+            ancestor.id
+            for item in state.latest.pending
+            if item.height <= blocked_since
+            for ancestor in item.participants[0].ancestors
+        }
+        for bundle in waiting:
+            if bundle.id in blockers or state.items.get_deadline(bundle.id) == state.height + 1:
                 verdict = BundleVerdict(_SLOW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
-                signed = VerdictList(_SLOW, self.engine.state.height, group=0, revision=0, verdicts=(verdict,))
-                signature = self._signer.sign(
-                    compute_attestation_signing_bytes(self.engine.state.amended_genesis.hash, signed)
-                )
-                yield make_executor_certificate([ExecutorVote(signed, 0, signature)]).item_bytes
+                yield VerdictList(_SLOW, state.height, group=0, revision=0, verdicts=(verdict,))
+        if waiting:
+            entry = state.latest.get_committed_entry(_SLOW)
+            yield RootAttestation(_SLOW, state.height, entry.resolved_height, entry.state_root, entry.receipt_root)
+
+    def _certify(self, attestation: VerdictList | RootAttestation) -> bytes:
+        message = compute_attestation_signing_bytes(self.engine.state.amended_genesis.hash, attestation)
+        return make_executor_certificate([ExecutorVote(attestation, 0, self._signer.sign(message))]).item_bytes
 
 
 Blocks: TypeAlias = Iterator[list[bytes]]
@@ -218,7 +234,7 @@ def occupy_slots(trial: PriceTrial) -> Blocks:
 
 def occupy_keys(trial: PriceTrial) -> Blocks:
     """Have many slow bundles admitted at once, and then let one after the other block an item."""
-    for _ in range(100):
+    for _ in range(100 * trial.blocking_periods):
         waiting = trial.list_waiting()
         # More items would congest the rollup, which shortens all their deadlines whatever the prices are.
         if not waiting:
@@ -234,8 +250,14 @@ ATTACKERS: tuple[Behaviour, ...] = (occupy_state, occupy_gas, occupy_slots, occu
 
 
 def find_unfairness(behaviour: Behaviour, rng: random.Random) -> str | None:
-    """Run one trial, and describe the first unfair price, if any."""
-    trial = PriceTrial(rng)
+    """Run a behaviour, and describe the first unfair price, if any. Keys are held for both limits in turn (A25)."""
+    problem = _run_trial(behaviour, PriceTrial(rng, blocking_periods=1))
+    if problem is None and behaviour in (contend_for_key, occupy_keys):
+        return _run_trial(behaviour, PriceTrial(rng, MAX_BLOCKING_PERIODS))
+    return problem
+
+
+def _run_trial(behaviour: Behaviour, trial: PriceTrial) -> str | None:
     is_honest = behaviour in HEAVY_USERS
     has_risen = False
     for items in behaviour(trial):

@@ -30,7 +30,7 @@ from tests.support.core.reference import ComparedHarness
 
 LIMIT = 10
 """The default blocking limit, in heights."""
-EXTERNAL_LIMIT = 24
+EXTENDED_LIMIT = 24
 KEY_FEE = 1_000
 DAVE = ACCOUNTS[3]
 POOL = ("pool/ETH-USD/ETH", "pool/ETH-USD/USD")
@@ -159,16 +159,16 @@ def fail_one_per_tick(chain: ExternalHarness, bundles: list[Bundle], *, is_rever
 
 
 @pytest.mark.parametrize("is_reversed", [False, True])
-def test_A25_slow_verdicts_delay_a_bystander_only_for_the_external_limit(is_reversed: bool) -> None:
+def test_A25_slow_verdicts_delay_a_bystander_only_for_the_extended_limit(is_reversed: bool) -> None:
     chain = make_chain()
     bundles = make_swaps(chain, 40)
     chain.run(*bundles, chain.bundle(make_leg(EPSILON), within=64))
     fail_one_per_tick(chain, bundles, is_reversed=is_reversed)
-    assert decide(chain, bundles[-1]) == (1 + EXTERNAL_LIMIT, "TIMEOUT:delta,epsilon", 0)
+    assert decide(chain, bundles[-1]) == (1 + EXTENDED_LIMIT, "TIMEOUT:delta,epsilon", 0)
     assert decide(chain, bundles[15])[2] == (512 * KEY_FEE if is_reversed else 0)
 
 
-def test_A25_rollup_that_answers_only_other_bundles_blocks_for_the_external_limit_and_pays_the_whole_deposit() -> None:
+def test_A25_rollup_that_answers_only_other_bundles_blocks_for_the_extended_limit_and_pays_the_whole_deposit() -> None:
     chain = make_chain()
     holder = chain.bundle(make_leg(DELTA), write_leg(EPSILON), within=256)
     chain.run(holder, chain.bundle(make_leg(DELTA), within=64), yes_verdict(holder))
@@ -177,7 +177,7 @@ def test_A25_rollup_that_answers_only_other_bundles_blocks_for_the_external_limi
         other = chain.bundle(write_leg(EPSILON, "other"))
         chain.run(other, yes_verdict(other, EPSILON))
         chain.restart()
-    assert decide(chain, holder) == (1 + EXTERNAL_LIMIT, "TIMEOUT:epsilon", 256 * LIMIT * KEY_FEE)
+    assert decide(chain, holder) == (1 + EXTENDED_LIMIT, "TIMEOUT:epsilon", 256 * LIMIT * KEY_FEE)
 
 
 def test_A25_queue_without_a_bystander_survives_an_outage_and_pays_nothing() -> None:
@@ -208,14 +208,14 @@ def test_A25_dead_rollup_cannot_hold_a_key_through_a_bundle_that_needs_only_live
     assert decide(chain, victim) == (1 + LIMIT, "COMMIT", 0)
 
 
-def test_A25_chain_of_reversed_verdicts_blocks_an_embedded_rollup_only_for_the_limit() -> None:
+def test_A25_chain_of_reversed_verdicts_blocks_an_embedded_rollup_only_for_the_extended_limit() -> None:
     chain = make_chain()
     bundles = make_swaps(chain, 20)
     holder = chain.bundle(write_leg(ALPHA, "hot"), make_leg(DELTA), within=64)
     victim = chain.bundle(write_leg(ALPHA, "hot"))
     chain.run(*bundles, holder, victim)
     fail_one_per_tick(chain, bundles, is_reversed=True)
-    assert decide(chain, victim) == (1 + LIMIT, "COMMIT", 0)
+    assert decide(chain, victim) == (1 + EXTENDED_LIMIT, "COMMIT", 0)
 
 
 def test_A25b_full_backlog_admits_unrelated_transfers_and_frees_its_slots_within_the_limit() -> None:

@@ -177,7 +177,7 @@ def draw_terms(log: Log, bundle: Bundle) -> Bundle:
         bundle = replace(bundle, legs=(replace(bundle.legs[0], signer=bundle.payer),))
     if is_external and not (is_escape or is_plain):
         shortest = log.state.amended_genesis.min_decide_within
-        timeout = rng.near(shortest) if log.errs() else shortest + rng.choice((0, 1, 2, rng.integer(0, 256)))
+        timeout = rng.near(shortest) if log.errs() else shortest + rng.choice((0, 1, 4, rng.integer(0, 256)))
         bundle = replace(bundle, decide_within=min(timeout, MAX_DECIDE_WITHIN))
     if rng.option(0.15):
         known = [entry.item_id for entry in log.state.undecided]

@@ -129,7 +129,9 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(geth_leg, execute(), expect="MALFORMED")
 
 
-@CLIENT_LEGS.case("a plain bundle waits for its ancestors, takes no verdict and ignores a suspension", "A58.4")
+@CLIENT_LEGS.case(
+    "a plain bundle waits for its ancestors, takes no verdict and ignores a suspension", "A58.4", max_blocking_ticks=6
+)
 def _(scenario: Scenario) -> None:
     scenario.bundle(execute(), within=6, expect="TIMEOUT:ledger")
     plain = scenario.bundle(execute())

@@ -352,8 +352,9 @@ class Scenario:
 
     def suspend(self, *rollups: RollupId) -> None:
         """Let a bundle time out on the rollups, and continue in the block after that."""
-        self.bundle(*map(leg, rollups), within=6, expect="TIMEOUT:*")
-        self.advance(7)
+        limit = self.state.amended_genesis.blocking_ticks
+        self.bundle(*map(leg, rollups), within=limit, expect="TIMEOUT:*")
+        self.advance(limit + 1)
 
     def yes(self, bundle: Digest, rollup: RollupId = DELTA, **options: Any) -> Digest:
         """Certify a YES. The options are those of `no`."""

@@ -109,14 +109,34 @@ def _(scenario: Scenario) -> None:
 # Suspension
 
 
-@TIMEOUTS.case("a rollup that had its assumption for less than the grace period is not suspended", "A13.1")
+@TIMEOUTS.case("a rollup that had its assumption for less than the blocking limit is not suspended", "A13.1")
 def _(scenario: Scenario) -> None:
-    ancestor = scenario.bundle(put(DELTA))
-    scenario.bundle(put(DELTA), within=6, expect="TIMEOUT:delta")
+    ancestor = scenario.bundle(fail(EPSILON), put(DELTA), expect="NO:*")
+    scenario.bundle(put(DELTA), within=10, expect="TIMEOUT:delta")
     scenario.advance()
-    scenario.yes(ancestor)
-    scenario.advance(6)
+    scenario.no(ancestor, EPSILON)
+    scenario.advance(10)
     scenario.bundle(put(DELTA), expect="PENDING")
+
+
+@TIMEOUTS.case("a short deadline does not suspend a rollup that has been idle", "A13.1")
+def _(scenario: Scenario) -> None:
+    scenario.advance(2)
+    scenario.bundle(put(DELTA), within=9, expect="TIMEOUT:delta")
+    scenario.advance(10)
+    scenario.bundle(put(DELTA), expect="PENDING")
+
+
+@TIMEOUTS.case("a timeout suspends only the rollup that has answered nothing for the blocking limit", "A13.1")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(DELTA), put(EPSILON), within=11, expect="TIMEOUT:delta,epsilon")
+    other = scenario.bundle(put(DELTA, "kv/b"), put(EPSILON, "kv/b"))
+    scenario.advance()
+    scenario.yes(other, EPSILON)
+    scenario.advance()
+    scenario.yes(other, DELTA)
+    scenario.advance(10, restart=True)
+    scenario.bundle(put(DELTA), put(EPSILON), expect="SUSPENDED:epsilon")
 
 
 @TIMEOUTS.case("a suspension aborts new bundles and spares pending ones", "A13b.1 A6.1 A17.1")
@@ -129,8 +149,8 @@ def _(scenario: Scenario) -> None:
 
 @TIMEOUTS.case("a suspension starts after the block of the timeout", "A13b.1")
 def _(scenario: Scenario) -> None:
-    scenario.hold(within=6, expect="TIMEOUT:delta")
-    scenario.advance(6)
+    scenario.hold(within=10, expect="TIMEOUT:delta")
+    scenario.advance(10)
     scenario.hold("kv/b", expect="PENDING")
 
 
@@ -151,9 +171,9 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     scenario.suspend(DELTA)
     scenario.advance()
-    scenario.heartbeat(height=7, expect="STALE")
-    scenario.heartbeat(height=9, expect="STALE")
-    heartbeat = scenario.heartbeat(height=8)
+    scenario.heartbeat(height=11, expect="STALE")
+    scenario.heartbeat(height=13, expect="STALE")
+    heartbeat = scenario.heartbeat(height=12)
     scenario.repeat(heartbeat, expect="STALE")
     bundle = scenario.hold()
     scenario.yes(bundle)
@@ -161,10 +181,10 @@ def _(scenario: Scenario) -> None:
 
 @TIMEOUTS.case("a later timeout moves the suspension", "A13.1 A13c.2")
 def _(scenario: Scenario) -> None:
-    scenario.hold("kv/b", within=8, expect="TIMEOUT:delta")
+    scenario.hold("kv/b", within=12, expect="TIMEOUT:delta")
     scenario.suspend(DELTA)
     scenario.advance(2)
-    scenario.heartbeat(height=8, expect="STALE")
+    scenario.heartbeat(height=12, expect="STALE")
 
 
 # The clock of deadlines
@@ -231,9 +251,9 @@ def _(scenario: Scenario) -> None:
     scenario.yes(holder)
 
 
-@BLOCKING.case("a bundle with a bystander must be decided within the blocking limit", "A25.1 A8e.1")
+@BLOCKING.case("a silent rollup delays a bystander for the blocking limit", "A25.1 A25c.1 A8e.1")
 def _(scenario: Scenario) -> None:
-    scenario.hold(expect="TIMEOUT:delta", at=13)
+    scenario.hold(within=40, expect="TIMEOUT:delta", at=13)
     scenario.advance(2)
     scenario.bundle(put(ALPHA, value=2), at=13)
     scenario.advance(10, restart=True)
@@ -318,13 +338,13 @@ def _(scenario: Scenario) -> None:
     for _ in range(2):
         scenario.bundle(put(ALPHA), put(DELTA), put(EPSILON), within=40, expect="PENDING")
     scenario.hold(within=40, expect="PENDING")
-    assert _list_deadlines(scenario) == [41, 11, 11, 41]
+    assert _list_deadlines(scenario) == [41, 25, 25, 41]
     scenario.advance(2, restart=True)
     scenario.bundle(put(ALPHA), expect="PENDING")
-    assert _list_deadlines(scenario) == [13, 11, 11, 13, 13]
+    assert _list_deadlines(scenario) == [27, 25, 25, 27, 33]
 
 
-@BLOCKING.case("a bystander on an external rollup leaves slow executors the external limit", "A25.1 A25c.1")
+@BLOCKING.case("a bystander on an external rollup leaves slow executors the extended limit", "A25.1 A25c.1")
 def _(scenario: Scenario) -> None:
     swaps = [_add_swap(scenario, within=40) for _ in range(2)]
     _add_swap(scenario, within=40, expect="TIMEOUT:*", at=25)
@@ -333,6 +353,58 @@ def _(scenario: Scenario) -> None:
         scenario.advance(10)
         _commit_swap(scenario, swap)
     scenario.advance(4)
+
+
+@BLOCKING.case("a bystander on an embedded rollup ends the slow bundle, and not the one behind it", "A25.1 A25d.1")
+def _(scenario: Scenario) -> None:
+    slow = _add_swap(scenario, within=40, expect="TIMEOUT:epsilon", at=25)
+    victim = scenario.hold(within=40, at=28)
+    scenario.bundle(put(ALPHA), at=28)
+    scenario.yes(slow)
+    scenario.yes(victim)
+    for _ in range(3):
+        scenario.advance(7)
+        scenario.yes(scenario.bundle(put(EPSILON, "kv/b")), EPSILON)
+    scenario.advance(6, restart=True)
+    scenario.yes(victim, aborted=[slow])
+
+
+@BLOCKING.case("an embedded bundle outlasts its lowered deadline only if its dep has committed", "A8e.1 A8f.1")
+def _(scenario: Scenario) -> None:
+    holder = scenario.hold(within=40, at=13)
+    committed = scenario.bundle(put(EPSILON))
+    undecided = scenario.bundle(put(ZETA), expect="PENDING")
+    scenario.bundle(put(ALPHA), deps=[committed], at=13)
+    scenario.bundle(put(ALPHA), deps=[undecided], expect="DEP:*", at=11)
+    scenario.bundle(put(ALPHA), at=13)
+    scenario.advance(5)
+    scenario.yes(committed, EPSILON)
+    scenario.yes(scenario.bundle(put(DELTA, "kv/b")))
+    scenario.advance(7, restart=True)
+    scenario.yes(holder)
+
+
+@BLOCKING.case(
+    "congestion does not end a payment that waits on another rollup", "A8e.1 A25b.1", max_pending_items_per_rollup=4
+)
+def _(scenario: Scenario) -> None:
+    holder = scenario.hold(within=40, at=13)
+    scenario.bundle(put(ALPHA), put(BETA), at=13)
+    for _ in range(2):
+        scenario.bundle(put(BETA), at=13)
+    scenario.advance(5)
+    scenario.yes(scenario.bundle(put(DELTA, "kv/b")))
+    scenario.advance(7)
+    scenario.yes(holder)
+
+
+@BLOCKING.case("a suspended rollup stays stalled while it is silent", "A25c.1")
+def _(scenario: Scenario) -> None:
+    for height in (11, 14):
+        scenario.hold(within=40, expect="TIMEOUT:delta", at=height)
+        scenario.bundle(put(ALPHA), at=height)
+        scenario.advance(3)
+    scenario.advance(7, restart=True)
 
 
 @BLOCKING.case("a stalled rollup's bundles that have a bystander time out together", "A25c.1")
@@ -446,9 +518,9 @@ def _(scenario: Scenario) -> None:
     scenario.advance(11)
 
 
-@BLOCKING.case("a stall spares the bundles that have the verdict or only an embedded bystander", "A25c.1")
+@BLOCKING.case("a stall spares the bundles that have the verdict or only a recent bystander", "A25c.1")
 def _(scenario: Scenario) -> None:
-    scenario.bundle(put(ALPHA), put(EPSILON, "kv/b"), expect="PENDING")
+    scenario.bundle(put(ALPHA), put(EPSILON, "kv/b"), within=40, expect="PENDING")
     swap = _add_swap(scenario, expect="PENDING")
     _add_bystander(scenario)
     scenario.yes(swap, EPSILON)

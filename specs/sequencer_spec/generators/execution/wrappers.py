@@ -452,11 +452,11 @@ def _(scenario: Scenario) -> None:
 
 
 @WRAPPERS.case(
-    "a timeout suspends a geth rollup that has had its assumption for the grace period", "A13.1", has_geth=True
+    "a timeout suspends a geth rollup that has had its assumption for the blocking limit", "A13.1", has_geth=True
 )
 def _(scenario: Scenario) -> None:
-    wrap(scenario, pay(GETH), within=6, expect="TIMEOUT:geth")
-    scenario.advance(7)
+    wrap(scenario, pay(GETH), within=10, expect="TIMEOUT:geth")
+    scenario.advance(11)
     wrap(scenario, pay(GETH), expect="SUSPENDED:geth")
 
 
@@ -481,7 +481,11 @@ def _(scenario: Scenario) -> None:
     publish(scenario, pay(REMOTE, nonce=1), pay(REMOTE, nonce=2, gas=3_000_000, data=bytes(6_000)))
 
 
-@WRAPPERS.case("a plain wrapper waits for its ancestors, needs no verdict and ignores a suspension", "A36.6 A47.3")
+@WRAPPERS.case(
+    "a plain wrapper waits for its ancestors, needs no verdict and ignores a suspension",
+    "A36.6 A47.3",
+    max_blocking_ticks=6,
+)
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
     plain = publish(scenario, pay(REMOTE, value=1), at=7)
@@ -611,7 +615,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(late, REMOTE)
 
 
-@WRAPPERS.case("a mixed bundle waits at most for the external limit, and a timeout can release one", "A48.1 A48.4")
+@WRAPPERS.case("a mixed bundle waits at most for the extended limit, and a timeout can release one", "A48.1 A48.4")
 def _(scenario: Scenario) -> None:
     dep = scenario.bundle(put(DELTA), within=100, expect="PENDING")
     wrap(scenario, pay(TWO), put(ALPHA, "kv/b"), deps=[dep], expect="DEP:*", at=25)
@@ -658,7 +662,7 @@ def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
 
 
-@WRAPPERS.case("a mixed bundle keeps a deadline below the external limit", "A48.1")
+@WRAPPERS.case("a mixed bundle keeps a deadline below the extended limit", "A48.1")
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
     scenario.advance(6)

@@ -137,9 +137,9 @@ def test_W3_user_leaves_despite_false_noes_and_silence() -> None:
     log = SecuredLog()
     log.run(refused := log.bundle(send(USER, 7), within=8))
     certify(log, refused, Verdict.NO)
-    log.run(log.bundle(send(USER, 7), within=8))
+    log.run(log.bundle(send(USER, 7), within=10))
     assert log.run(log.bundle(send(USER, FUNDS)))[0].status is Status.PENDING
-    for _ in range(8):
+    for _ in range(10):
         log.run(step_ms=500)
     assert log.validator.state.system.is_suspended(GAMMA)
     assertion = log.make_assertion()
@@ -148,6 +148,23 @@ def test_W3_user_leaves_despite_false_noes_and_silence() -> None:
     assert log.upload(AccountAssertion(assertion), USER) == "UPLOAD_NOT_ALLOWED"
     log.run(log.bundle(leg(USER, "bond", BOND, rollup=SYSTEM_NAMESPACE)))
     assert log.upload(AccountAssertion(assertion), USER) == ""
+    log.pass_window()
+    log.deliver()
+    assert log.get_gold(USER) == 2 * FUNDS
+
+
+def test_W3_user_leaves_a_rollup_whose_executors_answer_everybody_but_her() -> None:
+    log = SecuredLog()
+    log.run(ignored := log.bundle(send(USER, 7), within=20))
+    log.run(escape := log.bundle(send(USER, FUNDS)))
+    while log.validator.state.items.get_deadline(escape.id) is not None:
+        log.run(other := log.bundle(leg(THIEF, "read", "kv/a"), within=8), step_ms=500)
+        log.attest(BundleVerdict(GAMMA, other.id, Verdict.YES, "", (), EMPTY_ASSUMPTION))
+        assert not log.validator.state.system.is_suspended(GAMMA)
+    assert log.validator.state.items.outcomes.get_status(ignored.id) is Status.ABORT
+    log.run(step_ms=WINDOW_MS)
+    log.run(log.bundle(leg(USER, "bond", BOND, rollup=SYSTEM_NAMESPACE)))
+    assert log.upload(AccountAssertion(log.make_assertion()), USER) == ""
     log.pass_window()
     log.deliver()
     assert log.get_gold(USER) == 2 * FUNDS

@@ -252,7 +252,7 @@ def test_A55_neither_fast_blocks_nor_a_halt_shorten_a_deadline(step_ms: int, blo
     for _ in range(blocks):
         assert bundle.id not in network.reasons
         network.add(step_ms=step_ms)
-    assert (network.reasons[bundle.id], network.validator.state.system.is_suspended(GAMMA)) == ("TIMEOUT:gamma", True)
+    assert network.reasons[bundle.id] == "TIMEOUT:gamma"
 
 
 async def test_A36_geth_never_sees_a_stolen_leg_junk_or_undeclared_gas() -> None:

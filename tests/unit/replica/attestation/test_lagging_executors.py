@@ -54,7 +54,7 @@ def test_every_valid_bundle_on_a_hot_account_commits_one_block_after_its_executo
 def test_A13_bundle_blocked_by_an_offline_rollup_does_not_suspend_a_live_rollup(lag: int) -> None:
     """When the blocker times out, its dependant has three heights left, which lagging executors cannot meet."""
     harness = ExecutionHarness(3, ATTACKERS.stop, lag=lag, offline=(OFFLINE,))
-    within = harness.genesis.item_rules.min_decide_within
+    within = harness.genesis.blocking_ticks
     harness.run_block([sign_blocker(harness, within)])
     for _ in range(2):
         harness.run_block([])

@@ -158,9 +158,9 @@ def test_A16_bundle_with_a_failing_dependency_is_predicted_to_abort(harness: Spe
 
 
 def test_A13b_bundle_waiting_for_a_suspended_rollup_is_predicted_to_abort(harness: SpeculationHarness) -> None:
-    stalled = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z1"), decide_within=6)
+    stalled = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z1"), decide_within=10)
     harness.chain.order(stalled)
-    for _ in range(3):
+    for _ in range(7):
         harness.chain.add(step_ms=500)
     late = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z2"))
     dependent = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))

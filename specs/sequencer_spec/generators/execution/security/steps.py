@@ -113,7 +113,9 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(PAY, within=1, expect="BAD_DECIDE_WITHIN")
 
 
-@STEPS.case("neither a false NO nor silence locks funds", "W3.3 W10.3 W7.5 W15.1 W15.2", stake_unit=10**9)
+@STEPS.case(
+    "neither a false NO nor silence locks funds", "W3.3 W10.3 W7.5 W15.1 W15.2", stake_unit=10**9, max_blocking_ticks=6
+)
 def _(scenario: Scenario) -> None:
     censored = scenario.bundle(SEND, expect="NO:*")
     scenario.no(censored, is_false=True)
@@ -246,7 +248,7 @@ def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "bond", unit)
 
 
-@STEPS.case("a signature counts only while its seat's account is bonded", "W5.1 W5.2 W5.3")
+@STEPS.case("a signature counts only while its seat's account is bonded", "W5.1 W5.2 W5.3", max_blocking_ticks=6)
 def _(scenario: Scenario) -> None:
     escape(scenario, PAY)
     scenario.suspend(DELTA)
