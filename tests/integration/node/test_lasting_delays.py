@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 import trio
 
 from sequencer import sdk
 from sequencer.protocol.items.outcome import Status
 from sequencer.testing import Devnet
+from tests.support.waiting import pass_virtual_time
 
 
 def list_accounts(devnet: Devnet) -> list[sdk.Account]:
@@ -43,7 +42,7 @@ def test_L9b_queue_does_not_grow_while_the_quorum_needs_a_slow_link(devnet: Devn
                     nursery.start_soon(write, first, accounts[number % 8], ["alpha"], f"kv/{number}")
                     if number % 2 == 0:
                         nursery.start_soon(write, second, accounts[8 + number // 2 % 8], ["alpha", "gamma"], "kv/pool")
-                    await trio.sleep(1)
+                    await pass_virtual_time(1)
 
     trio.run(write_each_second)
 
@@ -61,6 +60,6 @@ def test_O7_transactions_that_a_full_node_takes_during_an_outage_run_soon_after_
         bundles = [sdk.sign_bundle(builder.build(account, sequence, 0), [account]) for sequence in range(3)]
         devnet.kill("val0")
         client.send_many(bundles)
-        time.sleep(outage_seconds)
+        trio.run(pass_virtual_time, outage_seconds)
         devnet.restart("val0")
         assert client.wait_for_final(bundles[-1].id, 10).status is Status.COMMIT

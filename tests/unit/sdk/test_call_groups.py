@@ -7,6 +7,7 @@ import math
 
 import anyio
 import pytest
+from trio.testing import MockClock
 
 from sequencer.api.errors import ErrorCode
 from sequencer.sdk import call_groups
@@ -55,8 +56,7 @@ async def test_calls_in_turn_wait_for_no_timer(monkeypatch: pytest.MonkeyPatch) 
     assert node.requests == [[1], [2]]
 
 
-@pytest.mark.usefixtures("autojump_clock")
-async def test_later_calls_gather_but_do_not_wait_for_a_stuck_request() -> None:
+async def test_later_calls_gather_but_do_not_wait_for_a_stuck_request(autojump_clock: MockClock) -> None:
     node = Node()
     async with anyio.create_task_group() as callers:
         for number in (1, 2, 3):
