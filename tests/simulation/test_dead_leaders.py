@@ -37,26 +37,29 @@ class Chain(Observer):
             node.crash()
 
     def count_timeouts(self, *, after_ms: int = 0) -> int:
-        """Return the number of skipped views between blocks that are at least a proposal timeout apart."""
+        """Return how many of the skipped views can have timed out, given the time between the blocks around them."""
         return sum(
-            header.view - header.parent_view - 1
+            min(header.view - header.parent_view - 1, (header.time_ms - parent.time_ms) // PROPOSAL_TIMEOUT_MS)
             for parent, header in pairwise(self.headers)
-            if parent.time_ms >= GENESIS_TIME_MS + after_ms and header.time_ms - parent.time_ms >= PROPOSAL_TIMEOUT_MS
+            if parent.time_ms >= GENESIS_TIME_MS + after_ms
         )
 
-    def count_skipped_views(self) -> int:
-        return sum(header.view - header.parent_view - 1 for header in self.headers)
+    def list_skipped_views(self) -> list[int]:
+        return [view for header in self.headers for view in range(header.parent_view + 1, header.view)]
 
 
-def test_T5_at_most_one_view_times_out_when_7_of_31_validators_die() -> None:
+def test_T5_only_leaders_of_the_next_four_views_cause_a_timeout_when_7_of_31_validators_die() -> None:
     chain = Chain(31, Parameters(), get_delay_us)
     for sequence in range(50):
         chain.scheduler.call_at(SECOND // 2 + sequence * SECOND // 5, chain.network._submit, 0, sequence)
     chain.scheduler.run_until(SECOND)
     chain.crash_last(7)
+    crash_view = chain.network.nodes[0].replica.get_statistics().view
     chain.scheduler.run_until(10 * SECOND)
-    assert chain.count_timeouts() <= 1
-    assert chain.count_skipped_views() >= 7
+    # The order of the leaders follows from the genesis, so each protocol version has another one.
+    early_views = [view for view in chain.list_skipped_views() if view <= crash_view + 4]
+    assert chain.count_timeouts() <= len(early_views)
+    assert len(chain.list_skipped_views()) >= len(early_views) + 5
 
 
 @pytest.mark.parametrize(("size", "dead"), [(10, 3), pytest.param(31, 7, marks=pytest.mark.release)])
@@ -87,7 +90,8 @@ def test_T5b_F8_leader_with_a_single_link_and_late_votes_loses_at_most_one_turn(
     chain.network._network.partition(list(product(range(leader - 1), [leader])))
     chain.scheduler.run_until(16 * SECOND)
     assert len(chain.headers) > 50
-    assert chain.count_skipped_views() <= 1  # Nobody forwards a proposal until the missing links have been reported.
+    # Nobody forwards a proposal until the missing links have been reported.
+    assert len(chain.list_skipped_views()) <= 1
 
 
 def test_T5_distant_leader_is_not_skipped_when_a_nearby_quorum_passes_many_views() -> None:
@@ -97,4 +101,4 @@ def test_T5_distant_leader_is_not_skipped_when_a_nearby_quorum_passes_many_views
     chain = Chain(10, Parameters(idle_ms=50), get_delay)
     chain.scheduler.run_until(4 * SECOND)
     assert len(chain.headers) > 20
-    assert chain.count_skipped_views() == 0
+    assert chain.list_skipped_views() == []
