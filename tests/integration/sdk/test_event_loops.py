@@ -110,6 +110,29 @@ def test_threads_that_share_a_sync_client_get_distinct_sequence_numbers(url: str
         client.get_status()
 
 
+def test_closing_a_sync_client_ends_the_call_of_another_thread_with_a_client_error(url: str) -> None:
+    has_started = threading.Event()
+
+    async def wait_forever(client: Client) -> None:
+        has_started.set()
+        await trio.sleep_forever()
+
+    with ThreadPoolExecutor(1) as pool:
+        with SyncClient(url) as client:
+            call = pool.submit(client.run, wait_forever)
+            assert has_started.wait(60)
+        assert isinstance(call.exception(), UnreachableError)
+
+
+def test_client_refuses_a_second_asyncio_loop_while_it_has_connections_of_the_first(url: str) -> None:
+    client = Client(url)
+    with asyncio.Runner() as first:
+        first.run(client.get_status())
+        with pytest.raises(LocalError, match="another event loop"):
+            asyncio.run(client.get_status())
+        first.run(client.aclose())
+
+
 def test_importing_the_sdk_loads_no_package_that_only_servers_and_commands_need() -> None:
     loaded = run_script("import sys, sequencer.sdk; print(*sys.modules)").split()
     assert "httpcore" in loaded

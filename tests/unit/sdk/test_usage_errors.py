@@ -58,6 +58,21 @@ def test_account_as_a_recipient_is_refused() -> None:
         sdk.operation("transfer", "gold", ALICE, 1)  # type: ignore[arg-type]
 
 
+@pytest.mark.parametrize("amount", [-1, 1 << 64])
+def test_amount_out_of_range_is_refused(amount: int) -> None:
+    with pytest.raises(sdk.LocalError, match=r"^transfer: an integer"):
+        sdk.operation("transfer", "gold", ALICE.address, amount)
+
+
+def test_error_for_a_replaced_transaction_suggests_no_retry_with_its_number() -> None:
+    errors = {status: sdk.DroppedError(bytes(32), status, None) for status in ("replaced", "evicted")}
+    for error in errors.values():
+        error.nonce_key = 8
+        error.sequence = 5
+    assert "sequence number 5" in str(errors["evicted"])
+    assert "sequence number 5" not in str(errors["replaced"])
+
+
 def test_balance_key_takes_an_account_or_its_address_but_not_its_name() -> None:
     assert sdk.make_balance_key("gold", ALICE) == sdk.make_balance_key("gold", ALICE.address)
     with pytest.raises(sdk.LocalError, match="account: expected an Account"):
