@@ -246,8 +246,12 @@ module commit {
     }))
 
   /// Every bundle is decided within `decide_within` ticks, or three blocking limits if it needs no executors.
+  /// Few traces last that long, so this also checks the deadlines of the ancestors of such a bundle.
   val bounded = log.select(b =>
-    b.status == "PENDING" and now > b.ordered.tick() + (if (b.within == 0) BLOCKING_PERIODS * BLOCKING else b.within)) == []
+    val limit = b.ordered.tick() + (if (b.within == 0) BLOCKING_PERIODS * BLOCKING else b.within)
+    val hasLateAncestor = b.within == 0 and b.legs[0].ancestors.exists(j =>
+      log[j].status == "PENDING" and log[j].within > 0 and log[j].deadline > limit)
+    b.status == "PENDING" and (now > limit or hasLateAncestor)) == []
 
   /// Neither fast blocks nor a halt bring a deadline closer than GRACE blocks and GRACE - 1 times IDLE_MS,
   /// less the uncounted time of the bundle's block. Only a stall or the timeout of an ancestor can abort it earlier.

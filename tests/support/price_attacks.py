@@ -16,7 +16,7 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
+from sequencer.protocol.items.attestation import BundleVerdict, RootAttestation, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Argument, Bundle, Leg, Operation, OutputReference
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.wrapper import make_plain_leg
@@ -111,8 +111,15 @@ class Network(InitNetwork):
         return [self._refuse(bundle) for bundle in old if bundle and bundle.decide_within]
 
     def refuse_due(self) -> Items:
-        """Return the verdicts that end bundles just before a timeout would suspend the attacker's rollup."""
+        """Return the verdicts that end bundles just before they would time out."""
         return [self._refuse(bundle) for bundle in self.list_waiting() if self._is_due(bundle)]
+
+    def attest_root(self) -> bytes:
+        """Return a root with which the attacker's executor shows that it is running, so that it never stalls (A25c)."""
+        state = self.engine.state
+        entry = state.latest.get_committed_entry(ATTESTED)
+        root = RootAttestation(ATTESTED, state.height, entry.resolved_height, entry.state_root, entry.receipt_root)
+        return self.certify(root)
 
     def list_waiting(self) -> list[Bundle]:
         """Return the bundles that wait for a verdict, oldest first."""
@@ -227,7 +234,7 @@ def hold_key(net: Network) -> Items:
     is_free = bool(verdicts) or not net.engine.state.latest.pending
     leg = Leg(ALPHA, net.attacker.public_key, (), (), ((key, AccessMode.WRITE),))
     attacks = [net.attack(leg, net.hold(net.attacker, key)[1], decide_within=256)] if is_free else []
-    return [*verdicts, *attacks, net.pay(ALPHA)]
+    return [*verdicts, net.attest_root(), *attacks, net.pay(ALPHA)]
 
 
 def restart_uploads(net: Network) -> Items:
@@ -283,4 +290,4 @@ def hold_keys_in_turn(net: Network) -> Items:
         attacks = [net.attack(waiting[0].legs[0])]
     else:
         attacks = [net.attack(*net.hold(net.attacker, f"kv/{number}"), decide_within=256) for number in range(24)]
-    return [*attacks, *net.refuse_due(), net.pay(ALPHA)]
+    return [*attacks, *net.refuse_due(), net.attest_root(), net.pay(ALPHA)]
