@@ -54,7 +54,9 @@ def test_T5_only_leaders_of_the_next_four_views_cause_a_timeout_when_7_of_31_val
         chain.scheduler.call_at(SECOND // 2 + sequence * SECOND // 5, chain.network._submit, 0, sequence)
     chain.scheduler.run_until(SECOND)
     chain.crash_last(7)
-    crash_view = chain.network.nodes[0].replica.get_statistics().view
+    replica = chain.network.nodes[0].replica
+    assert replica is not None
+    crash_view = replica.get_statistics().view
     chain.scheduler.run_until(10 * SECOND)
     # The order of the leaders follows from the genesis, so each protocol version has another one.
     early_views = [view for view in chain.list_skipped_views() if view <= crash_view + 4]
