@@ -18,12 +18,25 @@ import pytest
 
 from sequencer.api.discovery import make_discovery_path
 from sequencer.cli.main import main
+from sequencer.protocol.parameters import Parameters
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.devnet.ready import publish
 from sequencer.testing.rpc import call_batch
 
 SHORT_RETENTION = "--retain 8 --set storage.retain_empty_heights=0"
+INIT_TIMING = [
+    f"--param={name}={getattr(Parameters(), name)}"
+    for name in (
+        "view_timeout_base_ms",
+        "max_view_timeout_ms",
+        "pace_ms",
+        "batch_interval_ms",
+        "have_interval_ms",
+        "fetch_retry_ms",
+    )
+]
+"""The options that give a devnet the timing of a network that `sequencer init` has made."""
 STOP_TIMEOUT_SECONDS = 60
 COMMAND_TIMEOUT_SECONDS = 90
 LOG_LINES = 30

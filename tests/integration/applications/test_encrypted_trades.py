@@ -13,13 +13,12 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.protocol.parameters import Parameters
 from sequencer.sdk import Account, BundleBuilder, Client, LocalError, operation
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, derive_key, get_address, load_contract
 from sequencer.sdk.evm.client import DEFAULT_VALID_SECONDS
 from sequencer.testing import Devnet
-from tests.support.devnet import run_cli
+from tests.support.devnet import INIT_TIMING, run_cli
 from tests.support.tools import needs_engine
 from tests.support.waiting import pass_virtual_time, sleep_between_polls
 
@@ -32,14 +31,6 @@ KINDS = {
     "east": "evm:executors=1",
     "west": "evm:executors=1",
 }
-TIMING = (
-    "view_timeout_base_ms",
-    "max_view_timeout_ms",
-    "pace_ms",
-    "batch_interval_ms",
-    "have_interval_ms",
-    "fetch_retry_ms",
-)
 PAYEE = b"\x77" * 20
 SECONDS = 90
 VICTIM = 0
@@ -50,9 +41,8 @@ at_each_delay = pytest.mark.parametrize("delay_ms", [50, pytest.param(300, marks
 @contextmanager
 def start_network(rollups: Sequence[str], *, validators: int = 1, delay_ms: int = 50) -> Iterator[Devnet]:
     """Run a devnet with the timing that `sequencer init` gives a network."""
-    options = [f"--param={name}={getattr(Parameters(), name)}" for name in TIMING]
     kinds = ",".join(f"{name}:{KINDS[name]}" for name in dict.fromkeys(rollups))
-    with Devnet(validators, kinds, options=options, time="virtual", seed=1, strict=False) as devnet:
+    with Devnet(validators, kinds, options=INIT_TIMING, time="virtual", seed=1, strict=False) as devnet:
         for node in devnet.nodes:
             devnet.delay(node, delay_ms)
         yield devnet

@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
+import itertools
 import time
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 import pytest
+import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import AccessMode, Equals
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.client import Client
 from sequencer.sdk.evm import bind_and_sign
 from sequencer.testing import Checker, Devnet, wait_until
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender
 from sequencer.testing.rpc import call_batch
+from tests.support.devnet import INIT_TIMING
 from tests.support.tools import needs_engine
+from tests.support.waiting import pass_virtual_time
 
 EXTERNAL = "left:executors=1,right:executors=1"
 MIXED = "left,right:executors=1"
@@ -148,6 +153,43 @@ def test_O12_overload_times_out_no_bundle(case: Case) -> None:
 @pytest.mark.parametrize("delay_ms", [20, 200])
 def test_O12_minimum_suits_a_very_slow_executor(delay_ms: float) -> None:
     check_overload(Case(count=100, run_ms=40, rollups=MIXED, delay_ms=delay_ms, per_poll=100))
+
+
+@pytest.mark.release
+def test_O12_slow_executor_behind_four_full_nodes_loses_no_swap_beside_payments() -> None:
+    """The gossip takes the executor several seconds, so it must sign many verdicts whenever it gets to run legs."""
+    outcomes: Counter[str] = Counter()
+
+    async def transact(client: Client, account: Account, rollups: Sequence[str]) -> None:
+        builder = BundleBuilder(client.genesis)
+        for rollup in rollups:
+            builder.add_leg(rollup, account, [operation("add", "kv/pool", 1)])
+        receipt = await client.transact(builder, account, seconds=90)
+        outcomes[receipt.reason or "COMMIT"] += 1
+
+    async def send_steadily(node: str, rollups: Sequence[str], payers: Sequence[Account], interval: float) -> None:
+        async with Client(devnet.get_url(node)) as client, trio.open_nursery() as nursery:
+            await client.fetch_genesis()
+            for payer in payers:
+                nursery.start_soon(transact, client, payer, rollups)
+                await pass_virtual_time(interval)
+
+    async def send_everything(bystander: Account, traders: Sequence[Account]) -> None:
+        async with trio.open_nursery() as nursery:
+            for index, node in enumerate(devnet.full_nodes):
+                payers = list(itertools.islice(itertools.cycle(traders[index::4]), 25))
+                nursery.start_soon(send_steadily, node, ["alpha", "gamma"], payers, 0.01)
+            await pass_virtual_time(0.5)
+            await send_steadily("val0", ["alpha"], [bystander] * 15, interval=1)
+
+    rollups = "alpha:key_value,gamma:key_value:executors=1"
+    with Devnet(4, rollups, full_nodes=4, options=INIT_TIMING, time="virtual", seed=1, strict=False) as devnet:
+        with devnet.client() as client:
+            accounts = [Account(entry.seed) for entry in client.get_dev_accounts() if entry.name.startswith("load")]
+        trio.run(pass_virtual_time, 2)
+        devnet.cpu_cost("gamma-0", milliseconds=30)
+        trio.run(send_everything, accounts[0], accounts[1:])
+    assert outcomes == {"COMMIT": 115}
 
 
 @pytest.mark.release
