@@ -22,7 +22,7 @@ from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
 MEMBERSHIP = Membership(GENESIS.committee, 0, GENESIS.committee.validators)
-HEIGHTS = ("finalized_height", "executed_height", "certified_height", "signed_height")
+HEIGHTS = ("proven_height", "finalized_height", "executed_height", "certified_height", "signed_height")
 HEALTHY = {
     "role": "validator",
     "peers": (1, 2),
@@ -188,4 +188,21 @@ async def test_node_that_has_installed_a_snapshot_leaves_its_initial_sync_only_o
 
     await trio.sleep(1)
     state.is_behind = True
+    assert not monitor.is_in_initial_sync()
+
+
+@pytest.mark.parametrize("first_height", [10, 64], ids=["new chain", "old chain"])
+async def test_initial_sync_lasts_until_the_node_has_the_blocks_that_it_knew_to_be_final(
+    nursery: trio.Nursery, autojump_clock: MockClock, first_height: int
+) -> None:
+    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
+    monitor = HealthMonitor(GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, state.executed_height), Mock())
+    nursery.start_soon(monitor.run)
+    vars(state).update(dict.fromkeys(HEIGHTS, first_height), proven_height=first_height + 6)
+    await trio.sleep(2)
+    assert monitor.is_in_initial_sync()
+
+    # A slow node can remain a few blocks behind for ever, and must still begin to serve.
+    vars(state).update(dict.fromkeys(HEIGHTS, first_height + 6), proven_height=first_height + 12)
+    await trio.sleep(1)
     assert not monitor.is_in_initial_sync()
