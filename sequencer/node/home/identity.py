@@ -31,7 +31,9 @@ def check_validator_keys(home: Home) -> None:
     """
     own_ids = compute_peer_ids(home.keys)
     key_sets = home.keys.key_sets
-    for validator in home.genesis.founders.validators:
+    # The home's own validator comes first, so that an error names the foreign key file and not the correct ones.
+    validators = sorted(home.genesis.founders.validators, key=lambda validator: validator.name != home.config.name)
+    for validator in validators:
         has_key = any(keys.public_key == validator.public_key for keys in key_sets)
         peer_ids = get_peer_ids(validator)
         if not has_key and set(own_ids.values()).isdisjoint(peer_ids.values()):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from p2p.addresses import compute_peer_id
 from sequencer.api.keys import KeyFileError, read_key
 from sequencer.cli.main import main
-from sequencer.node.home.home import compute_peer_ids, read_home
+from sequencer.node.home.home import compute_peer_ids, get_key_path, read_home
 from sequencer.node.home.identity import check_validator_keys, make_network_config
 from sequencer.node.home.key_sets import KEY_SET_FILES
 from sequencer.node.home.registration import make_home_registration
@@ -192,6 +193,13 @@ def test_candidate_gets_new_validator_keys_and_dials_the_other_genesis_validator
     ]
     assert make_home_registration(home, bytes(32)).address == "e.example.org:100"
     assert home.config.rpc.listen.port == 103
+
+
+def test_error_names_the_key_file_that_was_copied_from_another_validator(genesis: Path, tmp_path: Path) -> None:
+    home = shutil.copytree(genesis.parent / "b", tmp_path / "b")
+    copied = shutil.copy(get_key_path(genesis.parent / "a", "votes"), get_key_path(home, "votes"))
+    with pytest.raises(KeyFileError, match=Path(copied).name):
+        check_validator_keys(read_home(home))
 
 
 def test_full_node_with_seeds_does_not_dial_the_genesis_validators(genesis: Path, tmp_path: Path) -> None:
