@@ -438,6 +438,9 @@ async def test_client_refuses_a_wrong_contract_a_futile_cancellation_and_missing
         await scenario.bundles.cancel("embedded", signed.bundle, key=scenario.key)
     with pytest.raises(LocalError, match="bundle's owner"):
         await scenario.bundles.cancel("geth", signed.bundle, key=RELAYER_KEY)
+    call = WalletCall("geth", scenario.target, ADD, [1])
+    with pytest.raises(LocalError, match="nonce: must be 32 bytes"):
+        await scenario.bundles.sign([call], key=scenario.key, nonce="0x11")  # type: ignore[arg-type]
     with pytest.raises(DecodeError, match="each of the 2 legs"):
         SignedWalletBundle.from_json(signed.to_json() | {"signatures": []})
 
