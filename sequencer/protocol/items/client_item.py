@@ -69,15 +69,14 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=BUNDLE_KIND, tag_fiel
     def is_encrypted(self) -> bool:
         return self.bundle.is_encrypted
 
-    @property
+    @cached_property
     def demands(self) -> tuple[GasDemand, ...]:
         """The gas that the bundle takes from its rollups' budgets, or an encrypted bundle declares for its plaintext.
 
         Only a bundle that comes from `check_item` knows which of its rollups are secured (W4).
         """
-        demands: tuple[GasDemand, ...] = vars(self).get("secured_demands", ())
-        if demands or not (self.bundle.declared_gas or self.bundle.is_encrypted):
-            return demands
+        if not (self.bundle.declared_gas or self.bundle.is_encrypted):
+            return ()
         return list_gas_demands(self.bundle, {})
 
     @property
@@ -156,7 +155,7 @@ def check_bundle_item(item: bytes, rules: ItemRules, verifier: Verifier) -> Sign
     if rejection is None and signed.bundle.is_system:
         rejection = check_signed_argument(signed.bundle, rules, verifier)
     if rejection is None and rules.secured_kinds:
-        vars(signed)["secured_demands"] = list_gas_demands(signed.bundle, rules.secured_kinds)
+        vars(signed)["demands"] = list_gas_demands(signed.bundle, rules.secured_kinds)
     return rejection or signed
 
 
