@@ -27,9 +27,11 @@ from sequencer.protocol.codec import (
 )
 from sequencer.protocol.codec.stream import MAX_SCALAR_BYTES, ValueStream
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.crypto.merkle import compute_leaf
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import BundleVerdict
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.leaves import encode_pending_leaf
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
@@ -124,6 +126,11 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
         body = self.id if self.transfer is None else self.transfer
         return hash_tagged(Tag.PENDING, encode((body, *structs.astuple(self)[2:])))
 
+    @cached_property
+    def leaf(self) -> PendingLeaf:
+        """The record's leaf under `pending_root`, which each block needs for as long as the record is unchanged."""
+        return _make_leaf(self.id, self.leaf_deadline, self.digest)
+
     def validate(self) -> None:
         _check_status(self.status, "status")
         if (self.bundle is None) == (self.transfer is None):
@@ -131,11 +138,14 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
 
 
 class PendingLeaf(NamedTuple):
-    """One leaf of `pending_root`."""
+    """One hashed leaf of `pending_root`. Leaves sort in the order of the tree."""
 
     id: Digest
-    leaf_deadline: U64
-    digest: Digest
+    hash: Digest
+
+
+def _make_leaf(item_id: Digest, deadline: int, record_digest: Digest) -> PendingLeaf:
+    return PendingLeaf(item_id, compute_leaf(encode_pending_leaf(item_id, deadline, record_digest)))
 
 
 def read_pending_leaf(stream: ValueStream) -> PendingLeaf:
@@ -156,7 +166,7 @@ def read_pending_leaf(stream: ValueStream) -> PendingLeaf:
     _check_status(status, "pending.status")
     body = encode(item.id if transfer is None else transfer)
     digest = hash_tagged(Tag.PENDING, _ARRAY_HEADER, body, *fields, stream.read_raw(U32_MAX))
-    return PendingLeaf(item.id, deadline if status is Status.PENDING else 0, digest)
+    return _make_leaf(item.id, deadline if status is Status.PENDING else 0, digest)
 
 
 def _check_status(status: Status, path: str) -> None:

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from operator import attrgetter
 
 from sequencer.execution.atomicity.decisions import DecidedItem
-from sequencer.execution.atomicity.pending_record import PendingLeaf, PendingRecord
+from sequencer.execution.atomicity.pending_record import PendingLeaf
 from sequencer.execution.staking.committees import CommitteeCache
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
@@ -27,7 +27,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import encode
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.crypto.merkle import RootBuilder, compute_root
+from sequencer.protocol.crypto.merkle import RootBuilder, compute_root, compute_root_of_leaves
 from sequencer.protocol.items.accusation import Accusation
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.client_item import SignedBundle
@@ -40,7 +40,6 @@ from sequencer.protocol.items.leaves import (
     encode_envelope_leaf,
     encode_leg_leaf,
     encode_namespace_entry,
-    encode_pending_leaf,
     get_envelope_kind,
 )
 from sequencer.protocol.items.outcome import OutcomeLeaf, Rejection, Status
@@ -146,12 +145,9 @@ def compute_namespace_entries(namespaces: Iterable[NamespaceList]) -> tuple[byte
     )
 
 
-def compute_pending_root(pending: Iterable[PendingRecord | PendingLeaf]) -> Digest:
-    """Return the root over the unresolved items, which may be given in any order."""
-    leaves = sorted((record.id, record.leaf_deadline, record.digest) for record in pending)
-    if leaves:
-        return compute_root([encode_pending_leaf(*leaf) for leaf in leaves])
-    return EMPTY_ROOT
+def compute_pending_root(leaves: Iterable[PendingLeaf]) -> Digest:
+    """Return the root over the leaves of the unresolved items, which may be given in any order."""
+    return compute_root_of_leaves([leaf.hash for leaf in sorted(leaves)])
 
 
 def compute_outcome_root(outcomes: Sequence[OutcomeLeaf]) -> Digest:

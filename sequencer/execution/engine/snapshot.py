@@ -328,7 +328,7 @@ def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesi
         return "decided: the outcomes do not match outcome_root"
     if compute_exec_root([namespace.entry for namespace in snapshot.namespaces]) != newest.exec_root:
         return "namespaces: the states do not match exec_root"
-    if compute_pending_root(snapshot.pending) != newest.pending_root:
+    if compute_pending_root(record.leaf for record in snapshot.pending) != newest.pending_root:
         return "pending: the items do not match pending_root"
     if any(earlier.position >= later.position for earlier, later in pairwise(snapshot.pending)):
         return "pending.position: the items are not in log order"
