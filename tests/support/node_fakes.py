@@ -220,6 +220,7 @@ def make_driver(
         store=store,
         sink=sink,
         get_rules=lambda: rules,
+        executed_rollups=(),
         verify_batch=verify_ed25519_batch,
         registry=CollectorRegistry(),
         coalesce=nullcontext,

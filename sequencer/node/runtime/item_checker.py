@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise, zip_longest
 
@@ -29,6 +29,7 @@ from sequencer.protocol.host.effects import CheckItems, SubmissionResult
 from sequencer.protocol.host.events import ItemsChecked
 from sequencer.protocol.items.deferred_checks import DeferredChecks
 from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.primitives import RollupId
 
 CHECK_SLICE_SECONDS = 0.003
 """After this time, a slice decodes or finishes no further item."""
@@ -77,11 +78,16 @@ class ItemChecker:
     """Decodes and verifies items for the replica in short slices, and passes each request's results to `report`."""
 
     def __init__(
-        self, get_rules: Callable[[], ItemRules], verify_batch: BatchVerifier, report: Callable[[ItemsChecked], None]
+        self,
+        get_rules: Callable[[], ItemRules],
+        verify_batch: BatchVerifier,
+        report: Callable[[ItemsChecked], None],
+        executed_rollups: Container[RollupId] = (),
     ) -> None:
         self._get_rules = get_rules
         self._verify_batch = verify_batch
         self._report = report
+        self._executed_rollups = executed_rollups
         self._batches: deque[_Check] = deque()
         self._admissions: deque[_Check] = deque()
         self._chunks: deque[_Chunk] = deque()
@@ -164,7 +170,7 @@ class ItemChecker:
         Decoding may take the time of a whole slice, even late in the current one, or many chunks would be small.
         """
         check = queue[0]
-        deferred = DeferredChecks(self._get_rules(), self._verify_batch)
+        deferred = DeferredChecks(self._get_rules(), self._verify_batch, self._executed_rollups)
         items = check.effect.items
         stopwatch = Stopwatch()
         max_signatures = get_limit("chunk_signatures", CHUNK_SIGNATURES)

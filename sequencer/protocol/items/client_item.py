@@ -20,6 +20,7 @@ from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.secured_bundle import list_gas_demands
 from sequencer.protocol.items.system_arguments import check_signed_argument
+from sequencer.protocol.items.wrapper import count_kept_bytes
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS, Parameters
 from sequencer.protocol.primitives import Digest, Height, Nonce, QueueKey, Signature
 
@@ -107,7 +108,7 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=BUNDLE_KIND, tag_fiel
                 objects += 2
                 for value in operation.arguments:  # One wide character quadruples the size of a string.
                     objects += 6 if type(value) is str and not value.isascii() else 1
-        return ITEM_OVERHEAD_BYTES + 2 * len(self.item_bytes) + _OBJECT_BYTES * objects
+        return ITEM_OVERHEAD_BYTES + 2 * len(self.item_bytes) + _OBJECT_BYTES * objects + count_kept_bytes(self.bundle)
 
 
 ClientItem: TypeAlias = SignedBundle | EvmBundle

@@ -6,7 +6,7 @@ item is checked again with the true answers. The results therefore equal those o
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from itertools import compress, islice
 
 from sequencer.protocol.chain.genesis import ItemRules
@@ -16,17 +16,22 @@ from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.evm_bundle import ParsedEvmItem, check_parsed_item
 from sequencer.protocol.items.item import CheckedItem, begin_check, check_item
 from sequencer.protocol.items.wrapper import find_defect
+from sequencer.protocol.primitives import RollupId
 
 
 class DeferredChecks:
     """The checks of some items. Call `add` for each item, then `verify`, and then `finish`."""
 
-    def __init__(self, rules: ItemRules, verify_batch: BatchVerifier) -> None:
+    def __init__(
+        self, rules: ItemRules, verify_batch: BatchVerifier, executed_rollups: Container[RollupId] = ()
+    ) -> None:
+        """Prepare the checks on a node that executes these external rollups, and so will need their wrappers."""
         self.items: list[bytes] = []
         self.signature_counts: list[int] = []
         """Each item's part of `signature_count`."""
         self._rules = rules
         self._verify_batch = verify_batch
+        self._executed_rollups = executed_rollups
         self._provisional: list[tuple[CheckedItem | ParsedEvmItem, slice]] = []
         """Each item's result if its signatures are valid, and their position in `_signatures`."""
         self._signatures: list[SignedMessage] = []
@@ -50,7 +55,7 @@ class DeferredChecks:
         if isinstance(result, ParsedEvmItem):
             self._recoveries += result.signatures.values()
         elif is_from_client and isinstance(result, SignedBundle):
-            result = find_defect(result.bundle, self._rules) or result
+            result = find_defect(result.bundle, self._rules, self._executed_rollups) or result
         self.items.append(item)
         self.signature_counts.append(self.signature_count - count)
         self._provisional.append((result, slice(start, len(self._signatures))))
