@@ -6,8 +6,9 @@ them unless the bundle commits. Reverting takes time proportional to the number 
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from operator import itemgetter
+from typing import TypeAlias
 
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.primitives import StateValue
@@ -16,6 +17,9 @@ from sequencer.protocol.state.state_tree import StateTree, Writes
 ENTRY_OVERHEAD_BYTES = 32
 """Added to the size of every entry. It exceeds the framing and the largest amount in a snapshot."""
 MAX_CACHED_READS = 2_048
+
+Change: TypeAlias = tuple[str, StateValue | None, int]
+"""A written key, its new value, and the bytes by which it has grown the state."""
 
 
 def measure_entry(key: str, value: StateValue | None) -> int:
@@ -114,6 +118,19 @@ class Journal:
         """Write several keys."""
         for key, value in writes.items():
             self.set(key, value)
+
+    def list_changes_since(self, savepoint: int) -> list[Change]:
+        """Return the net change of every key written since the savepoint."""
+        growth_by_key: dict[str, int] = {}
+        for key, _, growth in self._undo[savepoint:]:
+            growth_by_key[key] = growth_by_key.get(key, 0) + growth
+        return [(key, self._writes[key], growth) for key, growth in growth_by_key.items()]
+
+    def apply_changes(self, changes: Iterable[Change]) -> None:
+        """Repeat the changes that a journal has made to an equal state. Unlike `apply_writes`, this reads nothing."""
+        for key, value, growth in changes:
+            self._undo.append((key, self._writes.get(key, _UNWRITTEN), growth))
+            self._writes[key] = value
 
     def compute_state(self) -> StateTree:
         """Return the tree that has all buffered writes."""

@@ -111,8 +111,13 @@ class ExternalEvmVM(JournalVM):
         self._seal(vm, BlockContext(0, 0), 1)
 
     def _seal(self, vm: EvmVM, block: BlockContext, content_count: int) -> None:
-        self.journal.apply_writes(vm.journal.flush())
+        self._adopt_changes(vm)
         vm.seal(block)
-        self.journal.apply_writes(vm.journal.flush())
+        self._adopt_changes(vm)
         vm.inputs.steps.extend(range(content_count))
         self.journal.add_block(SealedBlock(structs.replace(vm.sealed[0], is_external=True), vm.journal.base, vm.inputs))
+
+    def _adopt_changes(self, vm: EvmVM) -> None:
+        """Copy the buffered writes of a VM that has started on this journal's state, and flush them there."""
+        self.journal.apply_changes(vm.journal.list_changes_since(0))
+        vm.journal.flush()
