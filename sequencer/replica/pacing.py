@@ -1,10 +1,12 @@
 """Choose the intervals between this validator's blocks and between its batches (L1d, P4b).
 
-A block and a batch each have a fixed cost, so short intervals buy low latency with CPU time. Two signals set them:
+A block and a batch each have a fixed cost, so short intervals buy low latency with CPU time. Three signals set them:
 
 * The *pace limit* caps a leader's wait between blocks. It falls while the driver has time to spare, and rises while it
   has none.
 * The *execution delay* lengthens the intervals beyond their parameters while finalized blocks queue for execution.
+* The *queue pace* lengthens them up to their parameters while many bundles wait for verdicts. A validator can have time
+  to spare while the executors have none, and they too pay for each block.
 
 For example, the limit starts at a `pace_ms` of 150, and the driver reports that it is busy for 25% of the time. A limit
 of 50 ms would bring the load to the target of 75%, and the pacer goes half of the way, to 100 ms. If the next report is
@@ -13,12 +15,16 @@ of 50 ms would bring the load to the target of 75%, and the pacer goes half of t
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from sequencer.protocol.parameters import Parameters
 
 TARGET_BUSY_PERCENT = 75
 """The load that the pace limit aims for. The remainder absorbs bursts and serves clients."""
 MIN_PACE_DIVISOR = 6
 """The pace limit is at least `pace_ms` divided by this value, because each block also takes disk space."""
+MIN_WAITING_ITEMS = 64
+"""A shorter queue for verdicts sets no pace. Its executors would gain little, and their verdicts would come later."""
 TOLERATED_LAG_TICKS = 2
 """The lag of execution beyond which new blocks are marked as lagging.
 
@@ -35,8 +41,8 @@ class Pacer:
         self._parameters = parameters
         self.max_pace_ms = parameters.pace_ms
         """The pace limit."""
-        self.min_pace_ms = 0
-        """The execution delay, which takes precedence over the limit."""
+        self._execution_delay_ms = 0
+        self._queue_pace_ms = 0
         self.lagging_until_ms = 0
         """The monotonic time until which executors are presumed to be behind (O1c)."""
 
@@ -51,10 +57,25 @@ class Pacer:
         lowest_ms = _divide_rounding_up(full_ms, MIN_PACE_DIVISOR)
         self.max_pace_ms = min(max(scaled_ms, lowest_ms), full_ms)
 
-    def update(self, execution_delay_ms: int) -> None:
-        """Set the shortest wait between blocks to the recent time from a block's finalization to its result."""
+    def update(self, execution_delay_ms: int, waits_ms: Sequence[int]) -> None:
+        """Adjust the shortest wait between blocks to the queues for execution and for verdicts.
+
+        Args:
+            execution_delay_ms: The recent time from a block's finalization to its result.
+            waits_ms: How long each recent undecided item has waited, in order.
+        """
         # Peers give up on a leader after three view timeouts (T2), so it may use at most half of that time.
-        self.min_pace_ms = min(execution_delay_ms, self._parameters.view_timeout_base_ms * 3 // 2)
+        self._execution_delay_ms = min(execution_delay_ms, self._parameters.view_timeout_base_ms * 3 // 2)
+        self._queue_pace_ms = 0
+        if len(waits_ms) >= MIN_WAITING_ITEMS:
+            # This gives a bundle about five blocks. If the executors need fewer, the waits and the pace shrink again.
+            median_ms = waits_ms[len(waits_ms) // 2]
+            self._queue_pace_ms = min(median_ms // 2, self._parameters.pace_ms)
+
+    @property
+    def min_pace_ms(self) -> int:
+        """The shortest wait between blocks, which takes precedence over the pace limit."""
+        return max(self._execution_delay_ms, self._queue_pace_ms)
 
     def on_lag(self, since_ms: int | None, now_ms: int) -> None:
         """Extend `lagging_until_ms` if a finalized block has awaited execution for too long, namely since `since_ms`.
@@ -69,12 +90,12 @@ class Pacer:
 
     @property
     def batch_interval_ms(self) -> int:
-        """The minimum time between small batches, which shrinks in proportion to the pace limit."""
+        """The minimum time between small batches, which shrinks in proportion to the pace."""
         interval_ms = self._parameters.batch_interval_ms
         full_ms = self._parameters.pace_ms
         if full_ms:
-            interval_ms = interval_ms * self.max_pace_ms // full_ms
-        return max(interval_ms, self.min_pace_ms * 2 // 3)
+            interval_ms = interval_ms * max(self.max_pace_ms, self._queue_pace_ms) // full_ms
+        return max(interval_ms, self._execution_delay_ms * 2 // 3)
 
 
 def _divide_rounding_up(dividend: int, divisor: int) -> int:

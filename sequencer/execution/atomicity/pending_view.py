@@ -16,6 +16,7 @@ from sequencer.execution.atomicity.pending_limits import (
 )
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
+from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.vm.interface import BlockContext
 
@@ -69,6 +70,17 @@ class PendingView:
     def count_undecided(self, rollup: RollupId) -> Counter[tuple[RollupId, ...]]:
         """Return the number of undecided bundles that touch the rollup, by all their rollups."""
         return self._table.rollups.created.get(rollup, _NO_LOAD).undecided_bundles
+
+    def list_recent_waits(self, time_ms: int) -> list[int]:
+        """Return how long each undecided item has waited at the block time `time_ms`, longest first.
+
+        A wait of `blocking_ms` or more is left out, so the bundles of a dead rollup soon stop counting.
+        """
+        limit_ms = self.blocking_ms
+        waits_ms = (
+            time_ms - item.context.time_ms for item in self._table.items.values() if item.status is Status.PENDING
+        )
+        return [wait_ms for wait_ms in waits_ms if wait_ms < limit_ms]
 
     def find_awaited_rollups(self, item_ids: Iterable[Digest]) -> dict[Digest, frozenset[RollupId]]:
         """Return the rollups whose verdicts each of these items needs next. Decided items are left out.

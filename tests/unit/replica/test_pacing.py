@@ -12,6 +12,7 @@ from sequencer.protocol.host import effects as out
 from sequencer.protocol.host.events import Event, ItemsChecked, LoadMeasured
 from sequencer.protocol.host.peer_messages import GetBatches, Have
 from sequencer.protocol.parameters import Parameters
+from sequencer.replica.pacing import MIN_WAITING_ITEMS, Pacer
 from tests.support.core.committee import make_genesis
 from tests.support.core.replicas import HOP_MS, ReplicaCluster, is_executed, make_bundle
 
@@ -139,6 +140,22 @@ def test_P4b_spare_cpu_gives_up_to_six_times_the_blocks_until_the_load_returns()
     cluster = MeasuredCluster()
     assert 4 * 20 <= cluster.measure(busy_percent=10) <= 6 * 20 + 1
     assert 18 <= cluster.measure(busy_percent=100) <= 21
+
+
+@pytest.mark.parametrize(
+    ("count", "wait_ms", "pace_ms"),
+    [(MIN_WAITING_ITEMS - 1, 4_000, 0), (MIN_WAITING_ITEMS, 100, 50), (MIN_WAITING_ITEMS, 4_000, DEFAULTS.pace_ms)],
+)
+def test_L1d_P4b_queue_for_verdicts_sets_intervals_no_longer_than_those_of_a_busy_validator(
+    count: int, wait_ms: int, pace_ms: int
+) -> None:
+    pacer = Pacer(DEFAULTS)
+    for _ in range(20):
+        pacer.on_load(busy_percent=0)
+    pacer.update(execution_delay_ms=0, waits_ms=[wait_ms] * count)
+    assert pacer.min_pace_ms == pace_ms
+    share = max(pace_ms, pacer.max_pace_ms) / DEFAULTS.pace_ms
+    assert pacer.batch_interval_ms == int(share * DEFAULTS.batch_interval_ms)
 
 
 def test_L4c_deferred_have_is_sent_when_its_batch_stays_unfinalized() -> None:
