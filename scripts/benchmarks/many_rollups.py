@@ -4,6 +4,7 @@
     python -m scripts.benchmarks.many_rollups --load evm-bundle --rate 5 40 100
     python -m scripts.benchmarks.many_rollups --check
     python -m scripts.benchmarks.many_rollups --load hot-pools --validators 4 --delay-ms 50 200 --failing 0 0.3
+    python -m scripts.benchmarks.many_rollups --load evm-bundle-max-gas --by-gossip --rate 600 --max-open 512
 
 One or two *busy* rollups get the load, and the others are idle. `network_model` says what is real and what is modelled.
 Costs are the measured CPU time of a replica in V, the time of one Ed25519 verification. They exclude the transport, and
@@ -14,6 +15,7 @@ from __future__ import annotations
 
 import argparse
 import itertools
+import math
 import random
 import statistics
 import sys
@@ -75,6 +77,7 @@ LOADS = {
     "builtin-bundle": Load("left:transfer:executors=1,right:transfer:executors=1", prepare_builtin),
     "hot-pools": Load("left:amm:executors=1,right:amm:executors=1", hot_pools.prepare),
     "evm-bundle": Load(external.describe_rollups("evm", 2), external.prepare),
+    "evm-bundle-max-gas": Load(external.describe_rollups("evm", 2, MAX_GAS_PER_SECOND), external.prepare),
     "geth-bundle": Load(external.describe_rollups("geth", 2), external.prepare),
     "evm-plain": Load(external.describe_rollups("evm", 1, MAX_GAS_PER_SECOND), external.prepare),
 }
@@ -94,6 +97,10 @@ class Setup:
     """How long the load runs before the measurement begins."""
     failures: Failures = DEFAULT_FAILURES
     has_infinite_cpu: bool = False
+    max_open: float = math.inf
+    """The client sends nothing while this many transactions are undecided, and so finds the peak rate."""
+    is_gossiped: bool = False
+    """Whether the client sends everything to the first executor, instead of spreading it over the validators."""
     delay_ms: float = 0.3
     """The one-way time between any two nodes."""
     validators: int = 1
@@ -177,6 +184,8 @@ class _Run:
             spec.genesis, setup.delay_ms / 1_000, self._observe, has_infinite_cpu=setup.has_infinite_cpu
         )
         self._idle_executors: IdleExecutors | None = None
+        self._unsent: deque[tuple[float, Node, Sequence[LoadTx]]] = deque()
+        """The requests that the client has yet to send, each with its scheduled time and its node."""
         self._undecided: dict[Digest, tuple[float, LoadTx]] = {}
         """Each transaction with the time of its submission."""
         self._requests: list[Sequence[bytes]] = []
@@ -204,7 +213,7 @@ class _Run:
         """Sign Poisson arrivals in advance, and group them into requests as the load generator does."""
         setup = self._setup
         rng = random.Random(setup.seed)
-        requests: defaultdict[tuple[float, int], list[bytes]] = defaultdict(list)
+        requests: defaultdict[tuple[float, int], list[LoadTx]] = defaultdict(list)
         arrival = START_SECONDS
         for number in itertools.count():
             arrival += rng.expovariate(setup.rate / setup.wrapper_size)
@@ -212,10 +221,19 @@ class _Run:
                 break
             transaction = traffic.make(number, setup.wrapper_size)
             sent_at = int(arrival * REQUESTS_PER_SECOND) / REQUESTS_PER_SECOND
-            self._undecided[transaction.id] = (sent_at, transaction)
-            requests[sent_at, transaction.payer[0] % setup.validators].append(transaction.item_bytes)
-        for (sent_at, validator), items in requests.items():
-            self._submit_at(sent_at, self._network.nodes[validator], items)
+            node_index = setup.validators if setup.is_gossiped else transaction.payer[0] % setup.validators
+            requests[sent_at, node_index].append(transaction)
+        for (sent_at, node_index), transactions in requests.items():
+            self._unsent.append((sent_at, self._network.nodes[node_index], transactions))
+            self._network.call_at(sent_at, self._send_due)
+
+    def _send_due(self) -> None:
+        """Send the requests whose time has come, unless too many transactions are undecided or the load has ended."""
+        now = self._network.now
+        while self._unsent and self._unsent[0][0] <= now < self._end and len(self._undecided) < self._setup.max_open:
+            _, node, transactions = self._unsent.popleft()
+            self._undecided |= {transaction.id: (now, transaction) for transaction in transactions}
+            self._submit_at(now, node, [transaction.item_bytes for transaction in transactions])
 
     def _submit_at(self, sent_at: float, node: Node, items: Sequence[bytes]) -> None:
         event = events.ItemsSubmitted(len(self._requests), tuple(items))
@@ -247,6 +265,7 @@ class _Run:
             case effects.StoreCommitmentCertificate(certificate) if node.index == 0:
                 while self._uncertified and self._uncertified[0].header.height <= certificate.height:
                     self._record_outcomes(self._uncertified.popleft())
+                self._send_due()
 
     def _record_outcomes(self, block: ExecutedBlock) -> None:
         for result in block.results:
@@ -360,6 +379,8 @@ def main() -> None:
     parser.add_argument("--failing", type=float, nargs="+", default=[DEFAULT_FAILURES.share], help="a share, 0 to 1")
     parser.add_argument("--failing-side", choices=LEGS_BY_SIDE, default=DEFAULT_FAILURES.side)
     parser.add_argument("--infinite-cpu", action="store_true", help="let replicas take no time")
+    parser.add_argument("--by-gossip", action="store_true", help="send the load to an executor")
+    parser.add_argument("--max-open", type=float, default=Setup.max_open, help="the most undecided transactions")
     counts = ("validators", "executors", "accounts", "wrapper_size", "seed")
     for name in counts:
         parser.add_argument(f"--{name.replace('_', '-')}", type=int, default=getattr(Setup, name))
@@ -367,12 +388,16 @@ def main() -> None:
     parser.add_argument("--failure-chart", type=Path, help="an SVG file for throughput against the share of failures")
     parser.add_argument("--check", action="store_true", help="exit with 1 if a target is missed")
     options = parser.parse_args()
+    if options.by_gossip and "executors" not in LOADS[options.load].rollups:
+        parser.error(f"--by-gossip: the load {options.load} has no executor; choose one with external rollups")
     try:
         all_failures = [Failures(share, options.failing_side, options.seed) for share in options.failing]
     except LocalError as error:
         parser.error(str(error))
-    fixed = {name: getattr(options, name) for name in ("load", "seconds", "warm_up_seconds", *counts)}
-    base = Setup(**fixed, delay_ms=options.delay_ms[0], has_infinite_cpu=options.infinite_cpu)
+    fixed = {name: getattr(options, name) for name in ("load", "max_open", "seconds", "warm_up_seconds", *counts)}
+    base = Setup(
+        **fixed, delay_ms=options.delay_ms[0], has_infinite_cpu=options.infinite_cpu, is_gossiped=options.by_gossip
+    )
     if options.check:
         sys.exit(0 if check_targets(base) else 1)
     cases = itertools.product(options.idle, options.rollups, options.rate, options.delay_ms, all_failures)

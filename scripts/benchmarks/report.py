@@ -186,6 +186,20 @@ def measure_distances(session: Session) -> str:
     return format_table(list(routes.measure_routes(setup, session.problems)))
 
 
+def measure_own_cores(session: Session) -> str:
+    """Modelled bundles by gossip at saturation, if each of the four validators and two executors has its own core."""
+    base = many_rollups.Setup(validators=4, accounts=4_000, failures=Failures(0.3), is_gossiped=True, max_open=1_024)
+    columns = ("Final/s", "p50 ms", "Blocks/s", "Validator %", "Executor %", "Timeouts")
+    rows: list[Row] = []
+    for legs, load, rate in (("Built-in", "builtin-bundle", 2_000), ("EVM", "evm-bundle-max-gas", 800)):
+        result = many_rollups.measure(replace(base, load=load, rate=rate))
+        if result.errors:
+            session.problems.append(f"the modelled load {load} had the errors {dict(result.errors)}")
+        figures = result.to_row()
+        rows.append({"Legs": legs, **{column: figures[column] for column in columns}})
+    return format_table(rows)
+
+
 def measure_failures(session: Session) -> str:
     """Modelled swaps against hot pools, by delay and the share that fails."""
     base = many_rollups.Setup(load="hot-pools", rate=100, warm_up_seconds=6, validators=4, has_infinite_cpu=True)
@@ -304,6 +318,7 @@ SECTIONS: dict[str, Callable[[Session], str]] = {
     "calls": measure_calls,
     "routes": measure_routes,
     "distances": measure_distances,
+    "cores": measure_own_cores,
     "failures": measure_failures,
     "executors": measure_executors,
     "clients": measure_clients,

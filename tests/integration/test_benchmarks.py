@@ -54,6 +54,14 @@ def test_model_decides_every_bundle_beside_idle_executors(tmp_path: Path) -> Non
     assert ">external</text>" in (tmp_path / "costs.svg").read_text()
 
 
+@pytest.mark.release
+def test_model_decides_every_bundle_that_an_executor_gossips_for_a_client_with_few_open_ones() -> None:
+    options = ["--load=builtin-bundle", "--by-gossip", "--max-open=4", "--rate=100", "--delay-ms=50", "--infinite-cpu"]
+    row = read_row(run_benchmark("many_rollups", *options, "--seconds=2", "--accounts=20").stdout)
+    assert 0 < float(row["Final/s"]) < 50
+    assert row["Errors"] == ""
+
+
 @needs_engine
 @pytest.mark.release
 def test_foreign_traffic_costs_an_executor_no_more_than_a_validator() -> None:

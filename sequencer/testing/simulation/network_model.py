@@ -2,7 +2,8 @@
 
 Each event keeps its node busy for the CPU time that it really took, and a real geth answers after the CPU time that it
 has used. The disk and the transport are a model, which takes its timers from the node's code. Keep `Node.serve` and
-`VoteOutbox` in step with that code. Garbage collection and RPC are left out. All times are in seconds.
+the outboxes in step with that code. Garbage collection, RPC and the limit on the bytes of gossip are left
+out. All times are in seconds.
 
 The simulator's nodes cannot serve here, because its runs must be reproducible, and so never depend on measured time.
 """
@@ -195,7 +196,8 @@ class Node:
         """The model's charges for sending and syncing, which lengthen the next job."""
         self._network = network
         self._store = StoreHarness(network.genesis)
-        self._outbox = VoteOutbox(network, self)
+        self._vote_outbox = VoteOutbox(network, self)
+        self._item_outbox = ItemOutbox(network, self)
         self._jobs: deque[tuple[events.Event | effects.CheckItems, float]] = deque()
         self._is_busy = False
         self._timer_ms: int | None = None
@@ -355,7 +357,9 @@ class Node:
             case effects.LoadForPeer(peer, request):
                 self.post(events.LoadedForPeer(peer, request, load_requested(self._store.opened, request)))
             case effects.PublishExecutorVotes(votes):
-                self._outbox.publish(votes)
+                self._vote_outbox.publish(votes)
+            case effects.PublishItems(items) if not self.is_validator:
+                self._item_outbox.publish(items)
             case effects.CallExecutionClient(call):
                 network.geth_calls.append((self, call))
             case effects.BanPeer() | effects.RaiseAlarm():
@@ -390,6 +394,30 @@ class VoteOutbox:
             if node is not self._owner:
                 delay = network.delay if node.is_validator else 2 * network.delay + GOSSIP_CPU_SECONDS
                 network.call_after(delay, partial(node.receive_gossip, event))
+
+
+class ItemOutbox:
+    """Models how an executor batches its clients' transactions and gossips them to the validators."""
+
+    def __init__(self, network: ModelNetwork, owner: Node) -> None:
+        self._network = network
+        self._owner = owner
+        self._items: list[bytes] = []
+        self._pace = TokenBucket(1, gossip.BURST_SECONDS)
+
+    def publish(self, items: Sequence[bytes]) -> None:
+        if not self._items:
+            self._network.call_after(self._pace.get_delay(self._network.now), self._flush)
+        self._items += items
+
+    def _flush(self) -> None:
+        network = self._network
+        event = events.ItemsGossiped(tuple(self._items))
+        self._items = []
+        self._pace.charge(gossip.INTERVAL_SECONDS["items"], network.now)
+        self._owner.unpaid_seconds += GOSSIP_CPU_SECONDS
+        for validator in network.validators:
+            network.call_after(network.delay, partial(validator.receive_gossip, event))
 
 
 class IdleExecutors:
