@@ -388,6 +388,8 @@ def main() -> None:
     parser.add_argument("--failure-chart", type=Path, help="an SVG file for throughput against the share of failures")
     parser.add_argument("--check", action="store_true", help="exit with 1 if a target is missed")
     options = parser.parse_args()
+    if options.max_open < 1:
+        parser.error("--max-open: must be at least 1")
     if options.by_gossip and "executors" not in LOADS[options.load].rollups:
         parser.error(f"--by-gossip: the load {options.load} has no executor; choose one with external rollups")
     try:

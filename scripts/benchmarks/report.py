@@ -188,15 +188,16 @@ def measure_distances(session: Session) -> str:
 
 def measure_own_cores(session: Session) -> str:
     """Modelled bundles by gossip at saturation, if each of the four validators and two executors has its own core."""
-    base = many_rollups.Setup(validators=4, accounts=4_000, failures=Failures(0.3), is_gossiped=True, max_open=1_024)
+    base = many_rollups.Setup(validators=4, accounts=4_000, failures=Failures(0.3), is_gossiped=True)
     columns = ("Final/s", "p50 ms", "Blocks/s", "Validator %", "Executor %", "Timeouts")
     rows: list[Row] = []
-    for legs, load, rate in (("Built-in", "builtin-bundle", 2_000), ("EVM", "evm-bundle-max-gas", 800)):
-        result = many_rollups.measure(replace(base, load=load, rate=rate))
+    for legs, load, max_open in (("Built-in", "builtin-bundle", 1_024), ("EVM", "evm-bundle-max-gas", 512)):
+        # The offered rate only has to exceed the peak, since the client waits for its open bundles.
+        result = many_rollups.measure(replace(base, load=load, rate=1.5 * max_open, max_open=max_open))
         if result.errors:
             session.problems.append(f"the modelled load {load} had the errors {dict(result.errors)}")
         figures = result.to_row()
-        rows.append({"Legs": legs, **{column: figures[column] for column in columns}})
+        rows.append({"Legs": legs, "Open bundles": max_open, **{column: figures[column] for column in columns}})
     return format_table(rows)
 
 
