@@ -150,6 +150,7 @@ async def test_A39_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it_
         "sequencer.protocol.pricing.PriceRule.compute_price",
         lambda rule, _: 10**9 * (1 + 9 * (rule.target == 7_500_000)),
     )
+    monkeypatch.setattr(Meters, "_is_uncongested", lambda *_: False)  # Real use would have marked the rollups.
     monkeypatch.setattr("sequencer.protocol.ethereum.chain_settings.compute_next_base_fee", lambda *_: 10**9)
     call = Call("left", RECIPIENT, key=KEY, gas=100_000)
     underpriced = replace(call, max_fee_per_gas=10**10, max_priority_fee_per_gas=9 * 10**9)
