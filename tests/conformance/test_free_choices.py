@@ -11,7 +11,10 @@ from sequencer.testing.conformance.binding import select_binding
 from sequencer.testing.conformance.comparison import find_difference
 from sequencer.testing.conformance.results import bind_files, call_node_handler, run_check
 from sequencer.testing.conformance.vectors import Binding, Json, read_vectors
-from sequencer_spec.generators.binding import CHOICES_BY_NAME
+from sequencer_spec.generators.binding import UnboundCaseError, classify
+from sequencer_spec.generators.choices import Choice
+from sequencer_spec.generators.consensus import HANDLERS
+from sequencer_spec.generators.consensus.scenario import Suite
 from tests.conformance.variants import VARIANTS
 from tests.support.tools import needs_engine
 
@@ -102,5 +105,29 @@ def test_filter_that_selects_only_regression_cases_names_the_option(capsys: pyte
     assert "--regression" in capsys.readouterr().err
 
 
-def test_cases_that_are_classified_by_name_exist() -> None:
-    assert CHOICES_BY_NAME.keys() <= {case.name for file in read_files() for case in file.cases}
+def classify_only_case(suite: Suite) -> Json:
+    handler = next(handler for handler in HANDLERS if handler.name == "vote_steps")
+    (case,) = suite.list_cases()
+    return classify(handler, case, handler.run(case.input))
+
+
+@pytest.mark.parametrize(
+    ("rules", "has_submission"),
+    [
+        pytest.param("V1", False, id="only a section"),
+        pytest.param("L4.1", False, id="a requirement that only free outputs show"),
+        pytest.param("I11.1", False, id="a bound that is not observed"),
+        pytest.param("D1b.2", False, id="a requirement of this node"),
+        pytest.param("V1.1", True, id="a step that relies on a choice"),
+    ],
+)
+def test_case_that_binds_nobody_is_refused_until_it_declares_its_choice(rules: str, has_submission: bool) -> None:
+    suite = Suite()
+    scenario = suite.case("An example", rules)
+    if has_submission:
+        scenario.submit(0)
+    with pytest.raises(UnboundCaseError, match="An example"):
+        classify_only_case(suite)
+
+    scenario.rely_on(Choice.MEMPOOL)
+    assert classify_only_case(suite)["choice"] == Choice.MEMPOOL

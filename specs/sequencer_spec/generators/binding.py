@@ -8,8 +8,9 @@ what one node does, and the documents leave some of that to its choice. Such a c
 
 A case of either kind can also state `obligations`, which bind every node.
 
-The decision follows from the rules, steps and outputs of a case, so a new case needs no label. The permitted variants
-in `tests/conformance/variants.py` check the result.
+Only its author makes a case a regression case, by declaring the choice. Any other case must test a requirement, with
+steps that work for every node, or its generation fails. The permitted variants in `tests/conformance/variants.py` check
+that the binding cases ask for no more than the documents do.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from functools import cache
 
 from sequencer_spec.encoding import decode
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.steps import write_message
 from sequencer_spec.generators.extensions import list_needed
 from sequencer_spec.generators.replication.scenario import NO_OFFER
@@ -29,49 +31,24 @@ from sequencer_spec.peer_messages import MESSAGES, Batches, EpochChanges, Snapsh
 from sequencer_spec.types.attestation import ExecutorVote, VerdictList
 from sequencer_spec.types.genesis import Genesis
 
-MEMPOOL = "which transactions a node admits, and when it batches them"
-REQUESTS = "what a node requests, when and from whom"
-SNAPSHOTS = "whether and how a node downloads a snapshot"
-PROPOSALS = "the pace, tips and lagging flag of a leader"
-RESOURCES = "what a node keeps in memory or verifies"
-OPERATION = "the storage, settings and plug-ins of a node"
-SIGNERS = "which votes a validator puts into a certificate"
-UNSPECIFIED = "behaviour that no MUST determines"
-
-_CHOICES_BY_HANDLER = {
-    "batch_creation": MEMPOOL,
-    "lane_penalties": PROPOSALS,
-    "next_committee": UNSPECIFIED,
-    "pvss_encryption": UNSPECIFIED,
-}
-CHOICES_BY_NAME = {
-    "Votes that precede execution count": RESOURCES,
-    "Votes that arrive before their bundle count": RESOURCES,
-    "A member releases its shares although those of others suffice": RESOURCES,
-    "After invalid shares, a peer's others count only for later blocks": RESOURCES,
-    "A lane is no longer overdue once a HAVE that supported its next batch is forgotten": RESOURCES,
-    "An interval with traffic both ways needs no ping": UNSPECIFIED,
-}
-"""The cases whose reliance on a choice cannot be seen from their form."""
-
 _DEFINITIONS = {"T2": "V11.1", "T3": "V11.1", "T5": "V11.1", "T6": "T1.1", "P4": "P4.1"}
 """The requirement that a case tests if it cites one of these sections, which define the requirement's terms."""
 
 _REQUIRED_BY = {
-    "banned": "B4.5 C1.2 C2.2 E5e.3 E6.1 E6b.3 F7.5 F8c.2 F8d.2 H7.9 H10.4 R2b.5 messages#evidencemessage.2",
-    "block_headers": "E4b.3",
-    "certificate": "E4b.2 F1.1 F4.1 F6.1 F8.2 F8b.1",
+    "banned": "B4.5 C1.2 C2.2 E5e.3 E6.1 E6b.3 F7.5 F8c.2 F8d.2 H7.9 H10.4 R2b.5 R2b.6 messages#evidencemessage.2",
+    "block_headers": "E4b.3 messages#getblockheaders.1",
+    "certificate": "E4b.2 F1.1 F4.1 F6.1 F8.2 F8b.1 messages#getcertificates.1",
     "changes": "E6b.3 E13.1",
     "commitment_certificate": "E5e.2 F8.2",
     "hello": "E6.2 E6.3 E6c.1 F5.1 U1.1",
-    "lane": "A13g.1 A14f.1 A14f.2 A14h.1 A14h.4 A14h.5 A14i.1",
+    "lane": "A13g.1 A14f.1 A14f.2 A14h.1 A14h.4 A14h.5 A14i.1 B7.2",
     "pings": "p2p#keepalive-and-closing.1",
 }
 """Outputs that bind only in a case that cites one of these requirements."""
 
 _FORBIDDEN_BY = {
     "assertion": "W10.4",
-    "evidence": "I9.4 messages#evidencemessage.1",
+    "evidence": "I9.3 I9.4 messages#evidencemessage.1",
     "get_batches": "L6.1 L6.2 L6.3",
     "get_snapshot_chunk": "R2f.1",
     "sync_request": "E13.2 E13b.2",
@@ -91,41 +68,57 @@ _FREE = {
     "get_snapshot": "H10.5 p2p#requesting-blocks.1",
     "get_state_nodes": "",
     "have": "L4 L4b L4d",
+    "proven": "",
     "signed_digest": "",
     "sync_response": "H10.2 H10.3",
     "upload": "W13",
 }
 """Outputs whose time, size or recipient is a choice, with the rules that the cases observe only through them."""
 
-_UNOBSERVED = "B4.1 B4.3 H10.1 I14.3 K3.6 R2g.2 messages#hello.2 p2p#requesting-blocks.2"
+_UNOBSERVED = "B4.1 B4.3 H10.1 I14.3 K3.6 R2g.2 p2p#requesting-blocks.2"
 """Further requirements that the cases observe only through a message, a ban or a delay of this node's choosing."""
 
 _SNAPSHOT_CHECKS = {"E6c.4", "E13b.1", "R2f.1", "R2g.1", "R2i.1", "messages#snapshotmanifest.1"}
 """These forbid the installation of a snapshot, which binds a node however it would download one."""
 
 
+class UnboundCaseError(Exception):
+    """A case cannot bind every implementation, and does not name the free choice that is the reason."""
+
+    def __init__(self, handler: Handler, case: Case, problem: str) -> None:
+        super().__init__(
+            f"{handler.name}: the case {case.name!r} {problem}. "
+            "Make it test a requirement in any node, or declare its free choice with `rely_on` or `choice`."
+        )
+
+
 def classify(handler: Handler, case: Case, expected: Json) -> Json:
-    """Return the members of a case that say which implementations it binds, and with which part of its output."""
-    return {"extensions": list_needed(handler, case), **_describe_binding(handler.name, case, expected)}
+    """Return the members of a case that say which implementations it binds, and with which part of its output.
+
+    Raise `UnboundCaseError` if the case neither tests a requirement in every node nor declares a choice.
+    """
+    return {"extensions": list_needed(handler, case), **_describe_binding(handler, case, expected)}
 
 
-def _describe_binding(handler: str, case: Case, expected: Json) -> dict[str, Json]:
+def _describe_binding(handler: Handler, case: Case, expected: Json) -> dict[str, Json]:
     """Return the member `choice` or `binding` of a case in its vector file, or nothing if the whole output binds."""
+    if choice := case.choice or handler.choice:
+        return {"choice": choice.value}
     cited = case.rules.split()
-    if choice := _CHOICES_BY_HANDLER.get(handler) or CHOICES_BY_NAME.get(case.name):
-        return {"choice": choice}
     if _read_local_ids().issuperset(cited):
-        return {"choice": OPERATION}
-    if not handler.endswith("_steps") and handler != "finalized_chain":
+        raise UnboundCaseError(handler, case, "cites no rule of the protocol")
+    if not handler.name.endswith("_steps") and handler.name != "finalized_chain":
         return {}
     transcript = _Transcript(case, expected)
     if "I11.1" in cited:  # A node may hold less than a bound allows, so only the bound itself can be compared.
         if "exceeded" not in transcript.outputs and "bounds" not in transcript.observed:
-            return {"choice": RESOURCES}
+            raise UnboundCaseError(handler, case, "cites I11.1, but does not observe the bounds")
         return {"binding": {"rules": ["I11.1"], "only": ["exceeded"]}}
+    if choice := next(_list_choices(transcript, set(cited)), None):
+        raise UnboundCaseError(handler, case, f"has steps that rely on Choice.{choice.name}")
     rules = _list_tested_requirements(cited, transcript)
-    if choice := next(_list_choices(transcript, set(cited)), None if rules else UNSPECIFIED):
-        return {"choice": choice}
+    if not rules:
+        raise UnboundCaseError(handler, case, "cites no requirement that its binding outputs test")
     ignored = _list_ignored(transcript, set(rules))
     at_least = {"certificate", "commitment_certificate"}  # Any peer may send a certificate (G4).
     if "A13f.1" in rules:
@@ -186,8 +179,6 @@ def _list_tested_requirements(cited: list[str], transcript: _Transcript) -> list
         untested.add("I14.4")
     if "sync_response" in transcript.outputs:
         untested.update(("E6c.2", "E6c.3"))
-    if "lane" in transcript.outputs:
-        untested.add("B7.2")
     requirements = dict.fromkeys(_DEFINITIONS.get(rule, rule) for rule in cited)
     return [rule for rule in requirements if "." in rule and untested.isdisjoint((rule, rule.partition(".")[0]))]
 
@@ -204,46 +195,42 @@ def _list_ignored(transcript: _Transcript, rules: set[str]) -> list[str]:
     return sorted(ignored)
 
 
-def _list_choices(transcript: _Transcript, cited: set[str]) -> Iterator[str]:
+def _list_choices(transcript: _Transcript, cited: set[str]) -> Iterator[Choice]:
     """Yield the choices without which the steps of a case would not lead to its results."""
     given = transcript.input
     if "late_keys" in given or "observer" in given:
-        yield OPERATION
+        yield Choice.OPERATION
     for step in transcript.steps:
         if "submit" in step or "gossip" in step:
-            yield MEMPOOL
+            yield Choice.MEMPOOL
         if "client" in step or isinstance(step.get("restart"), str):
-            yield OPERATION
+            yield Choice.OPERATION
         if "flood" in step:
-            yield RESOURCES
+            yield Choice.RESOURCES
         if "holders" in step and "C4.2" not in cited:
-            yield REQUESTS
-        if "connect" in step and "E2.1" in cited:
-            yield UNSPECIFIED  # Nothing obliges a validator to repeat its commitment votes.
+            yield Choice.REQUESTS
         if "message" in step:
             yield from _list_choices_of_response(step, transcript, cited)
     for proposal in transcript.list_sent("proposal"):
         header = proposal["header"]
         if any(header["positions"]) or header["digest"].removeprefix("0x") in json.dumps(given):
-            yield PROPOSALS
-    if "L8" in cited:
-        yield PROPOSALS
+            yield Choice.PROPOSALS
     if "lane" in transcript.outputs and _has_choice_of_certificate(transcript):
-        yield SIGNERS
+        yield Choice.SIGNERS
 
 
-def _list_choices_of_response(step: Json, transcript: _Transcript, cited: set[str]) -> Iterator[str]:
+def _list_choices_of_response(step: Json, transcript: _Transcript, cited: set[str]) -> Iterator[Choice]:
     """Yield a choice if the step delivers a response that another node need not have requested."""
     number = from_hex(step["message"][:6])[1]  # The number follows the one-byte header of [number, body].
     kind = next((types[number] for types in MESSAGES.values() if number in types), None)
     if kind is Batches or (kind in (SyncResponse, EpochChanges) and not step.get("on_request")):
-        yield REQUESTS
+        yield Choice.REQUESTS
     if kind is SyncResponse and "validator" in transcript.input and "H10.4" not in cited:
-        yield REQUESTS  # A validator can also catch up by fetching headers and batches.
+        yield Choice.REQUESTS  # A validator can also catch up by fetching headers and batches.
     if kind is SnapshotOffer and step["message"] != write_message(NO_OFFER):
         is_installed = any(result["height"] for result in transcript.results)
         if is_installed or cited.isdisjoint(_SNAPSHOT_CHECKS):
-            yield SNAPSHOTS
+            yield Choice.SNAPSHOTS
 
 
 def _has_choice_of_certificate(transcript: _Transcript) -> bool:

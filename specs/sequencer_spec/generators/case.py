@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.types.extension import Extension
 
 Json: TypeAlias = Any
@@ -31,6 +32,8 @@ class Case:
     """The outcomes that every node owes, as `ObligationRecorder` collects them."""
     extensions: Collection[Extension] = ()
     """The extensions that the case needs, if neither a valid genesis in its input nor its rules show them."""
+    choice: Choice | None = None
+    """The free choice on which the expected output relies, if any. Only the obligations of such a case bind a node."""
 
 
 @dataclass(frozen=True)
@@ -45,6 +48,8 @@ class Handler:
     list_cases: Callable[[], Iterable[Case]]
     extensions: Collection[Extension] = ()
     """The extensions that every case needs."""
+    choice: Choice | None = None
+    """The free choice on which every case relies, if any."""
 
 
 def to_hex(data: bytes) -> str:

@@ -9,6 +9,7 @@ from sequencer_spec import client_checks, proofs
 from sequencer_spec.encoding import decode, encode
 from sequencer_spec.generators import claims, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.light_client import EPOCH_MS, START_MS, History
 from sequencer_spec.generators.proofs import (
@@ -431,5 +432,6 @@ HANDLERS = [
         Output: {valid: false}, or {valid: true, validators_hashes (of the committees to encrypt for, in order)}.""",
         _choose_committees,
         _list_committee_cases,
+        choice=Choice.ENCRYPTION,
     ),
 ]

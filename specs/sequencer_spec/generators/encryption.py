@@ -9,6 +9,7 @@ from sequencer_spec import pvss
 from sequencer_spec.encoding import U32_MAX, InvalidError
 from sequencer_spec.ethereum import CURVE_ORDER as Q
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.samples import fill, get_decryption_key, get_encryption_key
 from sequencer_spec.hashing import ZERO_DIGEST, Tag
@@ -285,6 +286,7 @@ HANDLERS = [
         Output: {{ciphertext, shares}}.""",
         _run_encryption,
         _list_encryption_cases,
+        choice=Choice.ENCRYPTION,
     ),
     Handler(
         "pvss_verification",

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Self
 
 from sequencer_spec.generators.case import Json
+from sequencer_spec.generators.choices import Choice
 
 GRACE_MS = 5_000
 """How long a case waits for an outcome whose rule names no deadline."""
@@ -25,14 +26,27 @@ def other_than(pattern: Json) -> Json:
     return {"not": pattern}
 
 
+def with_message(message_type: str, **fields: Json) -> Json:
+    """Return the pattern of an array of messages that has one of this type with these fields."""
+    return containing({"type": message_type, **fields})
+
+
 class ObligationRecorder:
-    """Collects a scenario's obligations. Each covers the results from the latest `begin_period` to the latest step."""
+    """Collects what a scenario demands of every node.
+
+    Each obligation covers the results from the latest `begin_period` to the latest step.
+    """
 
     def __init__(self) -> None:
+        self.choice: Choice | None = None
         self.obligations: list[Json] = []
         self._first_result = 0
         self._last_result = 0
         """The number of the latest result, which a scenario advances. That of the startup is 0."""
+
+    def rely_on(self, choice: Choice) -> None:
+        """Declare that the exact results rely on a free choice, so that only the obligations bind another node."""
+        self.choice = choice
 
     def begin_period(self) -> Self:
         """Let the following obligations disregard all results so far."""

@@ -6,6 +6,7 @@ from hashlib import sha256
 from sequencer_spec import session as spec
 from sequencer_spec.encoding import InvalidError
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.session import ACK, DATA, PEER_STREAM, PING, SYN, WINDOW_UPDATE
 
 INTERVAL = {"event": "interval"}
@@ -59,10 +60,10 @@ def _zeros(total_bytes: int) -> Json:
 PEER_PING = _frame(PING, flags=SYN, value=7)
 
 
-def _case(name: str, *, rules: str, steps: list[Json], stream: str = "votes") -> Case:
+def _case(name: str, *, rules: str, steps: list[Json], stream: str = "votes", choice: Choice | None = None) -> Case:
     """Return a case, which is negative if the node closes the connection."""
     given = {"stream": stream, "steps": steps}
-    return Case(name, rules, given, is_negative=_run(given)["closed_at"] is not None)
+    return Case(name, rules, given, is_negative=_run(given)["closed_at"] is not None, choice=choice)
 
 
 def _list_framing_cases() -> Iterator[Case]:
@@ -131,7 +132,12 @@ def _list_keepalive_cases() -> Iterator[Case]:
     """Yield cases with a peer that is silent or slow."""
     reply = _frame(PING, flags=ACK)
     rule = "p2p#keepalive-and-closing.1"
-    yield _case("An interval with traffic both ways needs no ping", rules=rule, steps=[INTERVAL, PEER_PING, INTERVAL])
+    yield _case(
+        "An interval with traffic both ways needs no ping",
+        rules=rule,
+        steps=[INTERVAL, PEER_PING, INTERVAL],
+        choice=Choice.OPTIONAL_MESSAGES,
+    )
     yield _case("An interval without sending ends with a ping", rules=rule, steps=[INTERVAL, reply, INTERVAL])
     yield _case("Each interval without receiving ends with a ping", rules=rule, steps=[INTERVAL] * 3)
 

@@ -4,7 +4,9 @@ from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.lanes import MAX_HAVES_PER_PEER
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.scenario import DEFAULTS, IDLE_MS, PUSH_WAIT_MS, Scenario, Suite
+from sequencer_spec.generators.obligations import with_message
 from sequencer_spec.types.batch import BATCH_OVERHEAD_BYTES, Batch
 
 MIB = 1 << 20
@@ -62,6 +64,15 @@ def _add_tables(suite: Suite) -> None:
     scenario.hello(scenario.peer1, votes=votes[:64])
     scenario.hello(scenario.peer1, votes=votes[64:])
 
+    scenario = suite.negative("Votes for 64 future views stay within the bounds", "I11.1")
+    votes = tuple(scenario.make_vote(scenario.peer1, NULLIFY, view) for view in range(2, 66))
+    scenario.hello(scenario.peer1, votes=votes)
+
+    name = "A stored chain that is longer than the lane window stays within the bounds"
+    scenario = suite.case(name, "I11.1", lane_window=2, lane_window_slack=1, max_lane_advance=1)
+    scenario.boot(batches=scenario.make_lane(scenario.peer1, length=40))
+    scenario.wait(1)
+
     scenario = suite.negative("A proposal with 65 invented tips stays within the bounds", "I11.1", powers=(1,) * 66)
     # Each tip needs a fetch, and the table `batch_fetches` holds 64.
     scenario.propose_block(view=1, tips=[scenario.make_batch(lane) for lane in range(66) if lane != scenario.me])
@@ -95,6 +106,7 @@ def _add_buffers(suite: Suite) -> None:
 
     name = "A finalized position frees its place in the reorder buffer and completes its successors"
     scenario = suite.case(name, "L3.1", observe="lanes")
+    scenario.rely_on(Choice.REQUESTS)
     lane = scenario.make_lane(scenario.peer1, length=36)
     # These 32 batches fill the buffer.
     scenario.push(lane[1], *lane[4:35])
@@ -151,11 +163,13 @@ def _add_shares(suite: Suite) -> None:
 
     name = "A response ends before the batch that would make it too large"
     scenario = suite.negative(name, "messages#batches", max_batch_bytes=MIB, observe="lanes")
+    scenario.rely_on(Choice.RESPONSES)
     # The four payloads alone take the 4 MiB that a message on the data stream may have.
     lane = _make_sized_lane(scenario, [MIB + BATCH_OVERHEAD_BYTES] * 4)
     scenario.push(*lane)
     scenario.receive(scenario.peer2, messages.GetBatches(scenario.peer1, lane[3].digest, low=1, high=4))
     assert len(scenario.result["sent"][0]["batches"]) == 3
+    scenario.forbid("messages#getbatches.1", sent=with_message("batches", batches=["*"] * len(lane)))
 
 
 def _add_haves(suite: Suite) -> None:
@@ -177,6 +191,7 @@ def _add_haves(suite: Suite) -> None:
 
     name = "A lane is no longer overdue once a HAVE that supported its next batch is forgotten"
     scenario = suite.case(name, "V8.1", inclusion_views=1, observe="consensus")
+    scenario.rely_on(Choice.RESOURCES)
     lane = scenario.make_lane(scenario.peer1, length=5)
     scenario.push(*lane[:2])
     scenario.announce([scenario.peer2, scenario.peer3], lane[1])

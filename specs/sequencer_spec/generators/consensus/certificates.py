@@ -5,6 +5,7 @@ from dataclasses import replace
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.scenario import (
     FORGED_SIGNATURE,
     FORWARD_DELAY_MS,
@@ -13,6 +14,7 @@ from sequencer_spec.generators.consensus.scenario import (
     RETRY_MS,
     Suite,
 )
+from sequencer_spec.generators.obligations import with_message
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.types.block import FLAG_RESERVED
 from sequencer_spec.types.vote import VoteKind
@@ -21,7 +23,7 @@ from sequencer_spec.types.vote import VoteKind
 def list_cases() -> list[Case]:
     """Return the cases of `certificate_steps`."""
     suite = Suite()
-    suite.case("Without any step, a validator holds no certificate", "C1")
+    suite.case("Without any step, a validator holds no certificate", "C3.1")
     _add_quorums(suite)
     _add_assembly(suite)
     _add_received(suite)
@@ -59,9 +61,17 @@ def _add_quorums(suite: Suite) -> None:
     scenario.vote([scenario.peer1, scenario.peer2, scenario.peer2], NOTARIZE, scenario.make_block(view=1))
     scenario.expect(view=1)
 
-    scenario = suite.negative("Votes for different blocks do not add up", "C1")
+    scenario = suite.negative("Votes for different blocks do not add up", "C1.3")
     scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, scenario.make_block(view=1))
     scenario.vote([scenario.peer3], NOTARIZE, scenario.make_block(view=1, flags=FLAG_RESERVED))
+    scenario.expect(view=1)
+
+    scenario = suite.negative("Votes of different kinds or views do not add up", "C1.3")
+    block = scenario.make_block(view=1)
+    scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
+    scenario.vote([scenario.peer3], FINALIZE, block)
+    scenario.vote([scenario.peer1, scenario.peer2], NULLIFY, 2)
+    scenario.vote([scenario.peer3], NULLIFY, 3)
     scenario.expect(view=1)
 
 
@@ -97,6 +107,7 @@ def _add_assembly(suite: Suite) -> None:
     scenario.expect("finalize", view=18)
 
     scenario = suite.negative("Votes 17 views ahead only cause a request for certificates", "C1b")
+    scenario.rely_on(Choice.REQUESTS)
     scenario.vote(scenario.others, NOTARIZE, scenario.make_block(view=18))
     scenario.expect("get_certificates", view=1)
 
@@ -149,11 +160,13 @@ def _add_received(suite: Suite) -> None:
     scenario.expect(view=1)
 
     scenario = suite.negative("A certificate that is already held is not verified", "C2")
+    scenario.rely_on(Choice.RESOURCES)
     scenario.nullify_views(1)
     scenario.certify(NULLIFY, 1, signers=[scenario.peer2], sender=scenario.peer2)
     scenario.expect_silence()
 
     scenario = suite.negative("A certificate below the finalized view is ignored", "C2")
+    scenario.rely_on(Choice.RESOURCES)
     scenario.commit()
     scenario.commit()
     scenario.nullify_views(1)
@@ -197,7 +210,9 @@ def _add_ancestors(suite: Suite) -> None:
     scenario.certify(FINALIZE, child)
     scenario.expect(finalized_view=3)
 
-    scenario = suite.negative("A finalized block is not delivered until the headers of its ancestors arrive", "C4 O1")
+    scenario = suite.negative(
+        "A finalized block is not delivered until the headers of its ancestors arrive", "C4.4 O1.1 O1.2"
+    )
     parent = scenario.make_block(view=1)
     child = scenario.propose_block(view=2, parent=parent)
     scenario.certify(FINALIZE, child)
@@ -212,11 +227,13 @@ def _add_entry_certificates(suite: Suite) -> None:
     scenario.expect_after(FORWARD_DELAY_MS, "certificate")
 
     scenario = suite.negative("The entry certificate is not sent to a leader that has proposed", "F1.1")
+    scenario.rely_on(Choice.OPTIONAL_MESSAGES)
     scenario.nullify_views(1)
     scenario.propose_block(view=2)
     scenario.expect_silence_for(FORWARD_DELAY_MS)
 
     scenario = suite.negative("The entry certificate is not sent to a leader that has voted to finalize", "F1.1")
+    scenario.rely_on(Choice.OPTIONAL_MESSAGES)
     block = scenario.make_block(view=1)
     scenario.certify(NOTARIZE, block)
     scenario.vote([scenario.peer2], FINALIZE, block)
@@ -239,10 +256,13 @@ def _add_entry_certificates(suite: Suite) -> None:
     scenario.expect(view=3)
 
     scenario = suite.case(
-        "A full justification that is incomplete causes a request", "P3", max_justification_certificates=1
+        "A full justification that is incomplete causes a request",
+        "P3 ordering#votes.1",
+        max_justification_certificates=1,
     )
     scenario.propose(scenario.make_block(view=3), scenario.make_certificate(NULLIFY, 2))
     scenario.expect("get_certificates")
+    scenario.require("P3.2", sent=with_message("get_certificates"))
     scenario.certify(NULLIFY, 1, sender=scenario.peer3)
     scenario.expect("notarize")
 
@@ -278,11 +298,13 @@ def _add_lagging_peers(suite: Suite) -> None:
     scenario.expect("certificate")
 
     scenario = suite.negative("A late notarize vote gets no response", "F4.1")
+    scenario.rely_on(Choice.OPTIONAL_MESSAGES)
     scenario.nullify_views(1)
     scenario.vote([scenario.peer3], NOTARIZE, scenario.make_block(view=1))
     scenario.expect_silence()
 
     scenario = suite.case("A HELLO has the finalization, later certificates, own votes and tips", "F5.1")
+    scenario.rely_on(Choice.PROPOSALS)
     scenario.commit()
     scenario.push_batch(scenario.peer3)
     scenario.notarize_block(view=2)
@@ -311,7 +333,7 @@ def _add_lagging_peers(suite: Suite) -> None:
     )
     scenario.expect("notarize finalize", view=3)
 
-    scenario = suite.negative("A HELLO from another chain bans its sender", "F5")
+    scenario = suite.negative("A HELLO from another chain bans its sender", "messages#hello.2")
     nullification = scenario.make_certificate(NULLIFY, 1)
     scenario.connect_with_hello(scenario.peer3, genesis_hash=fill(1), certificates=(nullification,))
     scenario.expect(banned=[scenario.peer3], view=1)
@@ -321,7 +343,9 @@ def _add_lagging_peers(suite: Suite) -> None:
     scenario.connect(scenario.peer1)
     scenario.expect("hello proposal")
 
-    scenario = suite.case("GetCertificates returns the finalization and only the requested views", "I14.1 P3")
+    scenario = suite.case(
+        "GetCertificates returns the finalization and only the requested views", "I14.1 messages#getcertificates.1"
+    )
     scenario.commit()
     scenario.nullify_views(2, 3, 4)
     scenario.receive(scenario.peer3, messages.GetCertificates(low=1, high=3))
@@ -331,16 +355,19 @@ def _add_lagging_peers(suite: Suite) -> None:
 def _add_ignored_votes(suite: Suite) -> None:
     """Add cases for the signatures that a validator does not verify or does not count."""
     scenario = suite.negative("A certificate below the finalized view is not verified", "C2")
+    scenario.rely_on(Choice.RESOURCES)
     scenario.commit()
     scenario.commit()
     scenario.certify(NULLIFY, 1, signers=[scenario.peer2], sender=scenario.peer2)
     scenario.expect_silence()
 
     scenario = suite.negative("A forged vote is not verified before its digest has a quorum", "C1")
+    scenario.rely_on(Choice.RESOURCES)
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_block(view=1), signature=FORGED_SIGNATURE)
     scenario.expect_silence()
 
     scenario = suite.negative("A forged repetition does not replace a stored vote", "C1")
+    scenario.rely_on(Choice.RESOURCES)
     block = scenario.make_block(view=1)
     scenario.vote([scenario.peer1], NOTARIZE, block)
     scenario.vote([scenario.peer1], NOTARIZE, block, signature=FORGED_SIGNATURE)
@@ -348,6 +375,7 @@ def _add_ignored_votes(suite: Suite) -> None:
     scenario.expect("finalize")
 
     scenario = suite.negative("A vote after the certificate is neither verified nor counted", "C1 F6")
+    scenario.rely_on(Choice.RESOURCES)
     block = scenario.propose_block(view=1)
     scenario.vote([scenario.peer1, scenario.peer2], NOTARIZE, block)
     scenario.vote([scenario.peer3], NOTARIZE, block, signature=FORGED_SIGNATURE)
@@ -356,6 +384,7 @@ def _add_ignored_votes(suite: Suite) -> None:
     scenario = suite.negative(
         "A signer's vote for a third block is not counted, but that for a second one is", "C1 I11.1"
     )
+    scenario.rely_on(Choice.RESOURCES)
     blocks = [scenario.make_block(view=1, time_ms=scenario.root.time_ms + offset_ms) for offset_ms in (1, 2, 3)]
     for block in blocks:
         scenario.vote([scenario.peer1], NOTARIZE, block)
@@ -365,12 +394,14 @@ def _add_ignored_votes(suite: Suite) -> None:
     scenario.expect("finalize")
 
     scenario = suite.negative("Votes below the finalized view form no certificate", "C2 I11.1")
+    scenario.rely_on(Choice.RESOURCES)
     scenario.commit()
     scenario.commit()
     scenario.vote(scenario.others, NULLIFY, 1)
     scenario.expect_sent("kind", "finalization")
 
     scenario = suite.negative("A vote for view 0 has no effect", "C1")
+    scenario.rely_on(Choice.RESOURCES)
     scenario.vote([scenario.peer1], NOTARIZE, scenario.root)
     scenario.expect_silence()
 
@@ -383,6 +414,7 @@ def _add_stored_proposals(suite: Suite) -> None:
     scenario.expect_after(IDLE_VIEW_MS, "nullify certificate notarize")
 
     scenario = suite.case("A proposal 16 views ahead is stored", "C1b")
+    scenario.rely_on(Choice.RESOURCES)
     parent = scenario.propose_block(view=15)
     scenario.propose_block(view=17, parent=parent)
     scenario.expect_silence()
@@ -391,6 +423,7 @@ def _add_stored_proposals(suite: Suite) -> None:
     scenario.expect("notarize")
 
     scenario = suite.negative("A proposal 17 views ahead only causes a request for certificates", "C1b I11.1")
+    scenario.rely_on(Choice.RESOURCES)
     parent = scenario.propose_block(view=17)
     scenario.propose_block(view=18, parent=parent)
     scenario.expect("get_certificates")
@@ -426,6 +459,7 @@ def _add_stored_proposals(suite: Suite) -> None:
     scenario.expect_sent("durable", ["record", "header", "nullification 2"])
 
     scenario = suite.negative("A HELLO with a vote or certificate of another epoch bans its sender", "F5")
+    scenario.rely_on(Choice.BANS)
     vote = scenario.make_vote(scenario.peer1, NOTARIZE, scenario.make_block(view=1), epoch=1)
     scenario.hello(scenario.peer1, votes=(vote,))
     scenario.expect(banned=[scenario.peer1])
@@ -439,6 +473,7 @@ def _add_requests(suite: Suite) -> None:
     scenario = suite.case(
         "Certificates are requested from the lowest gap, once per retry interval and connection", "C1b T4 F5"
     )
+    scenario.rely_on(Choice.REQUESTS)
     scenario.commit()
     scenario.nullify_views(2, 4)
     # A vote causes a request if it is more than `MAX_FUTURE_VIEWS` above the current view, which is 5.
@@ -455,24 +490,29 @@ def _add_requests(suite: Suite) -> None:
     scenario.expect("get_certificates")
 
     scenario = suite.case("A leader's request omits the certified views at both ends", "P1", leads=8)
+    scenario.rely_on(Choice.REQUESTS)
     scenario.commit()
     scenario.nullify_views(2, 4, 6, 7)
     scenario.expect_sent("low", 3, 3, 3)
     scenario.expect_sent("high", 5, 5, 5)
+    scenario.require("P1.2", sent=with_message("get_certificates"))
 
     scenario = suite.case("A leader requests at most 32 views", "P1")
+    scenario.rely_on(Choice.REQUESTS)
     scenario.nullify_views(39)
     # The leader of view 40 lacks the views 1 to 38, and requests the highest 32 of them.
     scenario.expect_sent("low", 7, 7, 7)
 
     name = "A voter's request starts at a parent that is nullified but not notarized"
     scenario = suite.case(name, "P3", max_justification_certificates=1)
+    scenario.rely_on(Choice.REQUESTS)
     parent = scenario.make_block(view=2)
     scenario.propose(scenario.make_block(view=3, parent=parent), scenario.make_certificate(NULLIFY, 2))
     scenario.expect_sent("low", 2)
 
     name = "A voter's request starts at the lowest skipped view that it knows nothing of"
     scenario = suite.case(name, "P3", max_justification_certificates=1)
+    scenario.rely_on(Choice.REQUESTS)
     scenario.commit()
     scenario.nullify_views(2, 3)
     scenario.propose(scenario.make_block(view=7), scenario.make_certificate(NULLIFY, 6))
@@ -482,7 +522,7 @@ def _add_requests(suite: Suite) -> None:
     scenario.expect_sent("low", 5)
 
     scenario = suite.negative(
-        "A full justification that is complete causes no request", "P3", max_justification_certificates=1
+        "A full justification that is complete causes no request", "P3 F2.1", max_justification_certificates=1
     )
     scenario.propose(scenario.make_block(view=2), scenario.make_certificate(NULLIFY, 1))
     scenario.expect("notarize")
@@ -490,7 +530,10 @@ def _add_requests(suite: Suite) -> None:
 
 def _add_responses(suite: Suite) -> None:
     """Add cases for which certificates a validator sends to a single peer, and how often."""
-    scenario = suite.negative("GetCertificates is answered from its lowest view, once per retry interval", "I14.1 T4")
+    scenario = suite.negative(
+        "GetCertificates is answered from its lowest view, once per retry interval",
+        "I14.1 T4 messages#getcertificates.1",
+    )
     scenario.commit()
     scenario.nullify_views(2, 5)
     request = messages.GetCertificates(low=3, high=2**64 - 1)
@@ -508,6 +551,7 @@ def _add_responses(suite: Suite) -> None:
     scenario.expect_sent("kind", "finalization")
 
     scenario = suite.negative("A stale vote for a view without a certificate gets no response", "F4.1")
+    scenario.rely_on(Choice.OPTIONAL_MESSAGES)
     scenario.nullify_views(4)
     scenario.vote([scenario.peer2], NULLIFY, 3)
     scenario.expect_silence()
@@ -523,6 +567,7 @@ def _add_responses(suite: Suite) -> None:
     scenario.expect("certificate")
 
     scenario = suite.negative("The entry certificate is not sent to a leader that has proposed in a later view", "F1.1")
+    scenario.rely_on(Choice.OPTIONAL_MESSAGES)
     scenario.nullify_views(1)
     scenario.propose_block(view=6)
     scenario.expect_silence_for(FORWARD_DELAY_MS)
@@ -537,6 +582,7 @@ def _add_responses(suite: Suite) -> None:
     scenario = suite.negative(
         "The entry certificate is not sent to a leader that has reconnected since its proposal", "F1.1"
     )
+    scenario.rely_on(Choice.OPTIONAL_MESSAGES)
     scenario.nullify_views(1)
     scenario.propose_block(view=2)
     scenario.connect_with_hello(scenario.peer2)

@@ -7,7 +7,8 @@ from sequencer_spec.consensus.host import Disk, Host, Record
 from sequencer_spec.encoding import InvalidError, decode
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
-from sequencer_spec.generators.consensus.scenario import make_genesis
+from sequencer_spec.generators.choices import Choice
+from sequencer_spec.generators.consensus.scenario import FORGED_SIGNATURE, make_genesis
 from sequencer_spec.generators.consensus.steps import read_message, write_message
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
@@ -75,31 +76,40 @@ def _execute(*, height: int, is_signed_height: bool = True) -> Json:
 def _vote(*, peer: int, height: int = 1, is_rival: bool = False, is_forged: bool = False) -> Json:
     """Return the step in which a peer sends its vote."""
     digest = _make_commitment(height, is_rival=is_rival).digest
-    signature = bytes(64) if is_forged else samples.sign_digest(peer, KIND, height, digest, 0, GENESIS)
+    signature = FORGED_SIGNATURE if is_forged else samples.sign_digest(peer, KIND, height, digest, 0, GENESIS)
     return {"from": peer, "message": write_message(CommitmentVote(0, height, digest, signature))}
 
 
-def _certify(*, height: int, is_rival: bool = False, signers: tuple[int, ...] = (1, 2, 3)) -> Json:
+def _certify(
+    *, height: int, is_rival: bool = False, is_forged: bool = False, signers: tuple[int, ...] = (1, 2, 3)
+) -> Json:
     """Return the step in which peer 1 sends a certificate."""
     digest = _make_commitment(height, is_rival=is_rival).digest
-    quorum = samples.sign_quorum(KIND, height, digest, signers, genesis=GENESIS)
-    return {"from": 1, "message": write_message(CommitmentCertificate(0, height, digest, *quorum))}
+    bitmap, signatures = samples.sign_quorum(KIND, height, digest, signers, genesis=GENESIS)
+    if is_forged:
+        signatures = (*signatures[:-1], FORGED_SIGNATURE)
+    return {"from": 1, "message": write_message(CommitmentCertificate(0, height, digest, bitmap, signatures))}
 
 
-def _make_case(name: str, rules: str, *, steps: list[Json], is_negative: bool = False) -> Case:
+def _make_case(
+    name: str, rules: str, *, steps: list[Json], is_negative: bool = False, choice: Choice | None = None
+) -> Case:
     setup = {"genesis": samples.to_wire(GENESIS), "validator": 0, "secret_key": to_hex(samples.get_seed("v0"))}
-    return Case(name, rules, setup | {"steps": steps}, is_negative)
+    return Case(name, rules, setup | {"steps": steps}, is_negative, choice=choice)
 
 
 def _list_cases() -> Iterator[Case]:
-    yield _make_case("Without any step, a validator signs no commitment", "E2", steps=[])
+    yield _make_case("Without any step, a validator signs no commitment", "E2.1", steps=[])
     yield _make_case(
         "A signed height gets a vote, and two more votes certify it",
-        "E2.1 E2b.1",
+        "E2.1 E2.3 E2b.1",
         steps=[_execute(height=1), _vote(peer=1), _vote(peer=2)],
     )
     yield _make_case(
-        "Votes that precede execution count", "E2.1", steps=[_vote(peer=1), _vote(peer=2), _execute(height=1)]
+        "Votes that precede execution count",
+        "E2.1",
+        steps=[_vote(peer=1), _vote(peer=2), _execute(height=1)],
+        choice=Choice.RESOURCES,
     )
     yield _make_case(
         "A signed height gets a vote although it is already certified",
@@ -125,20 +135,38 @@ def _list_cases() -> Iterator[Case]:
     )
     yield _make_case(
         "Votes for another digest get no second signature",
-        "E2b.2 X6.1",
+        "E2.2 E2b.2 X6.1",
         steps=[_execute(height=1), _vote(peer=1, is_rival=True), _vote(peer=2, is_rival=True)],
         is_negative=True,
     )
     yield _make_case(
         "A forged vote bans its sender",
-        "E2",
+        "E2.2",
         steps=[_execute(height=1), _vote(peer=1), _vote(peer=2, is_forged=True), _vote(peer=3)],
         is_negative=True,
     )
     yield _make_case(
         "A certificate without a quorum bans its sender",
-        "E2",
+        "E2.2",
         steps=[_execute(height=1), _certify(height=1, signers=(1, 2))],
+        is_negative=True,
+    )
+    yield _make_case(
+        "A certificate whose last signature is forged bans its sender",
+        "E2.2",
+        steps=[_execute(height=1), _certify(height=1, is_forged=True)],
+        is_negative=True,
+    )
+    yield _make_case(
+        "A forged vote that precedes execution does not count",
+        "E2.2",
+        steps=[_vote(peer=2, is_forged=True), _execute(height=1), _vote(peer=1)],
+        is_negative=True,
+    )
+    yield _make_case(
+        "A repeated vote counts once",
+        "E2.2",
+        steps=[_execute(height=1), _vote(peer=1), _vote(peer=1)],
         is_negative=True,
     )
     yield _make_case(

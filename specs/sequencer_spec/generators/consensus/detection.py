@@ -4,6 +4,7 @@ from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.scenario import (
     DEFAULTS,
     FORGED_SIGNATURE,
@@ -12,6 +13,7 @@ from sequencer_spec.generators.consensus.scenario import (
     Scenario,
     Suite,
 )
+from sequencer_spec.generators.obligations import with_message
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.block import BlockHeader
@@ -23,7 +25,7 @@ BATCH = SignatureKind.BATCH_HEADER
 def list_cases() -> list[Case]:
     """Return the cases of `detection_steps`."""
     suite = Suite("evidence")
-    suite.case("Without any step, a validator has no evidence", "X1")
+    suite.case("Without any step, a validator has no evidence", "I9.4")
     _add_conflict(suite, "Notarize votes for two blocks", "X1", first=NOTARIZE, second=NOTARIZE)
     _add_conflict(suite, "Finalize votes for two blocks", "X2", first=FINALIZE, second=FINALIZE)
     _add_conflict(suite, "A nullify and then a finalize vote", "X3", first=NULLIFY, second=FINALIZE)
@@ -41,6 +43,11 @@ def _report(scenario: Scenario, kind: int, *, signer: int, number: int, digest: 
     scenario.receive(scenario.peer3, SignedDigest(kind, 0, signer, number, digest, signature))
 
 
+def _require_evidence(scenario: Scenario, rule: str, *, offender: int) -> None:
+    """Oblige the validator to have found and broadcast the evidence of an equivocation."""
+    scenario.require("X8.1 X11.1", sent=with_message("evidence", kind=f"{rule} {offender}"))
+
+
 def _add_conflict(suite: Suite, subject: str, rule: str, *, first: VoteKind, second: VoteKind) -> None:
     """Add a case for each way in which two conflicting votes of `peer2` can reach the validator."""
     for source in (
@@ -50,6 +57,7 @@ def _add_conflict(suite: Suite, subject: str, rule: str, *, first: VoteKind, sec
         "the second is reported by a peer",
     ):
         scenario = suite.case(f"{subject} are evidence if {source}", f"{rule} evidence#handling-evidence")
+        scenario.rely_on(Choice.EVIDENCE)
         offender = scenario.peer2
         view = 1
         first_subject: BlockHeader | int = view if first == NULLIFY else scenario.make_block(view=view)
@@ -67,6 +75,8 @@ def _add_conflict(suite: Suite, subject: str, rule: str, *, first: VoteKind, sec
             scenario.vote([offender], second, second_subject)
         scenario.expect("evidence")
         scenario.expect_sent("kind", f"{rule} {offender}")
+        if source == "both come from their signer":
+            _require_evidence(scenario, rule, offender=offender)
 
 
 def _add_votes(suite: Suite) -> None:
@@ -107,6 +117,7 @@ def _add_votes(suite: Suite) -> None:
     scenario.expect(banned=[scenario.peer2])
 
     scenario = suite.case("A vote that completes evidence is not also shared", "X1 evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     block = scenario.propose_block(view=1)
     scenario.vote([scenario.peer2], NOTARIZE, block)
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block())
@@ -117,14 +128,18 @@ def _add_proposals(suite: Suite) -> None:
     """Add cases in which a leader has signed, or may have signed, a second or an invalid proposal."""
     name = "Two proposals for one view are evidence, and a repeated one is not"
     scenario = suite.case(name, "X4 evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     block = scenario.propose_block(view=1)
     scenario.propose(block)
     scenario.expect_silence()
+    scenario.forbid("I9.4", sent=with_message("evidence"))
     scenario.propose(scenario.make_rival_block())
     scenario.expect("evidence")
+    _require_evidence(scenario, "X4", offender=scenario.peer1)
 
     name = "A vote for another block is shared with the proposal, whatever else its signer voted"
     scenario = suite.case(name, "evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     scenario.propose_block(view=1)
     scenario.vote([scenario.peer2], NULLIFY, 1)
     scenario.nullify_views(1)
@@ -132,31 +147,36 @@ def _add_proposals(suite: Suite) -> None:
     scenario.expect_sent("kind", f"NOTARIZE {scenario.peer2}", f"PROPOSAL {scenario.peer1}")
 
     scenario = suite.case("A proposal is shared if an earlier vote names another block", "evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     scenario.vote([scenario.peer2], NOTARIZE, scenario.make_rival_block())
     scenario.propose_block(view=1)
     scenario.expect("signed_digest")
 
     scenario = suite.case("A proposal is shared if a certificate names another block", "evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     scenario.propose_block(view=1)
     scenario.certify(NOTARIZE, scenario.make_rival_block())
     scenario.expect("signed_digest")
 
     name = "A reported proposal is evidence only against a held one of its signer"
     scenario = suite.case(name, "X4 I9.4 evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     for view in (1, 5):
         _report(scenario, PROPOSAL, signer=scenario.peer1, number=view)
         scenario.expect_silence()
     scenario.propose_block(view=1)
     _report(scenario, PROPOSAL, signer=scenario.peer2, number=1)
+    scenario.forbid("I9.4", sent=with_message("evidence"))
     scenario.expect_silence()
     _report(scenario, PROPOSAL, signer=scenario.peer1, number=1)
     scenario.expect("evidence")
 
     scenario = suite.case("A proposal with an invalid cut is evidence", "X7 evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     scenario.propose_block(view=1, tips=[scenario.make_batch(scenario.peer2, position=DEFAULTS.max_lane_advance + 1)])
     scenario.expect("evidence")
 
-    scenario = suite.negative("A proposal with an invalid timestamp is no evidence", "X7 evidence#handling-evidence")
+    scenario = suite.negative("A proposal with an invalid timestamp is no evidence", "X7 I9.3")
     scenario.propose_block(view=1, time_ms=scenario.root.time_ms)
     scenario.expect_silence()
 
@@ -165,13 +185,17 @@ def _add_batches(suite: Suite) -> None:
     """Add cases in which a lane's owner has signed, or may have signed, a fork or an invalid batch."""
     name = "Two batches at one position are evidence, and a repeated one is not"
     scenario = suite.case(name, "X5 evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     batch = scenario.push_batch(scenario.peer1)
     scenario.push(batch)
     scenario.expect_silence()
+    scenario.forbid("I9.4", sent=with_message("evidence"))
     scenario.push(scenario.make_fork(scenario.peer1))
     scenario.expect("evidence")
+    _require_evidence(scenario, "X5", offender=scenario.peer1)
 
     scenario = suite.case("A batch from before a restart is compared with later ones", "X5 evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     scenario.push_batch(scenario.peer1)
     scenario.wait(HAVE_DELAY_MS)
     scenario.restart()
@@ -179,6 +203,7 @@ def _add_batches(suite: Suite) -> None:
     scenario.expect("evidence")
 
     scenario = suite.case("A batch is shared if a HAVE names another digest", "evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     batch = scenario.push_batch(scenario.peer1)
     scenario.announce([scenario.peer2], batch)
     scenario.expect_silence()
@@ -187,10 +212,12 @@ def _add_batches(suite: Suite) -> None:
 
     name = "A reported batch is evidence only against a held one of its lane and position"
     scenario = suite.case(name, "X5 evidence#handling-evidence")
+    scenario.rely_on(Choice.EVIDENCE)
     scenario.push_batch(scenario.peer1)
     _report(scenario, BATCH, signer=scenario.peer1, number=2)
     scenario.expect_silence()
     _report(scenario, BATCH, signer=4, number=1)
+    scenario.forbid("I9.4", sent=with_message("evidence"))
     scenario.expect_silence()
     _report(scenario, BATCH, signer=scenario.peer1, number=1)
     scenario.expect("evidence")
@@ -201,7 +228,7 @@ def _add_batches(suite: Suite) -> None:
         scenario.push_batch(scenario.peer1, payload_bytes=size)
         scenario.expect("evidence", banned=[scenario.peer1])
 
-    scenario = suite.negative("A payload that does not match its hash is no evidence", "X7 evidence#handling-evidence")
+    scenario = suite.negative("A payload that does not match its hash is no evidence", "X7 I9.3")
     scenario.push_batch(scenario.peer1, payload_hash=fill(1), payload_bytes=2)
     scenario.expect(banned=[scenario.peer1])
 

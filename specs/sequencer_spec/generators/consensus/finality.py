@@ -109,29 +109,29 @@ def _list_finality() -> Iterator[Case]:
 
 def _list_finalizations() -> Iterator[Case]:
     """Yield cases in which finalizations extend the chain, also after a restart or a snapshot."""
-    yield _make_case("A header alone makes no block final", "C4", steps=[_headers(1)], is_negative=True)
-    yield _make_case("A header and its finalization make a block final", "C4", steps=[_headers(1), _finalize(1)])
+    yield _make_case("A header alone makes no block final", "C4.4", steps=[_headers(1)], is_negative=True)
+    yield _make_case("A header and its finalization make a block final", "C4.4", steps=[_headers(1), _finalize(1)])
     yield _make_case(
         "Blocks become final when the last header arrives, with their own finalizations",
-        "C4",
+        "C4.4",
         steps=[_finalize(2), _finalize(3), _headers(2, through=3), _headers(1)],
     )
     yield _make_case(
         "An older finalization does not lower the finalized view",
-        "C4",
+        "C4.4",
         steps=[_finalize(3), _finalize(2), _headers(1, through=3)],
         is_negative=True,
     )
     yield _make_case(
         "A block that is skipped does not become final",
-        "C4",
+        "C4.4",
         forks=_fork(block=3, parent=1, view=3),
         steps=[_headers(1, through=3), _finalize(3)],
         is_negative=True,
     )
     yield _make_case(
         "A stored finalization above the executed block needs only the headers between them",
-        "R1",
+        "R1 C4.4",
         head=1,
         finalized=3,
         has_finalization=True,
@@ -139,7 +139,7 @@ def _list_finalizations() -> Iterator[Case]:
     )
     yield _make_case(
         "Executed blocks above the stored finalization are not delivered again",
-        "R1",
+        "R1 O1.2",
         head=3,
         finalized=1,
         has_finalization=True,
@@ -161,12 +161,12 @@ def _list_synced_blocks() -> Iterator[Case]:
     """Yield cases in which block sync proves a block."""
     yield _make_case(
         "A synced block is final although later headers are missing",
-        "R2",
+        "R2 C4.4",
         steps=[_finalize(5), _headers(1, through=2) | {"synced": 2}, _headers(3, through=5)],
     )
     yield _make_case(
         "A synced block is not final until it and its ancestors are held",
-        "R2",
+        "R2 C4.4",
         steps=[{"synced": 2}, _headers(2) | {"synced": 2}, _headers(1) | {"synced": 2}],
         is_negative=True,
     )

@@ -8,6 +8,7 @@ from sequencer_spec.consensus.lanes import Lane, Lanes
 from sequencer_spec.consensus.timeouts import DECAY_FINALIZATIONS, MAX_EXPONENT, ViewTimeout
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.scenario import DEFAULTS, make_genesis
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.batch import decode_payload
@@ -285,6 +286,7 @@ HANDLERS = [
         `validators` of equal power.""",
         _run_penalties,
         _list_penalties,
+        choice=Choice.PROPOSALS,
     ),
     Handler(
         "batch_creation",
@@ -299,5 +301,6 @@ HANDLERS = [
         bounds (I11).""",
         _run_batching,
         _list_batching,
+        choice=Choice.MEMPOOL,
     ),
 ]

@@ -4,8 +4,10 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec import peer_messages as messages
+from sequencer_spec.consensus.voting import FINALIZE
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.outcomes import add_outcomes
 from sequencer_spec.generators.consensus.scenario import (
     DEFAULTS,
@@ -18,7 +20,8 @@ from sequencer_spec.generators.consensus.scenario import (
     Suite,
     make_have_record,
 )
-from sequencer_spec.generators.obligations import containing
+from sequencer_spec.generators.consensus.steps import name_batch
+from sequencer_spec.generators.obligations import GRACE_MS, containing, other_than, with_message
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.types.batch import BATCH_OVERHEAD_BYTES, LANE_MEMORY_BYTES, Batch
 
@@ -26,7 +29,8 @@ from sequencer_spec.types.batch import BATCH_OVERHEAD_BYTES, LANE_MEMORY_BYTES, 
 def list_cases() -> list[Case]:
     """Return the cases of `lane_steps`."""
     suite = Suite("lanes")
-    suite.case("Without any step, a validator creates no batch", "L1")
+    scenario = suite.case("Without any step, a validator creates no batch", "L1")
+    scenario.rely_on(Choice.MEMPOOL)
     _add_own_batches(suite)
     _add_sent_pushes(suite)
     _add_received_pushes(suite)
@@ -43,16 +47,19 @@ def list_cases() -> list[Case]:
 def _add_own_batches(suite: Suite) -> None:
     """Add cases for when a validator creates a batch."""
     scenario = suite.case("A single item forms a batch", "L1b.1")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.submit(0)
     scenario.expect("batch")
 
     scenario = suite.case(
         "The first items form a batch at once, which is durable before it is pushed", "L1b.1 L1b.2 L1b.3 L2.1 X7.2"
     )
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.submit(*range(12))
     scenario.expect("batch")
 
     scenario = suite.case("The next batch waits for batch_interval_ms and names its parent", "L1b.1 L1b.2")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.submit(0)
     scenario.wait(30)
     scenario.submit(1)
@@ -62,6 +69,7 @@ def _add_own_batches(suite: Suite) -> None:
     name = "The interval doubles when two blocks are needed for the lane"
     # The first HAVE waits a sixteenth of its interval, so none is sent within this case.
     scenario = suite.case(name, "L1", max_lane_advance=1, have_interval_ms=9_600)
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.submit(0)
     scenario.submit(1)
     scenario.wait(DEFAULTS.batch_interval_ms)
@@ -69,6 +77,7 @@ def _add_own_batches(suite: Suite) -> None:
     scenario.expect_after(2 * DEFAULTS.batch_interval_ms, "batch")
 
     scenario = suite.negative("A resent item gets no second copy", "O5b.1")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.submit(0)
     scenario.wait(DEFAULTS.batch_interval_ms)
     scenario.submit(0)
@@ -76,25 +85,31 @@ def _add_own_batches(suite: Suite) -> None:
     scenario.expect_silence_for(300)
 
     scenario = suite.negative("No batch is created beyond the lane window", "L1c.1", lane_window=2)
+    scenario.rely_on(Choice.MEMPOOL)
     for sequence, pause_ms in enumerate((100, 200, 300)):
         scenario.submit(sequence)
         scenario.wait(pause_ms)
     scenario.expect(stored=None)
 
     scenario = suite.negative("No batch is created until a quorum has sent HELLOs", "D3b.1")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.boot(offline=[scenario.peer2, scenario.peer3])
     scenario.submit(0)
     scenario.wait(500)
     scenario.expect(stored=None)
+    scenario.forbid("D3b.1", stored=containing([scenario.me, "*", "*"]))
 
     scenario = suite.negative("A HELLO that reports a forgotten batch does not count towards that quorum", "D3b.1")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.boot(offline=[scenario.peer2, scenario.peer3])
     scenario.connect_with_hello(scenario.peer2, have=scenario.make_have(scenario.make_batch(scenario.me)))
     scenario.submit(0)
     scenario.wait(500)
     scenario.expect(stored=None)
+    scenario.forbid("D3b.1", stored=containing([scenario.me, "*", "*"]))
 
     scenario = suite.case("After a restart the lane continues after its logged position", "R1.3 L1b.4 X5.1 L2b.1")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.submit(0)
     scenario.wait(DEFAULTS.batch_interval_ms)
     scenario.restart()
@@ -107,13 +122,16 @@ def _add_own_batches(suite: Suite) -> None:
 def _add_sent_pushes(suite: Suite) -> None:
     """Add cases for which of its batches a validator pushes to a peer."""
     scenario = suite.case("A peer that connects gets the batches that it lacks, in order", "L2b.1 L2.1")
+    scenario.rely_on(Choice.PUSHES)
     lane = scenario.boot_with_lane(length=3, offline=scenario.others)
     scenario.connect_with_hello(scenario.peer1, have=scenario.make_have(lane[0]))
     scenario.expect("batch")
     scenario.announce([scenario.peer1], lane[0])
     scenario.expect_silence()
+    scenario.forbid("L2.1", sent=[{"batch": name_batch(lane[2])}, {"batch": name_batch(lane[1])}])
 
     scenario = suite.negative("Pushes stop at the receiver's window until it reports progress", "L2.2", lane_window=2)
+    scenario.rely_on(Choice.MEMPOOL)
     lane = scenario.boot_with_lane(length=2, offline=scenario.others)
     scenario.connect_with_hello(scenario.peer2)
     scenario.connect_with_hello(scenario.peer3)
@@ -125,12 +143,14 @@ def _add_sent_pushes(suite: Suite) -> None:
     scenario.expect("batch")
 
     scenario = suite.negative("No batch is created while a logged one is lost", "R1.4")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.boot_with_lane(length=1, is_lost=True)
     scenario.submit(0)
     scenario.wait(500)
     scenario.forbid("R1.4", stored=containing([scenario.me, "*", "*"]))
 
     scenario = suite.case("A lane whose logged batch is lost continues once that batch is finalized", "R1.3")
+    scenario.rely_on(Choice.MEMPOOL)
     (lost,) = scenario.boot_with_lane(length=1, is_lost=True)
     scenario.commit(lost)
     scenario.submit(0)
@@ -143,16 +163,22 @@ def _add_sent_pushes(suite: Suite) -> None:
     scenario.expect(observer=True)
 
     scenario = suite.case("The batches after a lost one are pushed once it is finalized", "L2b.1")
+    scenario.rely_on(Choice.PUSHES)
     lost, kept = scenario.make_lane(scenario.me, length=2)
     scenario.boot(batches=[kept])
     scenario.commit(lost)
     scenario.expect("batch")
+    scenario.wait(GRACE_MS)
+    scenario.require("L2b.1", sent=with_message("batch", to=scenario.peer3, batch=name_batch(kept)))
 
     scenario = suite.case("The batches after a lost one are pushed to a peer that has it", "L2b.1")
+    scenario.rely_on(Choice.PUSHES)
     lost, kept = scenario.make_lane(scenario.me, length=2)
     scenario.boot(batches=[kept], offline=[scenario.peer3])
     scenario.connect_with_hello(scenario.peer3, have=scenario.make_have(lost))
     scenario.expect("batch")
+    scenario.wait(GRACE_MS)
+    scenario.require("L2b.1", sent=with_message("batch", to=scenario.peer3, batch=name_batch(kept)))
 
 
 def _add_received_pushes(suite: Suite) -> None:
@@ -224,6 +250,7 @@ def _add_haves(suite: Suite) -> None:
     scenario = suite.case(
         "A HAVE waits a sixteenth of have_interval_ms, and the next one the whole interval", "L4.1 L4.3"
     )
+    scenario.rely_on(Choice.ANNOUNCEMENTS)
     lane = scenario.make_lane(scenario.peer1, length=3)
     scenario.push(*lane[:2])
     scenario.push_batch(scenario.peer2)
@@ -232,11 +259,14 @@ def _add_haves(suite: Suite) -> None:
     scenario.expect_after(DEFAULTS.have_interval_ms, "have")
 
     scenario = suite.case("A pending HAVE is sent with a notarize vote", "L4.1", observe="consensus lanes")
+    scenario.rely_on(Choice.ANNOUNCEMENTS)
     batch = scenario.push_batch(scenario.peer2)
     scenario.propose_block(view=1, tips=[batch])
     scenario.expect("notarize have")
+    scenario.forbid("L4.1", sent=with_message("have", durable=[]))
 
     scenario = suite.case("Finalizing a quarter of the lane window causes a HAVE", "L4.3 L4b.1", lane_window=8)
+    scenario.rely_on(Choice.ANNOUNCEMENTS)
     lane = scenario.push_lane(scenario.peer1, length=2)
     scenario.commit(lane[0])
     scenario.expect_silence_for(300)
@@ -244,24 +274,26 @@ def _add_haves(suite: Suite) -> None:
     scenario.expect_after(HAVE_DELAY_MS, "have")
 
     scenario = suite.negative("A HAVE with the wrong number of lanes bans its sender", "L4")
+    scenario.rely_on(Choice.BANS)
     scenario.receive(scenario.peer1, messages.Have(entries=(), delivered=(0, 0, 0), late=()))
     scenario.expect(banned=[scenario.peer1])
 
     name = "Of two stored batches at one position, only the logged one is announced"
-    scenario = suite.negative(name, "L4d.1 L4d.2", observe="consensus")
+    scenario = suite.negative(name, "L4d.1 L4d.2 F5.1", observe="consensus")
     fork = scenario.make_fork(scenario.peer1)
     scenario.boot(log=[make_have_record(fork)], batches=[scenario.make_batch(scenario.peer1), fork])
     scenario.connect(scenario.peer2)
     scenario.expect("hello")
 
     name = "Of two stored batches at one position, only the first one written is announced"
-    scenario = suite.negative(name, "L4d.1 L4d.3", observe="consensus")
+    scenario = suite.negative(name, "L4d.1 L4d.3 F5.1", observe="consensus")
     scenario.boot(batches=[scenario.make_batch(scenario.peer1), scenario.make_fork(scenario.peer1)])
     scenario.connect(scenario.peer2)
     scenario.expect("hello")
 
     name = "A batch written second is not announced even if only it links to the chain"
     scenario = suite.negative(name, "L4.2 L4d.3", observe="consensus")
+    scenario.rely_on(Choice.ANNOUNCEMENTS)
     lane = scenario.make_lane(scenario.peer1, length=2)
     forked_lane = scenario.make_forked_lane(scenario.peer1, length=2)
     scenario.boot(batches=[lane[0], forked_lane[1], lane[1]])
@@ -281,6 +313,7 @@ def _propose_offline_lane(scenario: Scenario) -> list[Batch]:
 def _add_fetches(suite: Suite) -> None:
     """Add cases for requests for batches, and for their responses."""
     scenario = suite.case("A missing batch is fetched after half a view timeout", "L6.1 L8", observe="consensus lanes")
+    scenario.rely_on(Choice.REQUESTS)
     lane = scenario.make_lane(scenario.peer2, length=2)
     scenario.propose_block(view=1, tips=[lane[1]])
     scenario.expect_after(PUSH_WAIT_MS, "get_batches")
@@ -288,6 +321,7 @@ def _add_fetches(suite: Suite) -> None:
     scenario.expect("notarize have")
 
     scenario = suite.case("A fetch starts at once if the owner is offline, and follows parent links", "L6.1")
+    scenario.rely_on(Choice.REQUESTS)
     lane = _propose_offline_lane(scenario)
     scenario.expect("get_batches")
     scenario.respond(lane[1])
@@ -296,17 +330,20 @@ def _add_fetches(suite: Suite) -> None:
 
     # An implementation may keep the valid first batch (G5b), so this case does not observe the lanes.
     scenario = suite.negative("A response that is not a chain bans its sender", "L6c.1", observe="consensus")
+    scenario.rely_on(Choice.REQUESTS)
     lane = _propose_offline_lane(scenario)
     scenario.respond(lane[1], scenario.make_fork(scenario.peer2))
     scenario.expect(banned=[scenario.peer1])
 
     scenario = suite.negative("A fetched batch with a forged signature bans its sender", "L6c.2")
+    scenario.rely_on(Choice.REQUESTS)
     lane = _propose_offline_lane(scenario)
     scenario.expect("get_batches")
     scenario.respond(replace(lane[1], signature=FORGED_SIGNATURE))
     scenario.expect(banned=[scenario.peer1], stored=None)
 
     scenario = suite.negative("Batches that were not requested are discarded", "L6c.3")
+    scenario.rely_on(Choice.REQUESTS)
     scenario.respond(scenario.make_batch(scenario.peer2))
     scenario.expect(stored=None)
 
@@ -323,6 +360,7 @@ def _add_fetches(suite: Suite) -> None:
     scenario.expect_silence_for(1000)
 
     scenario = suite.case("A request is served from the tip down to its lowest position", "I14.1")
+    scenario.rely_on(Choice.RESPONSES)
     lane = scenario.push_lane(scenario.peer1, length=4)
     scenario.receive(scenario.peer2, messages.GetBatches(scenario.peer1, lane[2].digest, low=2, high=3))
     scenario.expect("batches")
@@ -337,7 +375,18 @@ def _add_delivery(suite: Suite) -> None:
     scenario.commit(first_lane[2], second_lane[0], third_lane[1])
     scenario.commit(first_lane[3], second_lane[1], third_lane[2])
 
-    scenario = suite.negative("A block that lacks a batch holds up its successors", "O1 O2.1", observe="consensus")
+    name = "Blocks that become final together each deliver their own batches"
+    scenario = suite.case(name, "O1.1 O2.1", observe="consensus")
+    lane = scenario.push_lane(scenario.peer1, length=3)
+    parent = scenario.notarize_block(view=1, tips=[lane[1]])
+    child = scenario.propose_block(view=2, parent=parent, tips=[lane[2]])
+    scenario.certify(FINALIZE, child)
+    scenario.expect_count("delivered", 2)
+
+    scenario = suite.negative(
+        "A block that lacks a batch holds up its successors", "O1.1 O1.2 O2.1", observe="consensus"
+    )
+    scenario.rely_on(Choice.REQUESTS)
     missing = scenario.make_batch(scenario.peer1)
     lane = scenario.push_lane(scenario.peer2, length=3)
     scenario.commit(missing, lane[1])
@@ -345,10 +394,12 @@ def _add_delivery(suite: Suite) -> None:
     scenario.commit(lane[2])
     scenario.expect(delivered=None)
     scenario.wait(PUSH_WAIT_MS)
+    scenario.forbid("O1.2", delivered=containing("*"))
     scenario.respond(missing, sender=scenario.peer2)
     scenario.expect_count("delivered", 2)
 
     scenario = suite.case("A finalized fork is fetched and delivered instead of the held batch", "O2.1 L6.1 L4d.1")
+    scenario.rely_on(Choice.REQUESTS)
     scenario.push_batch(scenario.peer1)
     scenario.wait(HAVE_DELAY_MS)
     fork = scenario.make_fork(scenario.peer1)
@@ -379,6 +430,7 @@ def _add_delivery(suite: Suite) -> None:
 def _add_connections(suite: Suite) -> None:
     """Add cases in which a new connection, a restart or an unusual message must not disturb the lanes."""
     scenario = suite.case("A batch is pushed again on a new connection, but not for a repeated HELLO", "L2b.1")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.submit(0)
     scenario.hello(scenario.peer1)
     scenario.expect_silence()
@@ -386,6 +438,7 @@ def _add_connections(suite: Suite) -> None:
     scenario.expect_sent("to", scenario.peer1)
 
     scenario = suite.negative("A HAVE before the HELLO causes no push", "L2b")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.boot(offline=[scenario.peer3])
     scenario.submit(0)
     scenario.connect(scenario.peer3)
@@ -395,6 +448,7 @@ def _add_connections(suite: Suite) -> None:
     scenario = suite.case(
         "Tips of other lanes in a HELLO neither delay the lane nor replace its batches", "D3b.1 L2b.1"
     )
+    scenario.rely_on(Choice.MEMPOOL)
     have = scenario.make_have(scenario.make_batch(scenario.peer1))
     scenario.boot(offline=[scenario.peer2, scenario.peer3])
     scenario.connect_with_hello(scenario.peer2, have=have)
@@ -404,13 +458,16 @@ def _add_connections(suite: Suite) -> None:
     scenario.expect_sent("to", scenario.peer3)
 
     scenario = suite.case("A peer that announces a batch before it exists still gets it", "L2.1")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.connect_with_hello(scenario.peer3, have=scenario.make_have(scenario.make_batch(scenario.me)))
     scenario.submit(0)
     scenario.expect_sent("to", *scenario.others)
 
     scenario = suite.case("An own batch whose record was lost is logged before it is pushed", "L1b.3")
+    scenario.rely_on(Choice.PUSHES)
     scenario.boot(batches=[scenario.make_batch(scenario.me)])
     scenario.expect_sent("durable", *(["record", "batch"] for _ in scenario.others))
+    scenario.forbid("L1b.3", sent=with_message("batch", durable=other_than(["record", "batch"])))
 
     scenario = suite.negative("A HAVE or HELLO with a lane that does not exist bans its sender", "L6 F5.2")
     scenario.announce([scenario.peer1], scenario.make_batch(lane=4))
@@ -427,6 +484,7 @@ def _add_connections(suite: Suite) -> None:
     scenario.expect_silence()
 
     scenario = suite.case("After a restart, votes in the log do not keep any lane from being announced", "L4.1 R1")
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.propose_block(view=1)
     scenario.restart()
     for peer in scenario.others:
@@ -438,6 +496,7 @@ def _add_connections(suite: Suite) -> None:
 def _add_late_lanes(suite: Suite) -> None:
     """Add cases for the report that a lane's batch has delayed a vote."""
     scenario = suite.case("A late lane is reported even if nothing else is announced", "L8")
+    scenario.rely_on(Choice.PROPOSALS)
     batch = scenario.make_batch(scenario.peer2)
     scenario.propose_block(view=1, tips=[batch])
     scenario.wait(LATE_LANE_MS)
@@ -445,6 +504,7 @@ def _add_late_lanes(suite: Suite) -> None:
     scenario.expect_sent("late", [scenario.peer2])
 
     scenario = suite.negative("The wait for a certificate does not make a lane late", "L8")
+    scenario.rely_on(Choice.PROPOSALS)
     batch = scenario.make_batch(scenario.peer2)
     scenario.nullify_views(2)
     scenario.propose_block(view=3, tips=[batch])
@@ -460,6 +520,7 @@ def _add_deferral(suite: Suite) -> None:
     def start(name: str, *, block_count: int = 4, **parameters: Any) -> Scenario:
         """Start a case after blocks with batches, each of which is announced before it is final."""
         scenario = suite.case(name, "L4.1", powers=(1,) * 7, leads=7, **parameters)
+        scenario.rely_on(Choice.ANNOUNCEMENTS)
         for batch in scenario.make_lane(scenario.peer1, length=block_count):
             scenario.push(batch)
             scenario.commit(batch)
@@ -491,3 +552,5 @@ def _add_deferral(suite: Suite) -> None:
     # After the deferral, the HAVE may still wait a sixteenth of its interval.
     scenario.wait(2 * VIEW_TIMEOUT_MS + 1_600 // 16)
     scenario.expect("have")
+    scenario.wait(GRACE_MS)
+    scenario.require("L4.1", sent=with_message("have", tips=containing([scenario.peer2, 1, "*"])))

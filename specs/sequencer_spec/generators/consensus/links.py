@@ -10,6 +10,7 @@ from sequencer_spec.consensus.validator.links import REPORT_INTERVAL_MS
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, PROPOSAL
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.scenario import PUSH_WAIT_MS, Scenario, Suite
 from sequencer_spec.peer_messages import ForwardedProposal, LinkReport
 from sequencer_spec.signatures import SignatureKind, encode_signers
@@ -49,7 +50,7 @@ def forward(scenario: Scenario, header: BlockHeader, *, signer: int, sender: int
 def list_cases() -> list[Case]:
     """Return the cases of `link_steps`."""
     suite = Suite("consensus links")
-    suite.case("Without any step, a validator reports no link", "F7")
+    suite.case("Without any step, a validator reports no link", "F7.4")
     add_reports(suite)
     add_forwarding(suite)
     add_forwarded_proposals(suite)
@@ -186,6 +187,7 @@ def add_forwarded_proposals(suite: Suite) -> None:
     scenario = suite.negative(
         "A forwarder is not asked for batches while the leader is reachable", "L6b", observe="fetches"
     )
+    scenario.rely_on(Choice.REQUESTS)
     block = scenario.make_block(view=1, tips=[scenario.make_batch(scenario.peer3)])
     forward(scenario, block, signer=scenario.peer1, sender=scenario.peer2)
     scenario.expect_after(PUSH_WAIT_MS, "fetch")

@@ -4,6 +4,7 @@ from sequencer_spec.consensus.timeouts import PROPOSAL_TIMEOUTS, RETRY_TIMEOUTS
 from sequencer_spec.consensus.validator.links import REPORT_INTERVAL_MS
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.links import receive_report
 from sequencer_spec.generators.consensus.scenario import (
     CERTIFICATE_TIMEOUT_MS,
@@ -16,6 +17,7 @@ from sequencer_spec.generators.consensus.scenario import (
     Scenario,
     Suite,
 )
+from sequencer_spec.generators.obligations import with_message
 from sequencer_spec.types.block import FinalizedBlock
 
 GROWN_TIMEOUT_MS = VIEW_TIMEOUT_MS * 3 // 2
@@ -29,7 +31,7 @@ COVERED_LATENCY_MS = 2 * VIEW_TIMEOUT_MS
 def list_cases() -> list[Case]:
     """Return the cases of `timer_steps`."""
     suite = Suite()
-    suite.case("Without any step, a validator does not time out", "T1")
+    suite.case("Without any step, a validator does not time out", "V11.1")
     _add_deadlines(suite)
     _add_growth(suite)
     _add_inactivity(suite)
@@ -85,7 +87,10 @@ def _add_deadlines(suite: Suite) -> None:
     scenario = suite.case("A nullify vote is resent every five view timeouts", "V11.3 T4 F3.1")
     scenario.nullify_views(1)
     scenario.wait(IDLE_VIEW_MS)
-    scenario.expect_after(RETRY_MS, "nullify")
+    scenario.expect_silence_for(RETRY_MS - 1)
+    scenario.forbid("V11.3", sent=with_message("nullify", is_resend=True))
+    scenario.wait(1)
+    scenario.expect("nullify")
     scenario.expect_after(RETRY_MS, "nullify")
 
     scenario = suite.negative("A nullify vote is not resent after its view has ended", "V11.3")
@@ -218,6 +223,7 @@ def _add_backoff(suite: Suite) -> None:
 def _add_starts(suite: Suite) -> None:
     """Add cases for what starts the timers before `idle_ms` has passed."""
     scenario = suite.case("The leader's own proposal starts its certificate timeout", "T3", leads=1)
+    scenario.rely_on(Choice.PROPOSALS)
     scenario.push_batch(scenario.peer1)
     scenario.expect_after(CERTIFICATE_TIMEOUT_MS, "nullify")
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from sequencer_spec.encoding import U64_MAX, encode
 from sequencer_spec.generators.case import Case, to_hex
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.network import (
     ALICE,
     ALPHA,
@@ -138,14 +139,16 @@ def _list_validity_rollup_cases() -> Iterator[Case]:
 
 def _list_vm_cases() -> Iterator[Case]:
     """Vary the VM of a rollup."""
-    yield _accept(
+    installed = _accept(
         "an embedded rollup with an installed plug-in is valid", rules="A40b.1 A40b.2", genesis=make_plugin_genesis()
     )
-    yield _refuse(
+    yield replace(installed, choice=Choice.OPERATION)
+    other_version = _refuse(
         "one with another version of it is invalid",
         rules="A40b.1",
         genesis=make_plugin_genesis(Plugin(version="2", has_balances=True)),
     )
+    yield replace(other_version, choice=Choice.OPERATION)
     yield _refuse("an external data rollup is invalid", rules="A22.1", genesis=_add_rollup({}, vm="data"))
     rules = "genesis#the-initial-state"
     yield _accept("an external rollup may have an unknown VM", rules=rules, genesis=_add_rollup({}, vm="other"))

@@ -7,6 +7,7 @@ from dataclasses import replace
 from sequencer_spec.attestation.lists import INITIAL_ALLOWANCE
 from sequencer_spec.evidence import INVALID_OBJECT, InvalidBatch
 from sequencer_spec.generators.case import to_hex
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.steps import make_first_hello
 from sequencer_spec.generators.execution.scenario import put
 from sequencer_spec.generators.replication.network import PEERS, Network
@@ -81,6 +82,7 @@ def _add_executor_votes(suite: Suite) -> None:
 
     def add_revision(name: str, rules: str, *, revision: int, is_final: bool = False, must_wait: bool = False) -> None:
         scenario = suite.case(name, rules, RollupScenario("lane"))
+        scenario.rely_on(Choice.RESOURCES)
         if not is_final:
             scenario.add_bundle(put(OWN))
         bundle = scenario.add_bundle(put(OWN))
@@ -108,6 +110,7 @@ def _add_submissions(suite: Suite) -> None:
     """Add a case in which many requests fail the check of their signature."""
     name = "Forged submissions get their responses and leave the admission window free"
     scenario = suite.case(name, "O5 O6", start_member(Network(), "lane responses exceeded"))
+    scenario.rely_on(Choice.MEMPOOL)
     item = scenario.network.make_item()
     forged = item[:-64] + bytes(64)
     # If these requests kept their places, they would overfill the admission window, which starts at 256 in this
@@ -186,17 +189,20 @@ def _add_deferred_messages(suite: Suite) -> None:
         return scenario
 
     scenario = suite.case("Only 1,024 messages wait while a snapshot is being persisted", "I11.1", start_installing())
+    scenario.rely_on(Choice.RESOURCES)
     scenario.receive(senders, request)
     scenario.expect("epoch_changes to 0 1")
 
     name = "Repeated HELLOs count among the messages that wait for a snapshot"
     scenario = suite.case(name, "I11.1", start_installing())
+    scenario.rely_on(Choice.RESOURCES)
     scenario.receive([0] * (MAX_DEFERRED_MESSAGES + 1), make_first_hello(network.genesis), merge=True)
     scenario.receive(1, request)
     scenario.expect_silence()
 
     name = "Only 1,024 messages wait while an executor's snapshot is being persisted"
     executor = suite.case(name, "I11.1", RollupScenario("epoch_changes"))
+    executor.rely_on(Choice.RESOURCES)
     executor.add_transfer()
     executor.extend()
     executor.install_snapshot()
@@ -222,6 +228,7 @@ def _add_batches(suite: Suite) -> None:
 
     network = Network()
     scenario = suite.case("Only one invalid batch of a signer is stored", "I11.1", start_member(network))
+    scenario.rely_on(Choice.RESOURCES)
     for position in (1, 2):
         batch = network.make_batch(network.genesis.header, [b"item"], lane=1, position=position, payload_bytes=1)
         evidence = InvalidBatch(
@@ -237,6 +244,7 @@ def _add_requests(suite: Suite) -> None:
     block = network.extend(b"item")
 
     scenario = suite.case("A request for batches gets one response", "I14.2", start_member(network, "answers"))
+    scenario.rely_on(Choice.RESPONSES)
     scenario.finalize(block)
     scenario.receive(1, GetBatches(lane=0, tip_digest=block.batches[0].digest, low=1, high=1))
     scenario.expect(answers=1)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.steps import make_first_hello
 from sequencer_spec.generators.replication.network import PEERS, Network
 from sequencer_spec.generators.replication.scenario import (
@@ -45,6 +46,7 @@ def _add_lagging_validators(suite: Suite) -> None:
 
     name = "Once a peer is 8 blocks ahead, a validator asks one that is ahead, and a second one after 1 s"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.hello(1, finalized_height=block_sync.BEHIND_HEIGHTS - 1)
     scenario.expect_silence()
     scenario.hello(2, finalized_height=block_sync.BEHIND_HEIGHTS)
@@ -62,6 +64,7 @@ def _add_lagging_validators(suite: Suite) -> None:
 
     name = "A certificate shows how far its signers are, until they fail to serve the next block"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.receive(1, network.certify_height(block_sync.BEHIND_HEIGHTS))
     scenario.expect("sync_request 1 to 0")
     scenario.respond(0)
@@ -73,6 +76,7 @@ def _add_lagging_validators(suite: Suite) -> None:
 
     name = "A validator skips the peers that are not connected or have pruned the next block"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.step(disconnect=0)
     scenario.receive(1, network.certify_height(block_sync.BEHIND_HEIGHTS))
     scenario.expect("sync_request 1 to 1")
@@ -90,6 +94,7 @@ def _add_missing_batches(suite: Suite) -> None:
 
     name = "A validator requests a block that has lacked a batch for 1 s"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.finalize(*strip_batches(blocks[:7]))
     scenario.expect_after(block_sync.DATA_WAIT_MS, "sync_request 1 to 0")
     scenario.respond(0)
@@ -101,6 +106,7 @@ def _add_missing_batches(suite: Suite) -> None:
 
     name = "A validator requests a block at once if 8 wait for its batch"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.finalize(*strip_batches(blocks))
     scenario.expect("sync_request 1 to 0")
     scenario.respond(0)
@@ -108,6 +114,7 @@ def _add_missing_batches(suite: Suite) -> None:
 
     name = "Headers without batches are final, and are requested again after 1 s"
     scenario = suite.case(name, "R2b.3", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.respond(0, *strip_batches(blocks[:2]))
     scenario.expect_after(block_sync.DATA_WAIT_MS, "sync_request 1 to 0 1")
     scenario.respond(0)
@@ -123,6 +130,7 @@ def _add_unreliable_peers(suite: Suite) -> None:
 
     name = "One late response is accepted, and none that was not requested"
     scenario = suite.case(name, "R2", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.respond(2, blocks[0])
     scenario.expect(height=0)
     scenario.wait(block_sync.TIMEOUT_MS)
@@ -137,6 +145,7 @@ def _add_unreliable_peers(suite: Suite) -> None:
 
     name = "After a large response, the node turns to the next peer instead of copying its request"
     scenario = suite.case(name, "R2", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     count = block_sync.LARGE_RESPONSE_BLOCKS
     scenario.wait(block_sync.COMPARISON_INTERVAL_MS // 2)
     scenario.respond(0, *prove_by_last(blocks[:count]))
@@ -149,6 +158,7 @@ def _add_unreliable_peers(suite: Suite) -> None:
 
     name = "A full node skips the peers that have left or have pruned the next block"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.wait(block_sync.REQUEST_INTERVAL_MS)
     scenario.step(disconnect=1)
     scenario.respond(0, oldest=2)
@@ -159,6 +169,7 @@ def _add_unreliable_peers(suite: Suite) -> None:
 
     name = "A full node without peers waits for one"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     for peer in ALL:
         scenario.step(disconnect=peer)
     scenario.wait(100)
@@ -187,6 +198,7 @@ def _add_ended_epochs(suite: Suite) -> None:
 
     name = "A validator follows its peers only while its epoch has ended"
     scenario = suite.case(name, "E6", start_member(network, "sync_request"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.expect("sync_request 1 to 0")
     scenario.respond(0, first, closing)
@@ -195,6 +207,7 @@ def _add_ended_epochs(suite: Suite) -> None:
 
     name = "A certificate or a late block of the next epoch bans nobody"
     scenario = suite.case(name, "E6.1", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.respond(0, first, commitment=network.certify_height(3))
     scenario.wait(block_sync.TIMEOUT_MS + 50)
     scenario.respond(1, closing)
@@ -205,6 +218,7 @@ def _add_ended_epochs(suite: Suite) -> None:
 
     name = "An invalid proof of the closing block bans its sender although the epoch's end is known"
     scenario = suite.case(name, "E6c.3 R2b.5", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.receive_changes(1, network.end_epoch(0))
     scenario.respond(0, *strip_finalizations([first, closing]), epoch_change=network.end_epoch(0, signers=(0, 1)))
     scenario.expect(banned=[0], height=0)
@@ -214,6 +228,7 @@ def _add_ended_epochs(suite: Suite) -> None:
 
     name = "Epoch changes are requested until the peer that names them leaves"
     scenario = suite.case(name, "E6b.1", start_member(network, "get_epoch_changes"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.hello(1, newest_epoch=1)
     scenario.hello(0)
     scenario.wait(epochs.TIMEOUT_MS)
@@ -227,6 +242,7 @@ def _add_ended_epochs(suite: Suite) -> None:
     network.grow(2)
     # Epoch 0 ends at 2,000 ms, and is trusted for two thirds of the unbonding period after that.
     scenario = suite.case(name, "E13b.2", start_member(network, "sync_request", start_ms=4_000))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.hello(0, finalized_height=block_sync.BEHIND_HEIGHTS)
     scenario.expect("sync_request 1 to 0")
     scenario.receive_changes(0, network.end_epoch(0))
@@ -247,6 +263,7 @@ def _add_missing_parts(suite: Suite) -> None:
     name = "Shares are requested from a peer that is behind, or has pruned the block, if no other is left"
     network = Network(has_encryption=True)
     scenario = suite.case(name, "H10.1", start_member(network, "sync_request", offline=[1, 2]))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.finalize(network.extend_encrypted())
     scenario.step(disconnect=0)
     scenario.wait(block_sync.DATA_WAIT_MS)
@@ -264,6 +281,7 @@ def _add_missing_parts(suite: Suite) -> None:
 
     name = "A validator requests a final block whose header it has lacked for 1 s"
     scenario = suite.case(name, "R2", start_member(network, "sync_request"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.receive(1, closing.finalization)
     scenario.expect_after(block_sync.DATA_WAIT_MS, "sync_request 1 to 0")
     scenario.respond(0, closing)
@@ -271,6 +289,7 @@ def _add_missing_parts(suite: Suite) -> None:
 
     name = "The end of an epoch is requested only from connected peers"
     scenario = suite.case(name, "E6b.2", start_member(network, "get_epoch_changes"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.step(disconnect=0)
     scenario.finalize(closing)
     scenario.expect("get_epoch_changes 0 to 1")
@@ -349,20 +368,23 @@ def _add_synced_shares(suite: Suite) -> None:
     closing_with_shares = replace(closing, shares=tuple(network.shares[2]))
 
     name = "A full node executes blocks with the shares that they carry"
-    scenario = suite.case(name, "H10", start_follower(network))
+    scenario = suite.case(name, "H10 O1.1", start_follower(network))
     scenario.respond(0, first_with_shares, closing_with_shares)
     scenario.expect(height=2)
 
     name = "A full node asks the next peer for the shares of a closing block"
     scenario = suite.case(name, "H10.1", start_follower(network, observe=""))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.respond(0, first_with_shares, closing)
     scenario.step(wait=1_000, observe=["sync_request"])
     scenario.expect("sync_request 2 to 0 1")
     scenario.respond(1, closing_with_shares)
     scenario.expect(height=2)
+    scenario.require("H10.1", height=2)
 
     name = "A full node turns to state sync if a closing block that lacks shares is pruned"
     scenario = suite.case(name, "H10.5", start_follower(network, "get_snapshot"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.respond(0, first_with_shares, closing)
     scenario.wait(1_000)
     scenario.respond(1, oldest=3)
@@ -380,6 +402,7 @@ def _add_synced_shares(suite: Suite) -> None:
 
     name = "After invalid shares, a peer's others count only for later blocks"
     scenario = suite.case(name, "H7.9", start_member(network))
+    scenario.rely_on(Choice.RESOURCES)
     scenario.finalize(first, closing)
     scenario.receive(1, DecryptionShares(epoch=0, height=1, shares=b"x"))
     scenario.expect(banned=[1])
@@ -392,6 +415,7 @@ def _add_synced_shares(suite: Suite) -> None:
 
     name = "A block whose shares have arrived is executed as soon as its batch does"
     scenario = suite.case(name, "H7.3", start_member(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.receive_shares(height=1, peers=[0, 1])
     scenario.finalize(*strip_batches([first]))
     scenario.receive(0, Batches(lane=0, batches=first.batches))
@@ -422,6 +446,7 @@ def _add_served_ranges(suite: Suite) -> None:
     network = Network(epoch_ms=4_000)
     blocks = [network.extend(b"item") for _ in range(5)]
     scenario = suite.case(name, "E6c.2 L6", start_follower(network, "sync_response batches details"))
+    scenario.rely_on(Choice.RESPONSES)
     # Heights 2 and 5 have finalizations, and the epoch change proves height 4.
     scenario.respond(
         0, *prove_by_last(blocks[:2]), *strip_finalizations(blocks[2:4]), epoch_change=network.end_epoch(0)
@@ -451,10 +476,14 @@ def _add_served_ranges(suite: Suite) -> None:
     _expect_served(scenario, SyncRequest(from_height=6, count=1), heights=[])
     scenario.receive(1, GetBatches(lane=0, tip_digest=blocks[2].batches[0].digest, low=2, high=3))
     scenario.expect("batches 3 2 to 1")
+    scenario.require("messages#syncrequest.1", sent={"sync_response 1 *": [1]})
+    scenario.forbid("E6c.2", sent={"sync_response * 4 5 shares*": "*"})
+    scenario.require("messages#getbatches.1", sent={"batches 3*": [1]})
 
     name = "A block that lacks shares is served only to a peer that requests it"
     network = Network(has_encryption=True)
     scenario = suite.case(name, "H10.3", start_member(network, "sync_response details"))
+    scenario.rely_on(Choice.RESPONSES)
     scenario.finalize(network.extend_encrypted())
     scenario.receive_shares(height=1, peers=[0, 1])
     scenario.finalize(network.extend_encrypted())
@@ -474,29 +503,36 @@ def _add_serving_limits(suite: Suite) -> None:
     name = "A run of 33 blocks is served as headers, with the shares of the first"
     network = Network(has_encryption=True)
     scenario = suite.case(name, "H10.2", start_member(network, "sync_response details"))
+    scenario.rely_on(Choice.RESPONSES)
     scenario.finalize(network.extend_encrypted(), *network.grow(32))
     scenario.receive_shares(height=1, peers=[0, 1])
     _expect_served(scenario, request, heights=range(1, 34), with_shares=[1])
+    scenario.require("H10.2", sent={"sync_response 1 * shares 1 *": [1]})
 
     name = "A run of 33 blocks is served up to the epoch change that proves it"
     network = Network(epoch_ms=33_000)
     blocks = network.grow(33)
     scenario = suite.case(name, "E6c.2 E6c.3", start_follower(network, "sync_response details"))
+    scenario.rely_on(Choice.RESPONSES)
     scenario.respond(0, *strip_finalizations(blocks), epoch_change=network.end_epoch(0))
     _expect_served(scenario, request, heights=range(1, 34), has_epoch_change=True)
+    scenario.require("messages#syncrequest.1", sent={"sync_response 1 *": [1]})
 
     name = "A closing block with neither a finalization nor an epoch change is not served"
     network = Network(epoch_ms=1_000)
     scenario = suite.case(name, "E6c.2", start_member(network, "sync_response"))
+    scenario.rely_on(Choice.RESPONSES)
     closing = network.extend()
     suffix = network.make_block(closing.header)
     scenario.finalize(closing, suffix)
     scenario.receive(1, request)
     scenario.expect("sync_response shares to 1", height=1)
+    scenario.forbid("E6c.2", sent={"sync_response 1 2 *": "*"})
 
     name = "A block above 4 MiB is served as a header, and its batches as far as they fit"
     network = Network(max_lane_advance=9)
     scenario = suite.case(name, "R2 L6", start_member(network, "sync_response batches details"))
+    scenario.rely_on(Choice.RESPONSES)
     # Eight of these batches of 480,000 bytes fit in 4 MiB, and nine do not.
     batches = network.make_lane(lane=0, length=9, items=[bytes(60_000)] * 8)
     for batch in batches:
@@ -507,3 +543,4 @@ def _add_serving_limits(suite: Suite) -> None:
     _expect_served(scenario, request, heights=[1], batch_count=0)
     scenario.receive(1, GetBatches(lane=0, tip_digest=batches[-1].digest, low=1, high=9))
     scenario.expect("batches 9 8 7 6 5 4 3 2 to 1")
+    scenario.require("messages#syncrequest.1", sent={"sync_response 1 *": [1]})

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.steps import make_first_hello
 from sequencer_spec.generators.replication.network import PEERS, Network
 from sequencer_spec.generators.replication.scenario import (
@@ -80,6 +81,7 @@ def _add_round_starts(suite: Suite, chain: _Chain) -> None:
     """Add cases for the conditions under which a node requests offers."""
     name = "While a weak quorum is retain_heights ahead, rounds repeat with growing pauses"
     scenario = suite.case(name, "R2f", start_member(chain.network, OBSERVED))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.hello(0, finalized_height=2)
     scenario.hello(1, finalized_height=1)
     scenario.expect_silence()
@@ -91,6 +93,7 @@ def _add_round_starts(suite: Suite, chain: _Chain) -> None:
 
     name = "If its only peer has pruned the next block, a node takes any newer snapshot"
     scenario = suite.case(name, "R2f", Scenario(chain.network, f"{OBSERVED} sync_request", offline=[1, 2, 3]))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.expect_after(CONNECT_WAIT_MS, "get_snapshot to 0")
     scenario.receive(0, NO_OFFER)
     scenario.respond(0, oldest=2)
@@ -101,12 +104,14 @@ def _add_round_starts(suite: Suite, chain: _Chain) -> None:
 
     name = "A validator turns to state sync if the only peer that is ahead has pruned the next block"
     scenario = suite.case(name, "R2f", start_member(Network(), OBSERVED))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.hello(0, finalized_height=block_sync.BEHIND_HEIGHTS)
     scenario.respond(0, oldest=2)
     scenario.expect(NEW_ROUND)
 
     name = "Neither a peer that has the next block nor an old connection counts as having pruned it"
     scenario = suite.case(name, "R2f", start_follower(chain.network, OBSERVED))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.wait(FIRST_PAUSE_MS)
     scenario.respond(0, oldest=1)
     scenario.wait(block_sync.REQUEST_INTERVAL_MS)
@@ -121,6 +126,7 @@ def _add_offer_collection(suite: Suite, chain: _Chain) -> None:
     """Add cases for how long a node waits for offers, and for the alarm, which ends state sync."""
     name = "The wait for offers doubles up to 16 s while no weak quorum responds"
     scenario = suite.case(name, "R2f", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     for failed_rounds in range(5):
         timeout_ms = state_sync.OFFER_TIMEOUT_MS * min(2**failed_rounds, state_sync.MAX_WAIT_FACTOR)
         pause_ms = min(FIRST_PAUSE_MS * 2**failed_rounds, state_sync.MAX_PAUSE_MS)
@@ -130,6 +136,7 @@ def _add_offer_collection(suite: Suite, chain: _Chain) -> None:
     scenario = suite.case(
         "The first requested offer of a peer is taken when the wait ends", "R2f", chain.start_behind()
     )
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive((0, 1), NO_OFFER)
     scenario.wait(state_sync.OFFER_TIMEOUT_MS + FIRST_PAUSE_MS)
     scenario.receive(0, chain.offers[2])
@@ -139,6 +146,7 @@ def _add_offer_collection(suite: Suite, chain: _Chain) -> None:
     scenario.expect_after(state_sync.OFFER_TIMEOUT_MS, "get_snapshot_chunk 2 0 to 0")
 
     scenario = suite.case("No offer is awaited from a connection that has ended", "R2f", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(0, chain.offers[2])
     scenario.step(connect=2)
     scenario.step(disconnect=1)
@@ -152,6 +160,7 @@ def _add_offer_collection(suite: Suite, chain: _Chain) -> None:
     scenario.expect_silence()
 
     scenario = suite.case("A node whose alarm is raised installs no snapshot", "E2c.1", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(PEERS, chain.offers[2])
     scenario.finalize(chain.network.blocks[0])
     scenario.receive(0, chain.network.certify_height(1, exec_root=WRONG_DIGEST))
@@ -167,6 +176,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
 
     name = "A chunk goes to the next provider after a timeout or an empty response"
     scenario = suite.case(name, "R2f", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(PEERS, chain.offers[2])
     scenario.expect("get_snapshot_chunk 2 0 to 0")
     scenario.expect_after(state_sync.REQUEST_TIMEOUT_MS, "get_snapshot_chunk 2 0 to 1")
@@ -180,6 +190,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
 
     name = "A chunk goes to the next provider after a ban or a disconnection"
     scenario = suite.case(name, "R2f", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(PEERS, chain.offers[2])
     scenario.receive(0, replace(chunk, data=b"x"))
     scenario.expect("get_snapshot_chunk 2 0 to 1", banned=[0])
@@ -188,6 +199,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
 
     name = "Three timeouts end a download and double the times until one succeeds"
     scenario = suite.case(name, "R2f", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive((1, 2), NO_OFFER)
     scenario.receive(0, chain.offers[2])
     scenario.wait(state_sync.REQUEST_TIMEOUT_MS)
@@ -206,6 +218,7 @@ def _add_failing_providers(suite: Suite, chain: _Chain) -> None:
     for failure in ("miss the deadline", "stop serving it"):
         name = f"The manifest with the most power wins until its providers {failure}"
         scenario = suite.case(name, "R2f", chain.start_behind())
+        scenario.rely_on(Choice.SNAPSHOTS)
         chain.offer_two_heights(scenario)
         scenario.expect("get_snapshot_chunk 2 0 to 0")
         if failure == "miss the deadline":
@@ -224,6 +237,7 @@ def _add_dishonest_providers(suite: Suite, chain: _Chain) -> None:
     """Add cases in which a provider is banned."""
     name = "A peer that has offered other bytes for the installed block is banned"
     scenario = suite.case(name, "R2f", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(2, chain.make_false_offer(b"x"))
     scenario.receive((0, 1), chain.offers[2])
     scenario.receive(0, chain.chunks[2])
@@ -236,6 +250,7 @@ def _add_dishonest_providers(suite: Suite, chain: _Chain) -> None:
     }
     for part, offer in offers_by_invalid_part.items():
         scenario = suite.case(f"The sender of an invalid {part} is not asked for 60 s", "R2f", chain.start_behind())
+        scenario.rely_on(Choice.SNAPSHOTS)
         scenario.receive((1, 2), NO_OFFER)
         scenario.receive(0, offer)
         if part != "manifest":
@@ -256,17 +271,20 @@ def _add_concurrent_events(suite: Suite, chain: _Chain) -> None:
 
     name = "Block sync resumes after 2 s unless a weak quorum offers the snapshot"
     scenario = suite.case(name, "R2f", Scenario(network, "sync_request"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(0, chain.offers[2])
     scenario.receive((1, 2, 3), NO_OFFER)
     scenario.expect_after(state_sync.BLOCK_SYNC_PAUSE_MS, "sync_request 1 to 0")
 
     name = "Block sync stays paused if a weak quorum offers the snapshot"
     scenario = suite.case(name, "R2f", Scenario(network, "sync_request"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive((0, 1), chain.offers[2])
     scenario.receive((2, 3), NO_OFFER)
     scenario.expect_after(state_sync.BLOCK_SYNC_PAUSE_MS)  # No message is expected.
 
     scenario = suite.case("A snapshot that the node has overtaken is not installed", "R2g.4", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(PEERS, chain.offers[2])
     scenario.finalize(*network.blocks)
     scenario.receive(0, chain.chunks[2])
@@ -276,6 +294,7 @@ def _add_concurrent_events(suite: Suite, chain: _Chain) -> None:
 
     name = "What arrives during the installation of a snapshot takes effect after it"
     scenario = suite.case(name, "R2g.3", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.reveal_history()
     scenario.receive(PEERS, chain.offers[2])
     scenario.receive(0, chain.chunks[2], merge=True)
@@ -303,6 +322,7 @@ def _add_repeated_rounds(suite: Suite, chain: _Chain) -> None:
 
     name = "A second snapshot keeps the connections that were made after the first"
     scenario = suite.case(name, "R2f", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.hello(1, epoch=1)
     scenario.receive(PEERS, chain.offers[2])
     scenario.receive(0, chain.chunks[2], merge=True)
@@ -316,6 +336,7 @@ def _add_repeated_rounds(suite: Suite, chain: _Chain) -> None:
     scenario.expect_after(state_sync.OFFER_TIMEOUT_MS + FIRST_PAUSE_MS, NEW_ROUND)
 
     scenario = suite.case("The exclusion of a peer doubles up to an hour", "R2f", chain.start_with_one_peer())
+    scenario.rely_on(Choice.SNAPSHOTS)
     for minutes in (1, 2, 4, 8, 16, 32, 60):
         scenario.receive(0, chain.make_false_offer(b"x", signers=(0, 1)))
         scenario.wait(60_000 * minutes - 100)
@@ -329,6 +350,7 @@ def _add_durations(suite: Suite, chain: _Chain) -> None:
     scenario = suite.case(
         "A chunk resets its provider's timeouts and extends the deadline", "R2f", chain.start_behind()
     )
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive((1, 2), NO_OFFER)
     scenario.receive(0, chain.make_false_offer(bytes(CHUNK_BYTES), b"x"))
     # Two requests time out before the chunk and two after it. Three in a row would end the download.
@@ -341,6 +363,7 @@ def _add_durations(suite: Suite, chain: _Chain) -> None:
 
     name = "Block sync stays paused during a download if the next block is pruned"
     scenario = suite.case(name, "R2f", chain.start_with_one_peer("sync_request"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(0, NO_OFFER)
     scenario.respond(0, oldest=2)
     scenario.wait(FIRST_PAUSE_MS)
@@ -350,6 +373,7 @@ def _add_durations(suite: Suite, chain: _Chain) -> None:
 
     name = "A peer that has offered other bytes for the installed block is left out of the next round"
     scenario = suite.case(name, "R2f", chain.start_behind())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(2, chain.make_false_offer(b"x"))
     scenario.receive((0, 1), chain.offers[2])
     scenario.receive(0, chain.chunks[2])
@@ -361,6 +385,7 @@ def _add_durations(suite: Suite, chain: _Chain) -> None:
         count_again = elapsed_ms >= state_sync.PENALTY_MS
         name = f"Providers count {'again' if count_again else 'for nothing'} {elapsed_ms} ms after failing"
         scenario = suite.case(name, "R2f", chain.start_behind())
+        scenario.rely_on(Choice.SNAPSHOTS)
         chain.offer_two_heights(scenario)
         scenario.receive((0, 1), replace(chain.chunks[2], data=b""))
         for peer in PEERS:
@@ -376,6 +401,7 @@ def _add_parallel_requests(suite: Suite) -> None:
     network = Network(size=9, retain_heights=2)
     network.grow(2)
     scenario = suite.case("Only 8 of 9 providers are asked for chunks at a time", "R2f", Scenario(network))
+    scenario.rely_on(Choice.SNAPSHOTS)
     manifest = network.make_manifest(bytes(9 * CHUNK_BYTES), height=2, signers=range(9))
     manifest = replace(manifest, chunks=tuple(fill(index) for index in range(9)))
     scenario.receive(range(9), SnapshotOffer(oldest=2, newest=2, manifest=manifest), observe=["chunks"])
@@ -390,6 +416,7 @@ def _add_announcement(suite: Suite) -> None:
         network.extend(b"item")
     offer, chunk = network.take_snapshot()
     scenario = suite.case(name, "L4b.1", start_member(network))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.reveal_history()
     scenario.hello(PEERS, finalized_height=2)
     scenario.receive(PEERS, offer)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from sequencer_spec.generators.choices import Choice
+from sequencer_spec.generators.obligations import containing
 from sequencer_spec.generators.replication.network import Network
 from sequencer_spec.generators.replication.scenario import (
     WRONG_DIGEST,
@@ -49,29 +51,37 @@ def _add_repeated_votes(suite: Suite) -> None:
     observe = "commitment_vote commitment_certificate"
 
     name = "A new peer gets the newest certificate and the votes above it"
-    scenario = suite.case(name, "E2.1 F5", start_member(network, observe))
+    scenario = suite.case(name, "E2e.1 E2e.2", start_member(network, observe))
+    scenario.rely_on(Choice.OPERATION)
     scenario.finalize(*blocks)
     scenario.step(connect=2)
     scenario.expect("commitment_vote 2 * to 2", "commitment_vote 4 * to 2")
     _receive_votes(scenario, height=4, signers=[0])
     scenario.receive((0, 0), network.vote(signer=0, height=2))
     _receive_votes(scenario, height=2, signers=[1])
+    scenario.begin_period()
     scenario.step(connect=2)
     scenario.expect("commitment_certificate 2 to 2", "commitment_vote 4 * to 2")
+    scenario.require("E2e.1", sent={"commitment_certificate 2": containing(2)})
+    scenario.require("E2e.2", sent={"commitment_vote 4 *": containing(2)})
     _receive_votes(scenario, height=4, signers=[1])
     scenario.receive(0, network.certify_height(2))
     scenario.step(restart=True)
     scenario.expect("commitment_certificate 4 to 0 1 2")
 
     name = "After a restart, a validator repeats and counts its uncertified vote"
-    scenario = suite.case(name, "E2.1 R1", start_member(network, observe))
+    scenario = suite.case(name, "E2e.2 R1", start_member(network, observe))
+    scenario.rely_on(Choice.OPERATION)
     scenario.finalize(*blocks)
     scenario.receive(0, network.certify_height(2))
+    scenario.begin_period()
     scenario.step(restart=True)
     scenario.expect("commitment_certificate 2 *", "commitment_vote 4 *")
+    scenario.require("E2e.2", sent={"commitment_vote 4 *": containing(2)})
     _receive_votes(scenario, height=4, signers=[0, 1])
     scenario.step(connect=2)
     scenario.expect("commitment_certificate 4 to 2")
+    scenario.require("E2.3 R1.5", sent={"commitment_certificate 4": containing(2)})
 
 
 def _add_closing_commitments(suite: Suite) -> None:
@@ -86,6 +96,7 @@ def _add_closing_commitments(suite: Suite) -> None:
 
     name = "An epoch change beside a matching certificate raises the alarm if it has another commitment"
     scenario = suite.case(name, "E2c.1 E5b.1", start_member(network, last_epoch=0))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.receive_changes(0, network.end_epoch(0, exec_root=WRONG_DIGEST))
     scenario.receive(0, network.certify_height(2))
     scenario.finalize(*blocks)
@@ -99,7 +110,7 @@ def _add_closing_commitments(suite: Suite) -> None:
     scenario.finalize(blocks[1])
     scenario.expect(alarm=True)
 
-    scenario = suite.case("One validator's many votes displace no other's", "E2", start_member(network))
+    scenario = suite.case("One validator's many votes displace no other's", "E2.3", start_member(network))
     scenario.finalize(*blocks)
     _receive_votes(scenario, height=1, signers=[2])
     _receive_votes(scenario, height=1, signers=[2], exec_root=WRONG_DIGEST)
@@ -112,6 +123,7 @@ def _add_closing_commitments(suite: Suite) -> None:
 
     name = "The certificate of an epoch change becomes the newest one"
     scenario = suite.case(name, "E2 E5", start_member(network, "commitment_vote commitment_certificate"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.finalize(*blocks)
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.expect("commitment_certificate 2 to 0 1 2")
@@ -127,6 +139,7 @@ def _add_signed_heights(suite: Suite) -> None:
     """Add cases for the heights at which a validator holds votes and casts its own."""
     network = Network()
     scenario = suite.case("Votes on certified heights leave room for later ones", "E2", start_member(network))
+    scenario.rely_on(Choice.RESOURCES)
     scenario.finalize(*network.grow(3))
     for height in (1, 2):
         scenario.receive(2, network.vote(signer=2, height=height), merge=True)
@@ -162,11 +175,14 @@ def _add_conflicts(suite: Suite) -> None:
     def add_conflict(subject: str, rules: str, *, first: object, second: object) -> None:
         name = f"{subject} that conflict give evidence once"
         scenario = suite.case(name, rules, start_member(network, "evidence signed_digest"))
+        scenario.rely_on(Choice.EVIDENCE)
         scenario.receive(1, first)
         scenario.receive(1, second)
         scenario.expect("evidence * to 0 1 2")
         scenario.receive(1, second)
         scenario.expect_silence()
+        if isinstance(first, CommitmentVote) and isinstance(second, CommitmentVote):
+            scenario.require("X8.1 X11.1", sent={"evidence *": containing(0)})
 
     add_conflict("Two commitment votes", "X6", first=true_vote, second=false_vote)
     add_conflict("A certificate and a later vote", "X6", first=certificate, second=false_vote)
@@ -177,6 +193,7 @@ def _add_conflicts(suite: Suite) -> None:
 
     name = "Signatures that do not conflict give no evidence"
     scenario = suite.case(name, "X6", start_member(network, "evidence signed_digest"))
+    scenario.rely_on(Choice.EVIDENCE)
     scenario.finalize(blocks[0])
     scenario.receive(1, certificate)
     scenario.receive(1, true_vote)
@@ -186,6 +203,7 @@ def _add_conflicts(suite: Suite) -> None:
     for report in (other_height, same_digest, unknown_signer):
         scenario.receive(0, report)
         scenario.expect_silence()
+    scenario.forbid("I9.4", evidence="*")
     scenario.receive(1, false_vote)
     scenario.expect("evidence * to 0 1 2")
 
@@ -232,6 +250,7 @@ def _add_relayed_evidence(suite: Suite) -> None:
 
     name = "A node keeps and relays 4 pieces per signer and kind, and the first fork of each epoch"
     scenario = suite.case(name, "messages#evidencemessage.1", start_member(network, "evidence"))
+    scenario.rely_on(Choice.EVIDENCE)
     _report_fork(scenario, position=1, is_relayed=True)
     _report_fork(scenario, position=1, is_relayed=False)
     for position in (2, 3, 4):
@@ -242,13 +261,16 @@ def _add_relayed_evidence(suite: Suite) -> None:
     scenario.expect(*["evidence * to 0 1 2"] * 4)
     scenario.receive(0, network.certify_height(1))
     _report_fork(scenario, position=5, is_relayed=False)
+    scenario.begin_period()
     _report_fork(scenario, position=1, epoch=1, is_relayed=True)
+    scenario.require("X9.1", evidence="*")
     _report_fork(scenario, position=2, epoch=1, is_relayed=False)
     scenario.step(connect=1)
     scenario.expect(*["evidence * to 1"] * 5)
 
     name = "Evidence of a later epoch counts once its committee is known"
     scenario = suite.case(name, "messages#evidencemessage.1", start_member(network, "evidence"))
+    scenario.rely_on(Choice.REQUESTS)
     message = EvidenceMessage(network.equivocate(signer=2, epoch=2))
     scenario.receive(0, message)
     scenario.expect_silence()

@@ -9,7 +9,9 @@ from typing import Any
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Json, to_hex
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.inbox import deposit
+from sequencer_spec.generators.obligations import GRACE_MS
 from sequencer_spec.generators.replication.network import STAKE_UNIT, Network
 from sequencer_spec.generators.replication.scenario import (
     ALL,
@@ -45,7 +47,7 @@ POSITIONS = ("first", "middle", "last")
 
 def add_cases(suite: Suite) -> None:
     """Add the cases of this module."""
-    suite.case("Without any step, a full node stays at height 0", "R2", Scenario(Network(), "sync_request"))
+    suite.case("Without any step, a full node stays at height 0", "O1.2", Scenario(Network(), "sync_request"))
     _add_valid_blocks(suite)
     _add_faulty_runs(suite)
     _add_block_proofs(suite)
@@ -178,7 +180,7 @@ def _add_block_proofs(suite: Suite) -> None:
         _expect_rejection(scenario)
 
     name = "A response that starts above the requested height is discarded without a ban"
-    scenario = suite.case(name, "R2", start_follower(network))
+    scenario = suite.case(name, "R2b.6", start_follower(network))
     scenario.respond(0, second, last)
     scenario.expect(height=0)
     scenario.wait(block_sync.REQUEST_INTERVAL_MS)
@@ -201,6 +203,7 @@ def _add_sources(suite: Suite) -> None:
 
     name = "Silence, an empty response and a disconnection each switch to the next validator"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")
     scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1 2")
     scenario.respond(1)
@@ -211,6 +214,7 @@ def _add_sources(suite: Suite) -> None:
 
     def add_comparison(name: str, *, faster: int, slower: int) -> None:
         scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+        scenario.rely_on(Choice.REQUESTS)
         scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")
         scenario.respond(faster, first)
         scenario.expect(f"sync_request 2 to {faster}")
@@ -225,6 +229,7 @@ def _add_sources(suite: Suite) -> None:
 
     name = "A source that has been overtaken cannot take its place back with a late response"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")
     scenario.respond(1, first)
     scenario.expect("sync_request 2 to 1")
@@ -236,6 +241,7 @@ def _add_sources(suite: Suite) -> None:
 
     name = "A source that answers at once, but supplies fewer blocks than another, is left"
     scenario = suite.case(name, "p2p#requesting-blocks.2", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.expect_after(block_sync.COMPARISON_INTERVAL_MS, "sync_request 1 to 1")
     scenario.respond(0, first)
     scenario.expect("sync_request 2 to 0")
@@ -246,6 +252,7 @@ def _add_sources(suite: Suite) -> None:
     name = "If the next block is pruned, the node installs a snapshot and requests the blocks above"
     observe = "sync_request get_snapshot get_snapshot_chunk"
     scenario = suite.case(name, "p2p#requesting-blocks.1", start_follower(network, observe))
+    scenario.rely_on(Choice.SNAPSHOTS)
     network.grow(3)
     data = encode(network.ledger.take_snapshot())
     scenario.wait(FIRST_PAUSE_MS)
@@ -295,6 +302,7 @@ def _add_manifests(suite: Suite) -> None:
 
     name = "A snapshot that matches a certified commitment is installed"
     scenario = suite.case(name, "R2f.1 R2g.1", Scenario(network, "get_snapshot_chunk"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     _supply(scenario, snapshot)
     scenario.expect(height=2)
 
@@ -354,6 +362,7 @@ def _add_altered_snapshots(suite: Suite) -> None:
 
     name = "A chunk that differs from the manifest bans its sender"
     scenario = suite.case(name, "R2", Scenario(network, "get_snapshot_chunk"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     _offer(scenario, network.make_manifest(encode(snapshot), height=2))
     scenario.expect("get_snapshot_chunk 2 0 to 1")
     scenario.receive(1, SnapshotChunk(height=2, index=0, data=encode(_alter_balance(snapshot, namespace=1))))
@@ -411,6 +420,7 @@ def _add_state_nodes(suite: Suite) -> None:
 
     name = "A snapshot is installed once its large states have arrived"
     scenario = suite.case(name, "R2i.2", start_before_last_response())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(1, last)
     scenario.expect(height=2)
 
@@ -422,6 +432,7 @@ def _add_state_nodes(suite: Suite) -> None:
 
     name = "A response to an earlier request for nodes is ignored"
     scenario = suite.case(name, "R2i.2", start_before_last_response())
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive(1, responses[0])
     scenario.expect(height=0)
     scenario.forbid("R2i.2", height=2)
@@ -430,6 +441,7 @@ def _add_state_nodes(suite: Suite) -> None:
 
     name = "Only the provider that was asked counts, and none that has responded without nodes"
     scenario = suite.case(name, "R2i.2", large.start())
+    scenario.rely_on(Choice.SNAPSHOTS)
     _supply(scenario, large.with_roots)
     scenario.receive(2, responses[0])
     scenario.receive(1, replace(large.chunk, data=b"x"))
@@ -442,6 +454,7 @@ def _add_state_nodes(suite: Suite) -> None:
     for count in (1, len(responses) - 1):
         name = f"A download resumes after a restart that follows response {count}"
         scenario = suite.case(name, "R2i.2", large.start())
+        scenario.rely_on(Choice.SNAPSHOTS)
         for part in (responses[:count], responses[count:]):
             scenario.step(restart=True)
             _offer(scenario, large.manifest)
@@ -458,16 +471,19 @@ def _add_state_providers(suite: Suite) -> None:
     large = _LargeSnapshot()
 
     scenario = suite.case("A snapshot with the entries of a large state bans its providers", "R2", large.start())
+    scenario.rely_on(Choice.SNAPSHOTS)
     _supply(scenario, large.with_entries)
     scenario.expect(banned=[1])
 
     name = "A snapshot with only the root of a small state bans its providers"
     scenario = suite.case(name, "R2", large.start(max_inline_bytes=1 << 20))
+    scenario.rely_on(Choice.SNAPSHOTS)
     namespaces = (large.with_entries.namespaces[0], *large.with_roots.namespaces[1:])
     _supply(scenario, replace(large.with_entries, namespaces=namespaces))
     scenario.expect(banned=[1])
 
     scenario = suite.case("An excluded provider that reconnects is not asked for nodes", "R2i", large.start())
+    scenario.rely_on(Choice.SNAPSHOTS)
     _offer(scenario, large.manifest, providers=[1, 2])
     scenario.receive(1, replace(large.chunk, data=b"x"))
     scenario.step(connect=1)
@@ -476,6 +492,7 @@ def _add_state_providers(suite: Suite) -> None:
 
     name = "Chunks and nodes together pause block sync for 2 s in each round"
     scenario = suite.case(name, "R2", large.start("sync_request"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     _offer(scenario, large.manifest)
     scenario.wait(1_500)
     scenario.receive(1, large.chunk)
@@ -531,6 +548,7 @@ def _add_closing_blocks(suite: Suite) -> None:
 
     name = "An epoch change does not end the epoch before the closing block is executed"
     scenario = suite.case(name, "E5b.1", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.expect(changes=1, epoch=0)
     scenario.respond(0, first)
@@ -560,6 +578,7 @@ def _add_later_offers(suite: Suite) -> None:
 
     name = "An offer of a later epoch waits for its committee, and the changes outlast the blocks"
     scenario = suite.case(name, "E6b.1 D1b.3 E6c.4", start_with_offer(providers=[1, 3]))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.expect_after(epochs.TIMEOUT_MS, "get_epoch_changes 0 to 3")
     scenario.receive_changes(3, changes[0])
     scenario.expect("get_epoch_changes 1 to 1")
@@ -578,12 +597,14 @@ def _add_later_offers(suite: Suite) -> None:
     for epoch in (0, 1):
         name = f"An invalid end of epoch {epoch} bans its sender after the earlier ones are stored"
         scenario = suite.case(name, "E6b.3", start_with_offer(providers=[1, 3]))
+        scenario.rely_on(Choice.SNAPSHOTS)
         forged = changes.copy()
         forged[epoch] = network.end_epoch(epoch, signers=(0, 1))
         scenario.receive_changes(1, *forged)
         scenario.expect(f"get_epoch_changes {epoch} to 3", banned=[1], changes=epoch)
 
     scenario = suite.case("An epoch change that skips an epoch is not stored", "E6b.3", start_with_offer(providers=[1]))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.receive_changes(1, changes[1])
     scenario.expect(changes=0)
 
@@ -630,6 +651,7 @@ def _add_trusted_epochs(suite: Suite) -> None:
 
     name = "Nothing is requested before the end of the trusted epoch"
     scenario = suite.case(name, "E13.2", Scenario(network, "sync_request get_snapshot", trust=_trust(network, epoch=1)))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.expect_silence()
     scenario.wait(1_100)
     scenario.expect_silence()
@@ -663,6 +685,11 @@ def _add_trusting_periods(suite: Suite) -> None:
         _offer(scenario, network.make_manifest(snapshots[height], height))
         scenario.receive(1, SnapshotChunk(height, index=0, data=snapshots[height]))
         scenario.expect(height=height if is_installed else 0)
+        if is_installed:
+            scenario.rely_on(Choice.SNAPSHOTS)
+        elif trust is None:
+            scenario.rely_on(Choice.REQUESTS)
+            scenario.forbid("E13b.1", height=height)
 
     # An epoch lasts 2,000 ms, and its committee is trusted for 2,000 ms more, two thirds of the unbonding period.
     add_snapshot("that the genesis committee still vouches for", start_ms=3_999, height=1, is_installed=True)
@@ -680,6 +707,7 @@ def _add_trusting_periods(suite: Suite) -> None:
 
     name = "No block is requested after the trusting period of the genesis committee"
     scenario = suite.case(name, "E13b.2", Scenario(network, "sync_request", start_ms=4_000))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.expect_silence()
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.wait(1_100)
@@ -688,9 +716,12 @@ def _add_trusting_periods(suite: Suite) -> None:
 
     name = "Old blocks are requested once a recent epoch is trusted"
     scenario = suite.case(name, "E13b.2", Scenario(network, "sync_request", start_ms=4_000, trust=trust))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.receive(ALL, NO_OFFER)
     scenario.expect("sync_request 1 to 0")
+    scenario.wait(GRACE_MS)
+    scenario.require("I12.2", sent={"sync_request 1": "*"})
 
     name = "An offer is ignored if the trusting period has ended since its request"
     scenario = suite.case(name, "E13b.1", Scenario(network, "get_snapshot_chunk", start_ms=3_999))
@@ -701,12 +732,16 @@ def _add_trusting_periods(suite: Suite) -> None:
     name = "With closed staking, blocks are requested at any age"
     network = Network(epoch_ms=2_000, unbonding_ms=3_000)
     scenario = suite.case(name, "R2", start_follower(network, start_ms=4_000))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.expect("sync_request 1 to 0")
+    scenario.wait(GRACE_MS)
+    scenario.require("I12.2", sent={"sync_request 1": "*"})
 
     name = "A node with blocks resumes after the trusting period, unless as many epochs have passed"
     network = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
     blocks = network.grow(4)
     scenario = suite.case(name, "E13b.2", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.respond(0, blocks[0])
     scenario.receive_changes(0, network.end_epoch(0))
     for peer in ALL:

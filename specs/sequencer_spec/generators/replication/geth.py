@@ -7,6 +7,7 @@ from typing import Any
 
 from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.execution.executor import make_root_attestation
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.scenario import fail, leg, op, put
 from sequencer_spec.generators.replication.rollups import MIN_DECIDE_WITHIN, OTHER, OWN, RollupScenario
 from sequencer_spec.generators.replication.scenario import WRONG_DIGEST, Suite
@@ -81,6 +82,7 @@ def _add_simulations(suite: Suite) -> None:
 
     name = "A bundle that is predicted to abort gets a verdict, but later ones do not see it"
     scenario = suite.case(name, "A38 A14d.1", GethScenario("verdict"))
+    scenario.rely_on(Choice.OPERATION)
     dep = scenario.add_bundle(fail(OTHER))
     first = scenario.add_bound(nonce=0)
     second = scenario.add_bound(nonce=1, data=b"a", deps=(dep,))
@@ -100,6 +102,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
     """Add cases in which the client is slow or has failed, or the rollup is suspended."""
     name = "A verdict waits until a block has taken the bundle and the client has built its parent"
     scenario = suite.case(name, "A38.2", GethScenario("verdict"))
+    scenario.rely_on(Choice.OPERATION)
     first = scenario.add_bound(nonce=0)
     scenario.deliver_block()
     second = scenario.add_bound(nonce=1)
@@ -130,6 +133,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
 
     name = "An executor signs nothing from an error of its client until that works again"
     scenario = suite.case(name, "A38.2", GethScenario("verdict roots"))
+    scenario.rely_on(Choice.OPERATION)
     scenario.add_plain(nonce=0)
     scenario.deliver_blocks(2)
     scenario.step(client="failed")
@@ -156,6 +160,7 @@ def _add_roots(suite: Suite) -> None:
     """Add cases in which roots wait until a block is sealed and built."""
     name = "Roots carry the hash of the last sealed block, and wait until the client has built it"
     scenario = suite.case(name, "A38.3 A13f.1", GethScenario("roots"))
+    scenario.rely_on(Choice.OPERATION)
     scenario.add_plain(nonce=0, data=b"a")
     scenario.add_plain(nonce=1, data=b"a")
     first = scenario.add_bound(nonce=2, data=b"a")
@@ -200,6 +205,7 @@ def _add_roots(suite: Suite) -> None:
 
     name = "Roots are signed as soon as their block is built"
     scenario = suite.case(name, "A38.3", GethScenario("roots"))
+    scenario.rely_on(Choice.OPERATION)
     scenario.add_plain(nonce=0)
     scenario.deliver_block()
     scenario.step(client="slow")
@@ -247,6 +253,7 @@ def _add_recoveries(suite: Suite) -> None:
     """Add cases in which the node or its client has lost or missed blocks."""
     name = "A client that is ahead of the node gives no verdict"
     scenario = suite.case(name, "A38.2", GethScenario("verdict"))
+    scenario.rely_on(Choice.OPERATION)
     first = scenario.add_bound(nonce=0)
     scenario.deliver_block()
     second = scenario.add_bound(nonce=1)
@@ -259,6 +266,7 @@ def _add_recoveries(suite: Suite) -> None:
 
     name = "A client that lacks 33 blocks builds them all"
     scenario = suite.case(name, "A38.3", GethScenario("roots"))
+    scenario.rely_on(Choice.OPERATION)
     scenario.step(client="slow")
     for _ in range(2):
         scenario.deliver_plain_blocks(17)
@@ -268,6 +276,7 @@ def _add_recoveries(suite: Suite) -> None:
 
     name = "After a snapshot, an executor keeps a geth rollup whose blocks are certified"
     scenario = suite.case(name, "A49", GethScenario("verdict"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.add_plain(nonce=0)
     scenario.deliver_blocks(2)
     scenario.deliver_block(scenario.make_roots())
@@ -280,6 +289,7 @@ def _add_recoveries(suite: Suite) -> None:
     for cause, executed_height in {"a missed item": 0, "an uncertified block": 1}.items():
         name = f"After {cause}, an executor needs the state of the snapshot's height"
         scenario = suite.case(name, "A49c.1", GethScenario(observe=""))
+        scenario.rely_on(Choice.SNAPSHOTS)
         scenario.add_plain(nonce=0)
         scenario.deliver_blocks(executed_height)
         scenario.grow(3 - executed_height)
@@ -288,6 +298,7 @@ def _add_recoveries(suite: Suite) -> None:
 
     name = "A false YES freezes the rollup again after the node has lost its blocks"
     scenario = suite.case(name, "A38.5 A12.2", GethScenario("roots"), is_negative=True)
+    scenario.rely_on(Choice.OPERATION)
     scenario.add_plain(nonce=0, data=b"a")
     failing = scenario.add_bound(nonce=1, data=b"a")
     scenario.deliver_block()

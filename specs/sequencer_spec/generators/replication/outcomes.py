@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from sequencer_spec.generators.case import to_hex
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.scenario import leg
 from sequencer_spec.generators.obligations import GRACE_MS, containing
 from sequencer_spec.generators.replication.network import PEERS, Network
@@ -47,12 +48,14 @@ def _add_admitted_items(suite: Suite) -> None:
 
     name = "A bundle is batched although its condition is false"
     scenario = suite.case(name, "A3d.1", start_member(network, "batched"))
+    scenario.rely_on(Choice.MEMPOOL)
     item = network.make_item(leg(network.genesis.rollups[0].id, Equals("kv/absent", 1)))
     scenario.step(submit=[to_hex(item)], wait=GRACE_MS)
     scenario.require("A3d.1", batched=1)
 
     name = "Every bundle of a repeated request is batched"
     scenario = suite.case(name, "I13.2", start_member(network, "batched"))
+    scenario.rely_on(Choice.MEMPOOL)
     request = [to_hex(network.make_item(payer=payer)) for payer in (ALICE, BOB)]
     for _ in range(2):
         scenario.step(submit=request, wait=GRACE_MS)
@@ -72,6 +75,7 @@ def _add_kept_items(suite: Suite) -> None:
         name = f"An accepted item that nobody resends outlives {subject}"
         network = Network(epoch_ms=1_000)
         scenario = suite.case(name, "E5d.2", start_member(network, "lane"))
+        scenario.rely_on(Choice.MEMPOOL)
         item = network.make_item()
         scenario.step(submit=[to_hex(item)], wait=GRACE_MS)
         scenario.require("I13.2", lane=containing(describe_item(item)))
@@ -92,6 +96,7 @@ def _add_missed_epochs(suite: Suite) -> None:
 
     name = "A validator learns of the epochs that it has missed, and passes them without signing"
     scenario = suite.case(name, "E6", start_member(network, "commitment_vote"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.hello(1, epoch=2, newest_epoch=2)
     scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1))
     scenario.require("E6b.1", changes=2)
@@ -103,6 +108,7 @@ def _add_missed_epochs(suite: Suite) -> None:
 
     name = "A validator refuses an epoch change without a quorum that follows a valid one"
     scenario = suite.case(name, "E6", start_member(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.hello(1, epoch=2, newest_epoch=2)
     scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1, signers=(0, 1)))
     scenario.require("E6b.3", banned=[1])
@@ -110,6 +116,7 @@ def _add_missed_epochs(suite: Suite) -> None:
 
     name = "A validator that gets no commitment votes fetches the end of its epoch"
     scenario = suite.case(name, "E6", start_member(network))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.finalize(blocks[0])
     scenario.receive_changes(0, network.end_epoch(0))
     scenario.require("E6b.2", epoch=1)
@@ -119,6 +126,7 @@ def _add_missing_data(suite: Suite) -> None:
     """Add cases in which peers are silent or have pruned what the node lacks."""
     name = "A validator that gets no shares asks every peer for them"
     scenario = suite.case(name, "H10", start_member(Network(has_encryption=True), "sync_request"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.finalize(scenario.network.extend_encrypted())
     scenario.wait(len(PEERS) * GRACE_MS)
     for peer in PEERS:
@@ -126,6 +134,7 @@ def _add_missing_data(suite: Suite) -> None:
 
     name = "A full node asks every silent validator, and catches up once one responds"
     scenario = suite.case(name, "R2", start_follower(Network()))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.wait(len(ALL) * GRACE_MS)
     for peer in ALL:
         scenario.require("p2p#requesting-blocks.2", sent={"sync_request 1": containing(peer)})
@@ -134,11 +143,13 @@ def _add_missing_data(suite: Suite) -> None:
 
     name = "A node asks for a snapshot if it lacks a block that a weak quorum has pruned"
     scenario = suite.case(name, "p2p#requesting-blocks.1", start_follower(Network(), "get_snapshot"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     _report_pruning(scenario)
     scenario.require("p2p#requesting-blocks.1", sent={"get_snapshot": "*"})
 
     name = "A node asks for a snapshot if it lacks shares that a weak quorum has pruned"
     scenario = suite.case(name, "H10.5", start_member(Network(has_encryption=True), "get_snapshot"))
+    scenario.rely_on(Choice.REQUESTS)
     scenario.finalize(scenario.network.extend_encrypted())
     _report_pruning(scenario)
     scenario.require("H10.5", sent={"get_snapshot": "*"})

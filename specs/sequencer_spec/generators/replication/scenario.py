@@ -205,7 +205,14 @@ class Suite:
     def list_cases(self) -> list[Case]:
         """Return the finished cases."""
         return [
-            Case(name, rules, scenario.input, scenario.is_negative, scenario.obligations)
+            Case(
+                name=name,
+                rules=rules,
+                input=scenario.input,
+                is_negative=scenario.is_negative,
+                obligations=scenario.obligations,
+                choice=scenario.choice,
+            )
             for name, rules, scenario in self._entries
         ]
 

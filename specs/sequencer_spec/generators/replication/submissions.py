@@ -17,6 +17,7 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.generators.case import to_hex
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.encrypted_bundles import encrypt_message, get_recipients, make_outer
 from sequencer_spec.generators.execution.scenario import leg, op, put
 from sequencer_spec.generators.obligations import GRACE_MS
@@ -167,11 +168,13 @@ def _add_predecessors(suite: Suite) -> None:
     """Add cases in which a bundle has no predecessors, or late, replaced or expired ones."""
     network = Network()
     scenario = suite.case("A single bundle is batched", "I13.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     _resend(scenario, _make_items(network, 1))
 
     name = "Bundles that arrive out of order are batched once their predecessors have run"
     network = Network()
     scenario = suite.case(name, "I13.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     items = _make_items(network, 4)
     # A node rejects sequence number 99, which is more than 16 above the first missing one (O6).
     _submit(scenario, items[3], items[1], network.make_item(sequence=99), b"item", network.make_item(payer=CAROL))
@@ -183,6 +186,7 @@ def _add_predecessors(suite: Suite) -> None:
     name = "A bundle is batched after others have replaced its predecessors"
     network = Network()
     scenario = suite.case(name, "I13.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     original = _make_items(network, 3, valid_until=2**32 - 1)
     competing = _make_items(network, 2, valid_until=2**32 - 2)
     ordered = _make_items(network, 2, valid_until=2**32 - 3)
@@ -194,6 +198,7 @@ def _add_predecessors(suite: Suite) -> None:
     name = "Bundles are batched after their predecessor has expired in the lane"
     network = Network()
     scenario = suite.case(name, "I13.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     expiring = _make_expiring_item(network)
     # Setting `valid_from` to a time in the past only gives a bundle another id.
     replacement = network.make_item(valid_from=5)
@@ -211,10 +216,12 @@ def _add_resent_bundles(suite: Suite) -> None:
     """Add cases in which an earlier bundle of the same payer must not hold up an admissible one."""
     network = Network(funds={ALICE: 3 * TRANSFER_FEE}, fee_per_byte=0, fee_per_state_byte=0)
     scenario = suite.case("A payer can spend its whole fee balance", "I13.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     _resend(scenario, [network.make_item(nonce_key=1), *_make_items(network, 2)])
 
     network = Network(has_encryption=True)
     scenario = suite.case("An encrypted bundle and its plain successor are batched", "I13.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     block = network.extend_encrypted()
     (encrypted,) = decode_payload(block.batches[0].payload)
     plain = network.make_item(nonce_key=1, sequence=1)
@@ -228,6 +235,7 @@ def _add_resent_bundles(suite: Suite) -> None:
     name = "A bundle that is resent in the next epoch enters the new lane"
     network = Network(epoch_ms=1_000, lane_window=1)
     scenario = suite.case(name, "I13.2 E5d.2", start_member(network))
+    scenario.rely_on(Choice.MEMPOOL)
     first = network.make_item(nonce_key=1)
     second = network.make_item()
     _submit(scenario, first)
@@ -239,6 +247,7 @@ def _add_resent_bundles(suite: Suite) -> None:
 
     network = Network(lane_window=1)
     scenario = suite.case("A bundle that has found the lane full is batched later", "I13.2", start_member(network))
+    scenario.rely_on(Choice.MEMPOOL)
     first = _make_expiring_item(network)
     second = network.make_item(sequence=1)
     _submit(scenario, first)
@@ -250,6 +259,7 @@ def _add_resent_bundles(suite: Suite) -> None:
 
     network = Network(rollups=[make_external(OWN, "own", 1, **OPTIMISTIC)])
     scenario = suite.case("An escape is batched after a bundle that ran at once", "I13.2", start_member(network))
+    scenario.rely_on(Choice.MEMPOOL)
     first = network.make_item()
     scenario.step(submit=[to_hex(first)])
     _order(scenario, first)
@@ -264,6 +274,7 @@ def _add_resent_transactions(suite: Suite) -> None:
 
     name = "An Ethereum bundle is batched after the predecessors of all its legs"
     scenario = suite.case(name, "I13.2", start_funded())
+    scenario.rely_on(Choice.MEMPOOL)
     predecessors = [_make_payment("alice", nonce=0), _make_payment("bob", nonce=0)]
     bundle = _make_joint_payment(scenario.network, nonce=1)
     successor = _make_payment("bob", nonce=2)
@@ -271,10 +282,12 @@ def _add_resent_transactions(suite: Suite) -> None:
     _resend(scenario, [*predecessors, bundle, successor], is_owed=False)
 
     scenario = suite.case("A delegation and the next transaction of its account are batched", "I13.2", start_funded())
+    scenario.rely_on(Choice.MEMPOOL)
     delegation = sign_as_sender(make_delegation(authorize()))
     _resend(scenario, [encode((EvmBundle.KIND, EvmTerms(), [delegation.raw])), _make_payment("bob", nonce=1)])
 
     scenario = suite.case("A transaction is batched after its nonce was ordered without funds", "I13.2", start_funded())
+    scenario.rely_on(Choice.MEMPOOL)
     most_funds = 600 * 10**18  # Alice has 1,000 ether, so she can pay this only once.
     first = _make_payment("alice", nonce=0)
     second = _make_payment("alice", nonce=1, value=most_funds)
@@ -301,6 +314,7 @@ def _add_large_bundles(suite: Suite) -> None:
     """Add cases in which large bundles that cannot run compete with a small one that can."""
     network = Network(rollups=[DATA])
     scenario = suite.case("Bundles whose sequence numbers are used leave room for others", "I13.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     _submit(scenario, *_make_data_items(network, ALICE, sequences=range(20)))
     scenario.finalize(network.extend(*_make_items(network, 20)))
     scenario.wait(10_000)
@@ -326,6 +340,7 @@ def _add_received_gossip(suite: Suite) -> None:
 
     name = "A full node does not publish gossiped bundles again"
     scenario = suite.case(name, "p2p#items.3", start_follower(Network(), "gossiped exceeded"), is_negative=True)
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.step(gossip=[hex_items[1]], wait=100)
     scenario.step(gossip=hex_items, wait=4_000)
     scenario.respond(scenario.sync_peer, scenario.network.extend(*items))
@@ -333,11 +348,13 @@ def _add_received_gossip(suite: Suite) -> None:
 
     name = "A gossiped bundle is batched once a client submits it"
     scenario = suite.case(name, "I13.2 p2p#items.3", start_member(Network(), "gossiped exceeded"))
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.step(gossip=[*hex_items, *hex_items, to_hex(b"item")])
     _resend(scenario, items, is_owed=False)
 
     name = "Neither gossip nor a restart makes a resent bundle enter the lane twice"
     scenario = suite.case(name, "O5b.1", start_member(Network(), "lane"), is_negative=True)
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.step(gossip=[hex_items[0]], wait=5_000, observe=[])
     _submit(scenario, items[0], observe=[])
     scenario.step(gossip=[hex_items[0]], wait=5_000)
@@ -349,6 +366,7 @@ def _add_received_gossip(suite: Suite) -> None:
     scenario.expect_lane([])
 
     scenario = suite.case("A validator whose lane is left out keeps batching", "I13.2", _start(Network()))
+    scenario.rely_on(Choice.MEMPOOL)
     scenario.step(gossip=[to_hex(scenario.network.make_item(nonce_key=1))])
     _submit(scenario, items[0])
     # A validator may gossip its bundles once four consecutive blocks have left out its lane (O7).
@@ -364,6 +382,7 @@ def _add_withheld_gossip(suite: Suite) -> None:
     def add_lane(progress: str, *, item_count: int, blocks_between: int) -> None:
         name = f"A validator does not gossip the bundles of a lane that {progress}"
         scenario = suite.case(name, "p2p#items.1", start_member(Network(), "gossiped"), is_negative=True)
+        scenario.rely_on(Choice.MEMPOOL)
         items = _make_items(scenario.network, item_count)
         for item in items:
             _submit(scenario, item)
@@ -378,6 +397,7 @@ def _add_withheld_gossip(suite: Suite) -> None:
 
     name = "A full node without gossip answers submissions"
     scenario = suite.case(name, "O5", start_follower(Network(), "gossiped responses", without_gossip=True))
+    scenario.rely_on(Choice.MEMPOOL)
     first, second = _make_items(scenario.network, 2)
     _submit(scenario, second, first, first, wait=3_000)
 
@@ -386,6 +406,7 @@ def _add_batched_bundles(suite: Suite) -> None:
     """Add cases for how long a validator remembers the bundles in its lane."""
     network = Network(funds={ALICE: TRANSFER_FEE}, fee_per_byte=0, fee_per_state_byte=0)
     scenario = suite.case("A payer can spend the fee of a bundle that has expired", "I13.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     expiring = _make_expiring_item(network, nonce_key=1)
     _submit(scenario, expiring)
     _order_empty_blocks(scenario, 2)
@@ -395,6 +416,7 @@ def _add_batched_bundles(suite: Suite) -> None:
     name = "A bundle that has moved to the next epoch's lane is ordered once"
     network = Network(epoch_ms=2_000)
     scenario = suite.case(name, "O5b.1 E5d.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     first, second = _make_items(network, 2)
     _submit(scenario, first)
     _order_empty_blocks(scenario, 2)
@@ -407,6 +429,7 @@ def _add_batched_bundles(suite: Suite) -> None:
     name = "A batched bundle gets no second copy after its expired predecessors are replaced"
     network = Network()
     scenario = suite.case(name, "O5b.1", _start(network), is_negative=True)
+    scenario.rely_on(Choice.MEMPOOL)
     first, second, third = _make_items(network, 3)
     _submit(scenario, _make_expiring_item(network), _make_expiring_item(network, sequence=1), third)
     _order_empty_blocks(scenario, 2)
@@ -420,6 +443,7 @@ def _add_unusual_networks(suite: Suite) -> None:
     name = "A transaction is batched after a test control has raised or lowered its sender's nonce"
     network = Network(rollups=[EVM], is_development=True)
     scenario = suite.case(name, "I13.2", _start(network))
+    scenario.rely_on(Choice.MEMPOOL)
     for sequence, nonce in enumerate((5, 2**60, 1)):
         edit = AccountEdit(make_transaction().sender, balance=(10**20).to_bytes(30), nonce=nonce)
         control = leg(0, op("control"), entries=[encode(EditAccounts(OWN, (edit,)))])
@@ -431,6 +455,7 @@ def _add_unusual_networks(suite: Suite) -> None:
     # A block admits at most `MAX_SHARES_PER_BLOCK` // 24 = 10 encrypted bundles (H6).
     network = Network(size=24, has_encryption=True)
     scenario = suite.case(name, "I13.2", start_member(network, "batched"))
+    scenario.rely_on(Choice.MEMPOOL)
     recipients = get_recipients(network.genesis.committee)
     bundle = encrypt_message(pad(network.make_item()), make_outer(network.genesis), recipients)
     _submit(scenario, sign_bundle(bundle).item_bytes, wait=GRACE_MS)

@@ -9,6 +9,7 @@ from sequencer_spec.attestation.watcher import ANNOUNCEMENT_MARGIN_MS, MAX_LAG_T
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.security.execution import make_true_assertion
 from sequencer_spec.execution.security.window_clock import MAX_CHALLENGE_PRICE
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.scenario import leg, op, put
 from sequencer_spec.generators.obligations import containing
 from sequencer_spec.generators.replication.network import BLOCK_INTERVAL_MS
@@ -85,6 +86,7 @@ def _add_assertions(suite: Suite) -> None:
     """Add cases for when a watcher signs an assertion with its seat, and when it uploads one."""
     name = "An assertion is signed once it would be admitted, and again at multiples of 4"
     scenario = suite.case(name, "W10.4", _start("assertion"))
+    scenario.rely_on(Choice.UPLOADS)
     scenario.expect_published(["assertion 2"])
     # Height 4 is skipped, because it is less than `ASSERTION_HEIGHTS` above that of the first signature.
     scenario.deliver_blocks(6)
@@ -101,6 +103,7 @@ def _add_assertions(suite: Suite) -> None:
 
     name = "No assertion follows a false root, even a final one"
     scenario = suite.case(name, "W10.4", _start("assertion", challenge_ms=2_000), is_negative=True)
+    scenario.rely_on(Choice.UPLOADS)
     scenario.add_bundle(put(OWN), within=0)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[2]))
     scenario.deliver_blocks(5)
@@ -108,6 +111,7 @@ def _add_assertions(suite: Suite) -> None:
 
     name = "A watcher uploads its assertion once the seats have had their time"
     scenario = suite.case(name, "W13.4", _start("upload", challenge_ms=4_000))
+    scenario.rely_on(Choice.UPLOADS)
     scenario.deliver_blocks(2)
     scenario.expect_published([])
     scenario.deliver_block()
@@ -118,6 +122,7 @@ def _add_assertions(suite: Suite) -> None:
 
     name = "A watcher keeps the fees of two challenges, and uses them for one"
     scenario = suite.case(name, "W13.1 W13.4", _start("upload", spare=SMALL_SPARE, challenge_ms=2_000))
+    scenario.rely_on(Choice.UPLOADS)
     scenario.deliver_blocks(2)
     scenario.expect_published([])
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
@@ -125,6 +130,7 @@ def _add_assertions(suite: Suite) -> None:
 
     name = "No assertion follows a false one that has the true last root"
     scenario = suite.case(name, "W10.4", _start("assertion"))
+    scenario.rely_on(Choice.UPLOADS)
     scenario.add_bundle(put(OWN), within=0)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
     scenario.deliver_block()
@@ -135,6 +141,7 @@ def _add_challenges(suite: Suite) -> None:
     """Add cases for whether a challenge waits for its announcement."""
     name = "A watcher announces a challenge, reveals it once the log has that, and then asserts"
     scenario = suite.case(name, "W13.1 W13.2 W13.3 W13.4", _start("upload"))
+    scenario.rely_on(Choice.UPLOADS)
     scenario.step(restart=True)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[1, 2]))
     scenario.expect_published(["upload 0 * announcement"])
@@ -150,6 +157,7 @@ def _add_challenges(suite: Suite) -> None:
     name = "A challenge is not announced with 20 s left, nor repeated while it is queued"
     # A watcher counts the remaining time from the earliest next block, which is 1 ms later.
     scenario = suite.case(name, "W13.1", _start("upload", challenge_ms=ANNOUNCEMENT_MARGIN_MS + 1))
+    scenario.rely_on(Choice.UPLOADS)
     _upload(scenario, Announcement(WRONG_DIGEST))
     scenario.deliver_block(_make_false_assertion(scenario, steps=[2]))
     scenario.expect_published(["upload 0 * challenge 2"])
@@ -164,6 +172,7 @@ def _add_challenges(suite: Suite) -> None:
     for lag, parts in parts_by_lag.items():
         name = f"A watcher that lags by {lag} blocks publishes {len(parts)} of its 2 parts"
         scenario = suite.case(name, "W13.1", _start("upload", max_delivery_lag=2))
+        scenario.rely_on(Choice.UPLOADS)
         block = scenario.extend(_make_false_assertion(scenario, steps=[0]))
         scenario.network.grow(lag)
         scenario.deliver(block, certified=block.header.height + lag)
@@ -174,6 +183,7 @@ def _add_interruptions(suite: Suite) -> None:
     """Add cases in which a watcher challenges after a restart, an unfinished upload or a snapshot."""
     name = "A watcher resumes its challenge after a restart"
     scenario = suite.case(name, "W13.2", _start("upload", spare=SMALL_SPARE))
+    scenario.rely_on(Choice.UPLOADS)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
     scenario.step(restart=True, merge=True)
     scenario.deliver_block()
@@ -181,6 +191,7 @@ def _add_interruptions(suite: Suite) -> None:
 
     name = "An abandoned upload lends its deposit to a challenge"
     scenario = suite.case(name, "W13.1", _start("upload", spare=SMALL_SPARE))
+    scenario.rely_on(Choice.UPLOADS)
     first_half = leg(0, op("upload", 2_048, 0), signer=get_key("own-a"), entries=[bytes(1_024)])
     part = make_bundle(first_half, network_id=scenario.genesis.network_id, payer=first_half.signer)
     _order_as_watcher(scenario, part)
@@ -189,6 +200,7 @@ def _add_interruptions(suite: Suite) -> None:
 
     name = "A watcher keeps its steps across a snapshot that skips none"
     scenario = suite.case(name, "W13.1 W13.2", _start("upload"))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.extend()
     scenario.install_snapshot()
     scenario.deliver_block(_make_false_assertion(scenario, steps=[1]))
@@ -199,11 +211,13 @@ def _add_obligations(suite: Suite) -> None:
     """Add cases for the uploads that every watcher owes, whenever it makes them."""
     name = "A watcher asserts for seats that stay silent"
     scenario = suite.case(name, "W13.4", _start("upload", challenge_ms=4_000))
+    scenario.rely_on(Choice.UPLOADS)
     scenario.deliver_blocks(8)
     scenario.require("W13.4", published=containing("upload * assertion *"))
 
     name = "A watcher challenges the first false result within the window"
     scenario = suite.case(name, "W13.1", _start("upload", challenge_ms=10_000))
+    scenario.rely_on(Choice.UPLOADS)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[1, 2]))
     # The window lasts 10 blocks, so a challenge that is published within 8 can still be ordered in time.
     scenario.deliver_blocks(8)
@@ -211,6 +225,7 @@ def _add_obligations(suite: Suite) -> None:
 
     name = "A watcher challenges the first false result within the window after a restart"
     scenario = suite.case(name, "W13.1 W13.2", _start("upload", challenge_ms=10_000))
+    scenario.rely_on(Choice.UPLOADS)
     scenario.step(restart=True)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[1, 2]))
     scenario.deliver_blocks(8)
@@ -223,6 +238,7 @@ def _add_costs(suite: Suite) -> None:
     # The watcher waits for two blocks. It counts the remaining time from 1 ms after the latest block.
     challenge_ms = MIN_REMAINING_MS + 2 * BLOCK_INTERVAL_MS + 1
     scenario = suite.case(name, "W13.1", _start("upload", spare=SMALL_SPARE, challenge_ms=challenge_ms))
+    scenario.rely_on(Choice.UPLOADS)
     # The reward from so small a bond is less than the fees of the first challenge.
     scenario.add_bundle(leg(0, op("bond", BOND)), within=0)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
@@ -238,6 +254,7 @@ def _add_costs(suite: Suite) -> None:
 
     name = "A watcher accepts every price at which the window clock runs"
     scenario = suite.case(name, "W13.1", _start("upload"))
+    scenario.rely_on(Choice.UPLOADS)
     # The price of uploads rises once a block has 32 complete ones (A54). These raise it by almost half.
     for _ in range(44):
         _upload(scenario, Announcement(WRONG_DIGEST))
@@ -249,6 +266,7 @@ def _add_skipped_steps(suite: Suite) -> None:
     """Add a case in which the executor never runs a step of its rollup."""
     name = "An executor votes after a snapshot that skips unasserted steps"
     scenario = suite.case(name, "A49c.1", RollupScenario("verdict", own=OPTIMISTIC))
+    scenario.rely_on(Choice.SNAPSHOTS)
     scenario.add_bundle(put(OWN), within=0)
     scenario.grow(3)
     scenario.install_snapshot()
