@@ -10,8 +10,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from sequencer.testing.conformance.results import bind_vector, call_node_handler, run_check
-from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, VectorCase, VectorFile
+from sequencer.testing.conformance.results import Check, bind_files, call_node_handler, run_check
+from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, VectorFile
 from sequencer.testing.simulation.features import selects_evm
 from sequencer.testing.simulation.mutants import catalogue
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS, VOTE_LOG_EDITS
@@ -39,14 +39,10 @@ def make_parameter(name: str) -> object:
 
 
 @cache
-def read_cases(handler: str) -> dict[str, VectorCase]:
+def read_checks(handler: str) -> dict[str, Check]:
+    """Return the checks that the default run of conformance makes of a handler, by the name of their case."""
     file = msgspec.json.decode((DEFAULT_DIRECTORY / f"{handler}.json").read_bytes(), type=VectorFile)
-    return {case.name: case for case in file.cases}
-
-
-def passes(handler: str, case: VectorCase) -> bool:
-    """Return whether the node passes a case, as a conformance run would judge it."""
-    return run_check(bind_vector(handler, case, call_node_handler)).status == "passed"
+    return {check.name: check for check in bind_files([file], call_node_handler, is_regression=False)}
 
 
 @pytest.mark.parametrize("name", [make_parameter(name) for name in MUTANTS])
@@ -54,10 +50,11 @@ def test_named_vector_or_run_fails_only_with_the_mutant(name: str) -> None:
     mutant = MUTANTS[name]
     if name in VECTORS:
         handler, case_name = VECTORS[name]
-        case = read_cases(handler)[case_name]
-        assert passes(handler, case)
+        check = read_checks(handler).get(case_name)
+        assert check is not None, "name a case that binds every implementation"
+        assert run_check(check).status == "passed"
         with mutant.apply():
-            assert not passes(handler, case)
+            assert run_check(check).status == "failed"
     else:
         assert mutant.has_run, "name a vector in vectors.toml, or a seed or a scenario in the catalogue"
         results = run_mutant(mutant, max_seeds=0)
@@ -68,14 +65,14 @@ def test_mutant_of_the_core_names_a_case_that_needs_no_extension() -> None:
     needing_extensions = [
         name
         for name, (handler, case_name) in VECTORS.items()
-        if not list_for_rule(MUTANTS[name].rule) and read_cases(handler)[case_name].extensions
+        if not list_for_rule(MUTANTS[name].rule) and read_checks(handler)[case_name].extensions
     ]
     # This mutant breaks the general rule about bounds, but in a table that only encryption has.
     assert needing_extensions == ["early_shares_unbounded"]
 
 
-def test_every_named_vector_belongs_to_a_mutant() -> None:
-    assert VECTORS.keys() <= MUTANTS.keys()
+def test_every_mutant_either_names_a_vector_or_says_why_none_can_observe_it() -> None:
+    assert VECTORS.keys() == {name for name, mutant in MUTANTS.items() if not mutant.unobservable_because}
 
 
 @pytest.mark.parametrize("name", EDITS)

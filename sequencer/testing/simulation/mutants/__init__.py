@@ -2,8 +2,10 @@
 
 A mutant is the product with one deliberate bug. `catalogue` lists the mutants, and `edits` applies them in memory.
 
-A vector catches a mutant if only the unmodified product computes its output. `vectors.toml` names such a vector for
-most mutants. A checker kills a mutant by reporting the expected rule in a run that the unmodified product passes, and
+A vector catches a mutant if the default run of conformance, which ignores free choices, passes the unmodified product
+and fails the mutant. `vectors.toml` names such a vector for each mutant whose bug vectors can observe.
+
+A checker kills a mutant by reporting the expected rule in a run that the unmodified product passes, and
 `runner` performs those runs. Use `scripts/mutants.py` for all of them, or `sequencer simulate --mutant NAME` to study
 one. The simulator does not look for bugs that it could only notice by modelling what a validator knows.
 """

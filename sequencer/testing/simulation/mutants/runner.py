@@ -56,6 +56,8 @@ class Mutant:
     """Further committee sizes at which the mutant must be killed, each with the seed to try first."""
     equivalent_at: tuple[int, ...] = ()
     """Committee sizes at which the edit does not change behaviour, so that no checker may report it."""
+    unobservable_because: str = ""
+    """Why no vector can fail this bug in every implementation. It is empty if `vectors.toml` names one that does."""
 
     @property
     def edits(self) -> dict[str, Edit]:
