@@ -65,7 +65,7 @@ def run_node(
     """Run a node in this process, and exit with its status. A supervised node takes faults from standard input."""
     # structlog imports rich for its console renderer, but a node logs only JSON.
     with permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
-        from sequencer.node.home.home import read_home
+        from sequencer.node.home.home import compute_peer_ids, read_home
         from sequencer.node.hooks import NodeHooks
         from sequencer.node.node import NodeAddresses
         from sequencer.node.process import preload, run_process
@@ -75,11 +75,12 @@ def run_node(
     name = node_home.config.name
 
     def announce(addresses: NodeAddresses) -> None:
+        peer_ids = compute_peer_ids(node_home.keys)
+        hosts = {role: f"{address}/p2p/{peer_ids[role]}" for role, address in addresses.hosts.items()}
         if as_json:
-            hosts = dict(addresses.hosts)
             print_json({"event": "listening", "rpc": addresses.rpc, "p2p": hosts})
         else:
-            print_diagnostic(f"{name} is listening: RPC {addresses.rpc}, p2p {', '.join(addresses.hosts.values())}")
+            print_diagnostic(f"{name} is listening: RPC {addresses.rpc}, p2p {', '.join(hosts.values())}")
         if addresses.observer_reason is not None:
             print_diagnostic(f"warning: {name} is an observer and will not sign: {addresses.observer_reason}", "yellow")
         if reports is not None:

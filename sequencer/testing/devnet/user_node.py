@@ -21,7 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from sequencer.api.encoding import to_hex
-from sequencer.node.home.home import GENESIS_FILE, Home, compute_peer_ids, get_p2p_addresses
+from sequencer.node.home.home import GENESIS_FILE, Home, format_p2p_addresses
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.faults.injector import STDIN, continue_when_orphaned
 from sequencer.testing.devnet.process import NODE_FILE, READ_BYTES, read_log_tail
@@ -33,15 +33,21 @@ POLL_SECONDS = 0.1
 
 def parse_commands(entries: Sequence[str], validators: int) -> dict[str, list[str]]:
     """Parse the `--node` entries of a devnet with this many validators, or raise `DevnetError`."""
+    replaceable = [f"val{index}" for index in range(1, validators)]
+    remedy = f"choose from {', '.join(replaceable)}" if replaceable else "pass --validators 2, and choose val1"
     commands: dict[str, list[str]] = {}
     for entry in entries:
-        name, _, text = entry.partition("=")
-        if name not in (f"val{index}" for index in range(1, validators)) or name in commands:
-            remedy = (
-                f"name each of the {validators} validators at most once, and leave val0, which serves the devnet's RPC"
-            )
-            raise DevnetError(f"--node {entry}: expected NAME=COMMAND; {remedy}", "usage")
-        commands[name] = parse_command(text, f"--node {entry}")
+        option = f"--node {entry}"
+        name, separator, text = entry.partition("=")
+        if not separator:
+            raise DevnetError(f"{option}: expected NAME=COMMAND", "usage")
+        if name == "val0":
+            raise DevnetError(f"{option}: val0 serves the devnet's RPC; {remedy}", "usage")
+        if name not in replaceable:
+            raise DevnetError(f"{option}: only a validator can be replaced; {remedy}", "usage")
+        if name in commands:
+            raise DevnetError(f"{option}: {name} already has a command; name each validator at most once", "usage")
+        commands[name] = parse_command(text, option)
     return commands
 
 
@@ -58,7 +64,7 @@ def parse_command(text: str, option: str) -> list[str]:
 
 def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:
     """Write the file of each user's node, and remove those of an earlier run."""
-    validators = {home.config.name: _list_addresses(home) for home in homes if commands and home.keys.is_validator}
+    validators = {home.config.name: format_p2p_addresses(home) for home in homes if commands and home.keys.is_validator}
     for home in homes:
         (path := home.path / NODE_FILE).unlink(missing_ok=True)
         if (name := home.config.name) not in commands:
@@ -81,15 +87,6 @@ def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:
         }
         path.touch(0o600)
         path.write_text(json.dumps(description, indent=1) + "\n")
-
-
-def _list_addresses(home: Home) -> dict[str, str]:
-    peer_ids = compute_peer_ids(home.keys)
-    addresses = get_p2p_addresses(home)
-    return {
-        role: f"{address.multiaddress.partition('/p2p/')[0]}/p2p/{peer_ids[role]}"
-        for role, address in addresses.items()
-    }
 
 
 def run_user_node(home: Path) -> int:

@@ -68,7 +68,8 @@ def test_each_node_process_listens_on_exactly_its_advertised_ports(devnet: Devne
     entries = (*devnet.ready["validators"], *devnet.ready["executors"], *devnet.ready["full_nodes"])
     for node, entry in zip(devnet.nodes, entries, strict=True):
         listening = {c.laddr.port for c in node.net_connections("tcp") if c.status == psutil.CONN_LISTEN}
-        advertised = {int(address.rpartition("/")[2]) for address in entry["p2p"].values()}
+        assert {role: address.partition("/p2p/")[2] for role, address in entry["p2p"].items()} == entry["peer_ids"]
+        advertised = {int(address.split("/")[4]) for address in entry["p2p"].values()}
         advertised.add(int(entry["rpc"].rpartition(":")[2]))
         assert listening == advertised
         assert max(listening) < 32_768

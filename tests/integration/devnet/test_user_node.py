@@ -53,7 +53,18 @@ def test_program_that_exits_at_once_fails_the_start_with_its_output() -> None:
         pass
 
 
-@pytest.mark.parametrize("entry", ["val0=sh", "val4=sh", "val1", "val1=no-such-program", "val1=sh 'open"])
-def test_invalid_entry_is_refused_and_named(entry: str) -> None:
-    with pytest.raises(DevnetError, match=f"--node {entry}"):
-        parse_commands([entry], 4)
+@pytest.mark.parametrize(
+    ("entry", "problem"),
+    [
+        ("val0=sh", "val0 serves the devnet's RPC"),
+        ("val4=sh", "only a validator can be replaced; choose from val1, val2, val3"),
+        ("gamma-0=sh", "only a validator can be replaced"),
+        ("val2=sh", "val2 already has a command"),
+        ("val1", "expected NAME=COMMAND"),
+        ("val1=no-such-program", "the command must start with a program"),
+        ("val1=sh 'open", "No closing quotation"),
+    ],
+)
+def test_invalid_entry_is_refused_with_its_problem(entry: str, problem: str) -> None:
+    with pytest.raises(DevnetError, match=f"--node {entry}: {problem}"):
+        parse_commands(["val2=sh", entry], 4)
