@@ -27,6 +27,8 @@ class PeerConnection:
         """The key for the limits per address."""
         self.refusal: Literal["full", "banned"] | None = None
         """Set if the connection stays open only so that the peer can learn why it was refused."""
+        self.was_usable = False
+        """Whether a session has opened both of its yamux streams."""
         self.last_active = -math.inf
         """The time of the peer's latest stream message or useful gossip. Pings do not count."""
         self.opened_at = trio.current_time()
@@ -69,6 +71,6 @@ class PeerConnection:
         stream.protocol = await select_protocol(stream, protocols)
         return stream
 
-    def abort(self, reason: CloseReason = "connection_lost") -> None:
-        """Close the socket immediately, discarding queued data. This is idempotent."""
-        self.muxer.abort(reason)
+    def abort(self, explanation: str, reason: CloseReason = "connection_lost") -> None:
+        """Close the socket immediately, discarding queued data. The host logs the first explanation."""
+        self.muxer.abort(explanation, reason)

@@ -48,7 +48,7 @@ class Dialer:
         on_unreachable: Callable[[str, str], object],
     ) -> None:
         self.error: DialFailure | None = None
-        """The reason why the latest dial failed."""
+        """The reason why the latest attempt to connect failed, whichever side has dialed."""
         self.refusal: DialFailure | None = None
         """The reason that the peer has given for not serving this node, until the peer becomes unreachable."""
         self._host = host
@@ -66,6 +66,12 @@ class Dialer:
         self._address = ""
         """The address that is being dialed, or that has last worked."""
         self._reported: set[DialFailure] = set()
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether there is a usable connection to the host, which makes `error` obsolete."""
+        connection = self._host.get_connection(self.remote.peer_id)
+        return connection is not None and connection.was_usable
 
     def retry_now(self) -> None:
         """Skip the current backoff, because the peer has just connected to another of this node's hosts."""
@@ -110,7 +116,9 @@ class Dialer:
         peer_id = self.remote.peer_id
         if inbound := self._host.get_connection(peer_id):
             await inbound.wait_closed()
-            return True
+            if not inbound.was_usable:
+                self._report(self._host.describe_failure(inbound))
+            return inbound.was_usable
         if not self.remote.address or self._is_banned(peer_id):
             return False
         return await self._host.dial(self._choose_address(), self._serve, self._report)
@@ -137,4 +145,4 @@ class Dialer:
         is_new = self.error not in self._reported and len(self._reported) < MAX_REPORTS
         if self._failures + 1 >= FAILURES_BEFORE_REPORT and is_new:
             self._reported.add(self.error)
-            self._on_unreachable(self._address, self.error.description)
+            self._on_unreachable(self._address or self.remote.address, self.error.description)

@@ -15,6 +15,14 @@ MAX_ERROR_KINDS: Final = 64
 MAX_ERROR_CHARACTERS: Final = 300
 
 
+def describe_cause(error: BaseException) -> str:
+    """Describe the innermost cause of an exception. It can quote a peer's input, so it is escaped and shortened."""
+    while error.__cause__ is not None:
+        error = error.__cause__
+    text = str(error) or type(error).__name__
+    return text.encode("unicode_escape").decode()[:MAX_ERROR_CHARACTERS]
+
+
 class ErrorLog:
     """Counts every error, and logs each combination of event and exception type at most once per interval."""
 

@@ -10,7 +10,7 @@ class DialCause(Enum):
     UNREACHABLE = auto()
     """No handshake was completed."""
     CLOSED = auto()
-    """The connection ended after the handshake, without a reason."""
+    """The connection ended after the handshake, but before its stream was open."""
     REFUSED = auto()
     """The peer is reachable, but does not serve this node."""
     KEY_IN_USE = auto()

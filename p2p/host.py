@@ -25,10 +25,10 @@ from p2p.errors import ConnectionLost, DialCause, DialFailure
 from p2p.network import NetworkConfig, RemoteHost
 from p2p.protocols import MAX_HANDSHAKES, StreamName
 from p2p.py_libp2p.handshake import Libp2pHost
-from p2p.rate_limit import get_address_group
+from p2p.rate_limit import RateLimiter, get_address_group
 from p2p.sockets import connect, describe_socket_error, open_listeners, serve_listeners
 from p2p.work_budget import Quota, WorkBudget
-from p2p.yamux import KEY_IN_USE_CODE, Muxer, Stream
+from p2p.yamux import KEY_IN_USE_CODE, STOPPING, Muxer, Stream
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
@@ -42,19 +42,25 @@ PING_SECONDS: Final = 2.0
 GO_AWAY_SECONDS: Final = 1.0
 """The time that a refused peer has to read the reason, which an immediate reset could discard."""
 LISTEN_BACKLOG: Final = 128
-_KEY_IN_USE: Final = (
-    "the peer is connected to another node with this node's key; stop one of them, or give it a new home"
-)
-_CLOSED_WITHOUT_REASON: Final = "the connection ended after the handshake, and the peer gave no reason"
+LOGGED_ENDS_PER_SECOND: Final = 0.1
+"""The rate at which a host logs the ends of one known peer's connections. All unknown peers count as one."""
+LOGGED_ENDS_BURST: Final = 10
+MAX_LOGGED_PEERS: Final = 1_024
 
 ConnectionHandler: TypeAlias = Callable[[PeerConnection], Awaitable[bool]]
 """Serves a connection and returns whether it ever became usable. The host then closes the connection."""
 
 
 class Host:
-    """One listening libp2p host with its own identity."""
+    """One listening libp2p host with its own identity. `get_name` returns the name of a known peer by its id."""
 
-    def __init__(self, config: NetworkConfig, role: StreamName, counters: Counter[str]) -> None:
+    def __init__(
+        self,
+        config: NetworkConfig,
+        role: StreamName,
+        counters: Counter[str],
+        get_name: Callable[[str], str | None] = lambda peer_id: None,
+    ) -> None:
         local = config.hosts[role]
         protocols = list(config.list_protocol_ids(role))
         self.errors = ErrorLog(counters, config.log_warning)
@@ -71,6 +77,8 @@ class Host:
         rate = config.limits.handshakes_per_second
         self._handshake_budget = WorkBudget(rate, rate / 2, rate / 2)
         self._connections: dict[Muxer, PeerConnection] = {}
+        self._get_name = get_name
+        self._log_limiter = RateLimiter(LOGGED_ENDS_PER_SECOND, LOGGED_ENDS_BURST, MAX_LOGGED_PEERS)
 
     @property
     def address(self) -> str:
@@ -102,7 +110,7 @@ class Host:
                 await self._keep_alive()
             finally:
                 for connection in self.connections:
-                    connection.abort()
+                    connection.abort(STOPPING)
 
     async def dial(
         self,
@@ -120,6 +128,7 @@ class Host:
             try:
                 stream = await connect(HostPort.from_multiaddress(peer.address), peer.scope)
                 timeout.deadline = trio.current_time() + HANDSHAKE_SECONDS
+                reason = "the handshake timed out"
                 with stream.socket:  # After the handshake, the muxer owns the descriptor.
                     if self.get_connection(peer.peer_id):  # The peer's own dial was faster.
                         return False
@@ -128,19 +137,24 @@ class Host:
                 connection = PeerConnection(peer_id, muxer, ip)
             except OSError as error:
                 reason = describe_socket_error(error)
-            except ConnectionLost:
-                reason = "the handshake failed; check the port and the peer id"
+            except ConnectionLost as error:
+                reason = f"the handshake failed ({error}); check the port and the peer id"
         if connection is None:
             self._counters["dial_failed"] += 1
             failure = DialFailure(DialCause.UNREACHABLE, reason)
         elif await self._serve(connection, serve):
             return True
-        elif connection.muxer.close_reason == "key_in_use":
-            failure = DialFailure(DialCause.KEY_IN_USE, _KEY_IN_USE)
         else:
-            failure = DialFailure(DialCause.CLOSED, _CLOSED_WITHOUT_REASON)
+            failure = self.describe_failure(connection)
         on_failure(failure)
         return False
+
+    def describe_failure(self, connection: PeerConnection) -> DialFailure:
+        """Return why a connection has ended before it became usable."""
+        explanation = connection.muxer.explanation
+        if connection.muxer.close_reason == "key_in_use":
+            return DialFailure(DialCause.KEY_IN_USE, explanation)
+        return DialFailure(DialCause.CLOSED, f"the {self._role} connection ended: {explanation}")
 
     async def probe(self, peer: RemoteHost) -> bool:
         """Return whether a peer listens at its address. This takes no slot there and disturbs no connection to it."""
@@ -166,11 +180,11 @@ class Host:
                 return connection
         return None
 
-    def close_peer(self, peer_id: str) -> None:
+    def close_peer(self, peer_id: str, explanation: str) -> None:
         """Abort every connection of one peer."""
         for connection in self.connections:
             if connection.peer_id == peer_id:
-                connection.abort()
+                connection.abort(explanation)
 
     async def _keep_alive(self) -> None:
         seconds = self._config.heartbeat_seconds
@@ -183,7 +197,7 @@ class Host:
 
     async def _accept(self, stream: trio.SocketStream, serve: ConnectionHandler) -> None:
         connection = None
-        with suppress(OSError, ConnectionLost):
+        try:
             ip = stream.socket.getpeername()[0]
             address = get_address_group(ip)
             with self._hold_handshake_slot(address):
@@ -194,6 +208,10 @@ class Host:
                     quota.charge(1)
                     peer_id, muxer = await self.libp2p.upgrade(stream, None, self._refuse_key_in_use)
                     connection = PeerConnection(peer_id, muxer, ip)
+        except ConnectionLost as error:
+            self._log_end("handshake_ended", source="handshakes", address=ip, reason=str(error))
+        except OSError:
+            pass  # The peer has left before its first byte.
         if connection is None:
             self._counters["handshake_failed"] += 1
         else:
@@ -217,6 +235,7 @@ class Host:
 
     @contextmanager
     def _hold_handshake_slot(self, address: str) -> Iterator[None]:
+        """Run an inbound handshake in the context. Raise `ConnectionLost` if it times out or is evicted."""
         if len(self._handshakes) >= MAX_HANDSHAKES:
             counts = Counter(self._handshakes.values())
             evicted = max(self._handshakes, key=lambda scope: counts[self._handshakes[scope]])
@@ -228,22 +247,47 @@ class Host:
             try:
                 yield
             finally:
-                self._handshakes.pop(scope, None)
+                was_evicted = self._handshakes.pop(scope, None) is None
+        if scope.cancelled_caught:
+            if was_evicted:
+                raise ConnectionLost(f"more than {MAX_HANDSHAKES} handshakes are pending")
+            raise ConnectionLost(f"the peer has not completed the handshake within {HANDSHAKE_SECONDS:g} s")
 
     async def _serve(self, connection: PeerConnection, serve: ConnectionHandler) -> bool:
         connection.muxer.wrap_socket(partial(self._config.wrap_socket, connection.peer_id))
         self._connections[connection.muxer] = connection
+        name = self._get_name(connection.peer_id)  # The peer may be unknown again when the connection ends.
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(connection.run)
                 was_usable = await serve(connection)
-                connection.abort()
+                connection.abort("this node no longer serves the connection")
             return was_usable
         finally:
-            connection.abort()
+            connection.abort(STOPPING)
             self._counters[f"{self._role}_{connection.muxer.close_reason}"] += 1
             del self._connections[connection.muxer]
+            self._log_connection_end(connection, name)
             await self.libp2p.release(connection.muxer)
+
+    def _log_connection_end(self, connection: PeerConnection, name: str | None) -> None:
+        if connection.muxer.explanation == STOPPING:
+            return
+        is_known = name is not None or connection.peer_id in self._config.allowed_peer_ids
+        self._log_end(
+            "connection_ended",
+            source=connection.peer_id if is_known else "unknown peers",
+            peer=name or connection.peer_id,
+            address=connection.ip,
+            reason=connection.muxer.explanation,
+        )
+
+    def _log_end(self, event: str, *, source: str, **fields: str) -> None:
+        """Log an event, or only count it if its source has recently caused too many."""
+        if self._log_limiter.acquire(source, 1, trio.current_time()):
+            self._counters[f"{event}_unlogged"] += 1
+        else:
+            self._config.log_info(event, host=self._role, **fields)
 
     def _on_stream(self, stream: Stream) -> None:
         connection = self._connections.get(stream.muxer)

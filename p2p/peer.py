@@ -13,6 +13,8 @@ from p2p.network import EventHandler, FollowerDown, FollowerUp, NetworkEvent, Op
 from p2p.protocols import StreamName
 from p2p.session import Session
 
+DUPLICATE_CONNECTION = "the peer has two connections to this host, so both are closed"
+
 
 class Peer:
     """One peer and its current session per stream."""
@@ -39,7 +41,7 @@ class Peer:
         """
         existing = self._sessions.get(session.stream)
         if existing is not None:
-            existing.abort()
+            existing.connection.abort(DUPLICATE_CONNECTION)
             return False
         self._sessions[session.stream] = session
         return True
@@ -53,13 +55,13 @@ class Peer:
     def close(self, handler: EventHandler) -> None:
         """End all sessions and report the peer as down at once. `run` then returns without another event."""
         self._scope.cancel()
-        self._disconnect(tuple(self._sessions.values()), handler)
+        self._disconnect(tuple(self._sessions.values()), handler, "this node has removed the host from its peers")
 
-    def _disconnect(self, sessions: tuple[Session, ...], handler: EventHandler) -> None:
+    def _disconnect(self, sessions: tuple[Session, ...], handler: EventHandler, explanation: str) -> None:
         was_up = self.is_up
         self._active = {}
         for session in sessions:
-            session.abort()
+            session.connection.abort(explanation)
         if was_up:
             handler.on_event(self._make_down_event())
 
@@ -90,7 +92,8 @@ class Peer:
             while not any(session.ended.is_set() for session in sessions):
                 await self._wait_for_change()
             nursery.cancel_scope.cancel()
-        self._disconnect(sessions, handler)
+        ended = next(session for session in sessions if session.ended.is_set())
+        self._disconnect(sessions, handler, f"the {ended.stream} connection to the same peer has ended")
 
     def _make_up_event(self) -> NetworkEvent:
         if "open" not in self.streams:

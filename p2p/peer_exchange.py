@@ -185,7 +185,7 @@ class PeerExchange:
         await stream.wait_for_bytes(LENGTH.size)
         (size,) = LENGTH.unpack(stream.consume(LENGTH.size))
         if size > MAX_GREETING_BYTES:
-            connection.abort("violation")
+            connection.abort(f"the peer's greeting of {size} bytes exceeds {MAX_GREETING_BYTES}", "violation")
         await stream.wait_for_bytes(size)
         await quota.wait()
         if stream.is_closed:

@@ -58,8 +58,14 @@ _STREAM_SECONDS: Final = 0.000_5
 """The estimated CPU time for libp2p's setup and teardown of a stream."""
 
 CloseReason: TypeAlias = Literal["connection_lost", "violation", "silent", "evicted", "key_in_use"]
+"""The category under which a host counts the end of a connection."""
+STOPPING: Final = "this node is stopping"
+"""The explanation for a connection whose task is cancelled."""
 KEY_IN_USE_CODE: Final = 0x4001
 """The code in the GoAway frame with which a host refuses a second process that has the key of a connected peer."""
+_KEY_IN_USE: Final = (
+    "the peer is connected to another node with this node's key; stop one of them, or give it a new home"
+)
 
 
 class Stream:
@@ -200,6 +206,8 @@ class Muxer:
         """Multiplex streams over `socket` and own it. `received` is plaintext that the handshake has read ahead."""
         self.is_initiator = is_initiator
         self.close_reason: CloseReason | None = None
+        self.explanation = ""
+        """Why the connection has ended or is about to end, in words for an operator."""
         self.closed = trio.Event()
         self.quota = Quota()
         """Limits the CPU seconds that are spent on reading from an untrusted peer."""
@@ -267,10 +275,10 @@ class Muxer:
             self._has_sent = True
             try:
                 self._socket.send(b"".join(parts))
-            except ProtocolViolation:
-                self.abort("violation")
-            except ConnectionLost:
-                self.abort()
+            except ProtocolViolation as error:
+                self.abort(str(error), "violation")
+            except ConnectionLost as error:
+                self.abort(str(error))
 
     def keep_alive(self, max_silent_intervals: int) -> None:
         """End a heartbeat interval: close if the peer has been silent too long, and ping if a direction was idle.
@@ -282,7 +290,7 @@ class Muxer:
         self._has_sent = False
         self._has_received = False
         if self._silent_intervals >= max_silent_intervals:
-            self.abort("silent")
+            self.abort(f"the peer has sent nothing for {max_silent_intervals} keepalive intervals", "silent")
         elif not is_active:
             self._queue_control(PING, SYN, 0, 0)
             self.flush()
@@ -312,10 +320,16 @@ class Muxer:
         self._queue_control(GO_AWAY, 0, 0, code)
         self.flush()
 
-    def abort(self, reason: CloseReason = "connection_lost") -> None:
+    def explain(self, explanation: str) -> None:
+        """Record why the connection is about to end. The first explanation stays, since later ones are consequences."""
+        if not self.explanation:
+            self.explanation = explanation
+
+    def abort(self, explanation: str, reason: CloseReason = "connection_lost") -> None:
         """Close the socket immediately, discarding queued data. Only the first call has an effect."""
         if self.close_reason:
             return
+        self.explain(explanation)
         self.close_reason = reason
         self._scope.cancel()
         self._socket.close()
@@ -333,12 +347,12 @@ class Muxer:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._socket.run_writer, self.flush)
                     await self._read()
-        except* ProtocolViolation:
-            self.abort("violation")
-        except* ConnectionLost:
-            pass
+        except* ProtocolViolation as violations:
+            self.abort(str(violations.exceptions[0]), "violation")
+        except* ConnectionLost as losses:
+            self.abort(str(losses.exceptions[0]))
         finally:
-            self.abort()
+            self.abort(STOPPING)
 
     async def _read(self) -> None:
         self._on_plaintext(b"")
@@ -397,7 +411,7 @@ class Muxer:
             raise ProtocolViolation(f"frame: unknown version {version} or type {kind}")
         if kind == GO_AWAY:
             if value == KEY_IN_USE_CODE:
-                self.abort("key_in_use")
+                self.abort(_KEY_IN_USE, "key_in_use")
             raise ConnectionLost(f"read: the peer has closed the connection with code {value}")
         if kind == PING:
             if flags & SYN:

@@ -13,7 +13,7 @@ import trio
 from multiaddr import Multiaddr
 from noise.exceptions import NoiseInvalidMessage
 
-from p2p.error_log import ErrorLog
+from p2p.error_log import ErrorLog, describe_cause
 from p2p.errors import ConnectionLost, ProtocolViolation
 from p2p.lazy_imports import defer_imports
 from p2p.noise_socket import READ_BYTES, NoiseSocket
@@ -124,10 +124,10 @@ class Libp2pHost:
                 direction = "outbound" if muxer.is_initiator else "inbound"
                 self._connections[muxer] = await self._swarm.add_conn(_MuxedConn(muxer, peer_id), direction)
             except BaseException:
-                muxer.abort()
+                muxer.abort("the handshake was not completed")
                 raise
         except Exception as error:  # Malformed input can raise any exception.
-            raise ConnectionLost(f"handshake: {error}") from error
+            raise ConnectionLost(describe_cause(error)) from error
         finally:
             stream.socket.close()  # This has no effect once the muxer owns the descriptor.
         return str(peer_id), muxer
@@ -163,7 +163,7 @@ class Libp2pHost:
             await self._negotiate(stream)
         except Exception as error:  # noqa: BLE001  # Malformed input can raise any exception.
             self._errors.record("stream_failed", str(stream.muxed_conn.peer_id), error)
-            unwrap_stream(stream).muxer.abort()
+            unwrap_stream(stream).muxer.abort(f"a yamux stream of the peer has failed: {describe_cause(error)}")
         if stream.get_protocol() not in self._protocols:
             unwrap_stream(stream).close()  # Some handlers leave a finished stream open.
 
@@ -312,7 +312,7 @@ class _MuxedConn(IMuxedConn):
         self.event_started.set()
 
     async def close(self) -> None:
-        self._muxer.abort()
+        self._muxer.abort("libp2p has closed the connection")
         self._released.set()
 
     async def open_stream(self) -> IMuxedStream:

@@ -28,6 +28,19 @@ from sequencer.cli.main import main
 home = ["--home", os.path.dirname(sys.argv[2])]
 sys.exit(main(["node", "config", "set", "devnet.mutant", sys.argv[1], *home]) or main(["node", *home]))
 """
+LAZY_NODE = """
+import os, sys
+from p2p.connection import PeerConnection
+from sequencer.cli.main import main
+open_stream = PeerConnection.open_stream
+async def open_lazily(connection, *protocols):
+    if "/data/" in protocols[0]:
+        print("the data stream awaits its first write", flush=True)
+        return connection.muxer.open_stream()
+    return await open_stream(connection, *protocols)
+PeerConnection.open_stream = open_lazily
+sys.exit(main(["node", "--home", os.path.dirname(sys.argv[1])]))
+"""
 CLOSING_SERVER = """
 import json, socket, sys
 node = json.load(open(sys.argv[1]))
@@ -103,6 +116,14 @@ def test_program_that_does_not_speak_libp2p_fails_with_the_dial_error(
     monkeypatch.setattr("sequencer.testing.conformance.peer.session.START_SECONDS", 3)
     report = run([sys.executable, "-c", CLOSING_SERVER], "--timeout", "5")
     assert "the last dial failed: " in report["failures"][0]["message"]
+
+
+def test_node_that_does_not_negotiate_its_data_stream_fails_with_that_stream_and_its_output(run: Run) -> None:
+    (failure,) = run([sys.executable, "-c", LAZY_NODE], "--rule", "p2p#streams.5")["failures"]
+    summary, *details = failure["message"].splitlines()
+    assert "has not opened its data stream (/sequencer/data/" in summary
+    assert any("the data connection ended" in line for line in details)
+    assert "the data stream awaits its first write" in details
 
 
 def test_cases_cite_only_rules_of_the_specification() -> None:

@@ -132,7 +132,8 @@ class SuccessorFetcher:
             try:
                 await self._take_turn(network, peer, self._notices[peer])
             except trio.TooSlowError:
-                network.reconnect(peer)  # Its late response would be taken for that of a later request.
+                # Its late response would be taken for that of a later request.
+                network.reconnect(peer, "the peer has not answered a request for the next genesis in time")
             except (PeerError, VerificationError) as error:
                 self._log.warning("peer_banned", peer=peer, seconds=BAN_SECONDS, reason=str(error))
                 network.ban(peer, BAN_SECONDS)

@@ -19,7 +19,7 @@ from p2p.protocols import StreamName
 from p2p.py_libp2p.handshake import Libp2pHost
 from p2p.session import STREAM_SECONDS
 from p2p.sockets import IsolatedResolver
-from tests.support.p2p_cluster import SEEDS, STREAMS, TIMEOUT_SECONDS, get_peer, make_config, run_node, run_raw_host
+from tests.support.p2p_cluster import SEEDS, STREAMS, get_peer, make_config, run_node, run_raw_host
 from tests.support.waiting import pass_virtual_time, wait_until
 
 
@@ -138,13 +138,3 @@ async def test_second_connection_of_a_peer_closes_both(
                 await wait_until(lambda: node.network._hosts[stream].connections)
                 nursery.start_soon(second.dial, remote, wait_closed)
         assert node.count("duplicate_connection") == 1
-
-
-async def test_peer_that_opens_no_stream_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("p2p.session.STREAM_SECONDS", 0.1)
-    async with (
-        run_node(replace(make_config(1, 2, {}), silence_seconds=1_000)) as node,
-        run_raw_host(SEEDS["votes"][0], "votes") as host,
-    ):
-        with trio.fail_after(TIMEOUT_SECONDS):
-            assert await host.dial(get_peer(1, "votes", node.network.get_listen_addresses()["votes"]), wait_closed)

@@ -66,7 +66,7 @@ async def test_inbound_connection_skips_the_backoff_on_other_hosts() -> None:
 @pytest.mark.parametrize("stream", ["votes", "data"])
 async def test_failure_of_one_stream_reconnects_the_peer_on_both_sides(stream: StreamName) -> None:
     async with run_cluster(2) as (first, second):
-        first.network._hosts[stream].close_peer(get_peer(1, stream).peer_id)
+        first.network._hosts[stream].close_peer(get_peer(1, stream).peer_id, "a test")
         for node, other in ((first, "node1"), (second, "node0")):
             log = await node.wait_for(lambda log: len(log) == 2)
             assert log == [PeerDown(other), PeerUp(other)]
@@ -77,7 +77,7 @@ async def test_messages_stay_ordered_and_gapless_within_each_connection() -> Non
         for number in range(10):
             for payload in range(50):
                 first.network.send("node1", "votes", b"%d %d" % (number, payload))
-            second.network._hosts["data" if number % 2 else "votes"].connections[0].abort()
+            second.network._hosts["data" if number % 2 else "votes"].connections[0].abort("a test")
             await first.wait_for_event(PeerUp("node1"))
         first.network.send("node1", "votes", b"10 0")
         log = await second.wait_for(lambda log: MessageArrived("node0", "votes", b"10 0") in log)

@@ -78,7 +78,7 @@ async def test_gossip_resumes_in_both_directions_after_each_reconnection(size: i
     async with run_cluster(2) as nodes:
         await wait_for_mesh(nodes)
         for number in range(4):
-            nodes[0].network._hosts["open"].close_peer(get_peer(1, "open").peer_id)
+            nodes[0].network._hosts["open"].close_peer(get_peer(1, "open").peer_id, "a test")
             for direction, (node, other) in enumerate((nodes, nodes[::-1])):
                 await publish_until_received(node, other, b"%d %d" % (number, direction) + bytes(size))
 

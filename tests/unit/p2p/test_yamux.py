@@ -6,6 +6,7 @@ import random
 import socket
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 
 import pytest
 import trio
@@ -139,7 +140,8 @@ async def test_random_frames_never_raise_an_exception() -> None:
         with theirs:
             theirs.send(seal(b"".join(frames)))
         muxer = Muxer(NoiseSocket(ours, NullCipher()), False)
-        muxer.open_stream().on_data = muxer.abort  # A handler can ban the peer in the middle of a read.
+        # A handler can ban the peer in the middle of a read.
+        muxer.open_stream().on_data = partial(muxer.abort, "banned")
         await muxer.run()
         assert ours.fileno() == -1
 

@@ -54,7 +54,7 @@ def _make_closing_header(chain: ScriptedChain) -> BlockHeader:
     return replace(chain.make_header(), time_ms=chain.closing_time_ms, flags=FLAG_CLOSING)
 
 
-@_case("handshake", "messages#hello.1", "sends Hello first")
+@_case("handshake", "messages#hello.1 p2p#streams.5", "sends Hello first")
 async def _greet(session: PeerTestSession) -> None:
     require("first message", "Hello", type(session.leader.greeting).__name__)
     hello = await session.leader.expect("a Hello", wire.Hello)
@@ -253,7 +253,7 @@ async def _catch_up(session: PeerTestSession) -> None:
     for _ in range(2 * MIN_BEHIND_HEIGHTS):
         chain.skip_to(LEADER)
         _, certificate = chain.finalize(chain.make_header(chain.make_batch(ABSENT)))
-    session.leader.network.reconnect(NODE_NAME)
+    session.leader.network.reconnect(NODE_NAME, "the case needs a new connection")
     await session.expect_commitment(certificate)
     await session.add_block()
 
@@ -366,7 +366,7 @@ async def _change_epoch(session: PeerTestSession) -> None:
 async def _miss_epoch(session: PeerTestSession) -> None:
     session.chain.skip_to(LEADER)
     session.chain.finalize(_make_closing_header(session.chain))
-    session.leader.network.reconnect(NODE_NAME)
+    session.leader.network.reconnect(NODE_NAME, "the case needs a new connection")
     await _expect_epoch(session)
     await session.add_block()
 

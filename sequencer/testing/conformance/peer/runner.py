@@ -14,6 +14,7 @@ from sequencer.testing.conformance.peer.cases import CASES, PeerCase
 from sequencer.testing.conformance.peer.session import PeerTestSession
 from sequencer.testing.conformance.results import CaseFailed, CaseSkipped, Check, Result, run_check
 from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.process import read_log_tail
 
 
 class PeerRunner:
@@ -75,6 +76,7 @@ class PeerRunner:
             raise CaseFailed(str(error)) from None
         except (CaseFailed, PeerError) as error:
             lines = [str(error), "last messages:", *(f"  {line}" for line in session.exchange.lines)]
+            lines.append(f"the program's output: {read_log_tail(session.process.home)}")
             await self._stop()
             raise CaseFailed("\n".join(lines)) from None
         session.end_case()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
 import trio
@@ -44,7 +45,7 @@ class ScriptedPeer(events.EventHandler):
 
     def __init__(self, config: events.NetworkConfig, chain: ScriptedChain, exchange: Exchange, seconds: float) -> None:
         self.name = config.name
-        self.network = Libp2pNetwork(config)
+        self.network = Libp2pNetwork(replace(config, log_info=self._record_end))
         self.scope = trio.CancelScope()
         self.make_hello: Callable[[], Hello] = chain.make_hello
         self.answer: Callable[[PeerMessage], PeerMessage | None] = chain.answer
@@ -71,12 +72,14 @@ class ScriptedPeer(events.EventHandler):
                 self.send(self.make_hello())
         elif isinstance(event, events.OpenPeerDown if self._is_follower else events.PeerDown):
             self.disconnections += 1
-            self._exchange.record(NODE_NAME, self.name, "the connection ends")
         elif isinstance(event, events.GossipArrived):
             self._exchange.record(NODE_NAME, self.name, f"{len(event.data)} bytes of gossip")
             self._keep(event, len(event.data))
         elif isinstance(event, events.MessageArrived):
             self._receive(event.stream, event.payload)
+
+    def _record_end(self, event: str, *, host: str, reason: str, **fields: str) -> None:
+        self._exchange.record(NODE_NAME, self.name, f"the {host} connection ended, and {self.name} reports: {reason}")
 
     def _receive(self, stream: StreamName, payload: bytes) -> None:
         try:

@@ -34,7 +34,7 @@ from sequencer.testing.conformance.results import CaseFailed
 from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.ports import find_free_addresses
-from sequencer.testing.devnet.process import read_log_tail, spawn_node, wait_until_listening
+from sequencer.testing.devnet.process import spawn_node, wait_until_listening
 from sequencer.testing.devnet.user_node import START_SECONDS, assign_seats
 
 T = TypeVar("T")
@@ -94,7 +94,7 @@ class PeerTestSession:
 
     async def _report_exit(self) -> None:
         await self.process.wait()
-        self.exchange.violation = f"the node has exited; {read_log_tail(self.process.home)}"
+        self.exchange.violation = "the node has exited"
 
     def end_case(self) -> None:
         """Stop all peers but the leader and the voter."""
@@ -149,7 +149,7 @@ class PeerTestSession:
         self._peers.append(new)
         await self._nursery.start(new.run)
         try:
-            await new.wait_for("a connection (p2p#streams.1)", lambda: new.connections, START_SECONDS)
+            await new.wait_for("a connection (p2p#streams)", lambda: new.connections, START_SECONDS)
         except CaseFailed as failure:
             if dial := new.network.get_statistics().dial_errors.get(NODE_NAME):
                 raise CaseFailed(f"{failure}; the last dial failed: {dial.description}") from None

@@ -203,6 +203,6 @@ class InterceptedNetwork(Libp2pNetwork, EventHandler):
             elif delivery.disconnections != self._count_disconnections(event):
                 continue  # The nodes already know that this connection may have lost messages (G4).
             elif is_lost:
-                self.reconnect(event.name)
+                self.reconnect(event.name, "an injected fault has dropped a message")
             else:
                 self.on_event(event)
