@@ -30,7 +30,7 @@ def list_links(devnet: Devnet, checker: Checker) -> set[tuple[str, str]]:
 def check_reconnection(devnet: Devnet, checker: Checker, links: set[tuple[str, str]]) -> None:
     """Heal a devnet in virtual time, and wait until each of the links has been restored."""
     killed = {fault["nodes"][0] for fault in devnet.faults if fault["kind"] == "kill"}
-    devnet.heal()
+    devnet.heal(wait=False)
     healed_at = time.monotonic()
     while links := links - list_links(devnet, checker):
         for follower, validator in sorted(links):

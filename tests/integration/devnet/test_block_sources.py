@@ -56,7 +56,7 @@ def test_validator_that_supplies_blocks_slowly_does_not_suspend_an_honest_rollup
         alice = sdk.Account(client.get_dev_accounts()[0].seed)
         devnet.partition(["gamma-0"], VALIDATORS[:3])
         wait_until(lambda: get_source(devnet, "gamma-0") == "val3", 60, "the slow validator to be the source")
-        devnet.heal()
+        devnet.heal(wait=False)
         wait_until(lambda: len(devnet.call("gamma-0", "seq_status")["connected"]) == 4, 60, "the other validators")
 
         # All bundles use one key, because a bundle that makes others wait has the short deadline.

@@ -86,7 +86,7 @@ def test_deposit_and_withdrawal_pass_through_a_faulty_provider(devnet: Devnet, c
         devnet.l1_loss(0)
         assert cli("bridge", "withdraw", "evm-a", "1ether", "--wait", WAIT_SECONDS, *l1)["ether"] == "1"
     finally:
-        devnet.heal()
+        devnet.heal(wait=False)
 
 
 @pytest.mark.release

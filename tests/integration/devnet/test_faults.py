@@ -35,7 +35,7 @@ def shared_pair() -> Iterator[Devnet]:
 @pytest.fixture
 def pair(shared_pair: Devnet) -> Devnet:
     """A validator and a full node that follows it."""
-    shared_pair.heal()
+    shared_pair.heal(wait=False)
     shared_pair.wait_until_synced("full0", ["val0"], MAX_SECONDS)
     return shared_pair
 

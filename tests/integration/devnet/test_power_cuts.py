@@ -56,7 +56,7 @@ class Scenario:
         self._commitments[height] = self._devnet.get_commitment(NODE, height)
 
     def check_recovery(self) -> None:
-        self._devnet.heal()
+        self._devnet.heal(wait=False)
         wait_until(lambda: not self._devnet.list_upgrading_nodes(), 10, "the upgrade")
         for predecessor in self._predecessors:
             self._submit(predecessor)

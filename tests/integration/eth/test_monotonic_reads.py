@@ -75,7 +75,7 @@ def test_A39_relay_refuses_an_executor_that_is_behind_the_last_one_also_after_it
         assert not indexer.read()
         devnet.restart("val0")
         assert not indexer.read()
-        devnet.heal()
+        devnet.heal(wait=False)
         indexer.wait_for_recovery()
 
 
@@ -92,7 +92,7 @@ def test_node_serves_the_same_state_without_peers_after_a_power_cut(rollup: str)
         assert devnet.get_height("chain-0") >= height
         assert indexer.read()
         assert indexer.is_syncing()
-        devnet.heal()
+        devnet.heal(wait=False)
         indexer.wait_for_recovery()
 
 
@@ -115,7 +115,7 @@ def test_node_that_has_lost_its_store_refuses_reads_until_it_has_caught_up(is_pr
         devnet.restart("chain-0")
         assert not indexer.read()
         assert indexer.is_syncing()
-        devnet.heal()
+        devnet.heal(wait=False)
         devnet.delay("val0", 300, to="chain-0")
         indexer.wait_for_recovery()
 
@@ -135,7 +135,7 @@ def test_node_that_restarts_during_its_initial_sync_still_refuses_reads_and_filt
         assert 0 < devnet.get_height("chain-0") < 150
         assert not indexer.read()
         assert "error" in call_batch(indexer.url, "eth_newBlockFilter", [[]], 30)[0]
-        devnet.heal()
+        devnet.heal(wait=False)
         indexer.wait_for_recovery()
 
 

@@ -101,7 +101,7 @@ def test_E11_node_that_is_behind_gives_an_error_until_it_has_caught_up(monkeypat
             assert (caught.value.code, caught.value.data) == (ErrorCode.UNAVAILABLE, {"reason": "behind"})
             # Neither read depends on the block that the executor lacks.
             assert (read(writer, "alpha"), read(reader, "gamma")) == (1, 1)
-        devnet.heal()
+        devnet.heal(wait=False)
         assert reader.request(methods.GET_STATE, query).value == "1"
         assert read(reader, "alpha") == 1
 
@@ -156,7 +156,7 @@ def test_first_read_after_a_power_cut_gets_past_the_broken_connection() -> None:
             add_one(client, "gamma")
             read(client, "gamma")
             devnet.power_cut("gamma-0")
-            devnet.heal()
+            devnet.heal(wait=False)
             assert read(client, "gamma") == count
 
 

@@ -87,6 +87,7 @@ class FaultController:
                 "name": child.name,
                 "role": _get_role(home),
                 "rollup": home.config.executor.rollup or None,
+                "is_byzantine": bool(home.config.devnet.behaviours),
                 "rpc": child.rpc,
                 "state": child.state,
                 "pid": child.pid,
