@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from sequencer_spec.generators.execution import directory
-from sequencer_spec.generators.execution.network import ALPHA, BOB, DELTA, EPSILON
+from sequencer_spec.generators.execution.network import ALPHA, BETA, BOB, DELTA, EPSILON
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.types.bundle import Equals, HeightWindow, TimeWindow
 
 EXECUTOR = Suite(has_executors=True, executes=DELTA)
+_FIRST_BLOCK = HeightWindow(1, 1), TimeWindow(1000, 1000)
+"""Conditions that hold only at the height and time of block 1."""
 
 
 @EXECUTOR.case("empty blocks leave an executor's state unchanged", "A11")
@@ -26,6 +29,67 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(fail(EPSILON), put(DELTA), expect="NO:epsilon:*")
     scenario.yes(bundle, DELTA)
+    scenario.no(bundle, EPSILON)
+
+
+@EXECUTOR.case("legs whose windows close while their bundle waits are applied", "A10.1 A11.1")
+@EXECUTOR.case("legs whose windows closed in an earlier epoch are applied", "A10.1 A11.1 E5d.1", epoch_ms=2000)
+def _(scenario: Scenario) -> None:
+    bundles = []
+    for key in ("kv/a", "kv/b"):
+        legs = [leg(rollup, *_FIRST_BLOCK, op("set", key, 1)) for rollup in (ALPHA, DELTA)]
+        bundles.append(scenario.bundle(*legs, window=(1, 1)))
+    scenario.advance(2)
+    scenario.yes(bundles[0])
+    scenario.advance(restart=True)
+    scenario.yes(bundles[1])
+
+
+@EXECUTOR.case("a NO is not disputed although its window opens while the bundle waits", "A10.1 A12b.1")
+def _(scenario: Scenario) -> None:
+    by_height = scenario.bundle(leg(DELTA, HeightWindow(2, 9)), expect="NO:delta:*")
+    by_time = scenario.bundle(leg(DELTA, TimeWindow(2000, 9000)), expect="NO:delta:*")
+    scenario.advance(2)
+    scenario.no(by_height, reason="OUTSIDE_HEIGHTS@legs[0].conditions[0]")
+    scenario.no(by_time, reason="OUTSIDE_TIMES@legs[0].conditions[0]")
+
+
+@EXECUTOR.case("a YES is not disputed although its windows close before another rollup refuses", "A10.1 A12b.1")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(fail(EPSILON), leg(DELTA, *_FIRST_BLOCK), expect="NO:epsilon:*")
+    scenario.yes(bundle, DELTA)
+    scenario.advance(2)
+    scenario.no(bundle, EPSILON)
+
+
+@EXECUTOR.case("waiting legs keep their state and inputs although later bundles overwrite both", "A11.1 A15")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(
+        leg(ALPHA, op("read", "kv/n")),
+        leg(DELTA, Equals("kv/n", 7), op("add", "kv/a", ref(0, "value"))),
+        put(BETA, value=ref(1, "value")),
+        put(EPSILON),
+    )
+    scenario.yes(bundle, DELTA, outputs=[(1, "value", 7)])
+    scenario.advance()
+    scenario.bundle(put(ALPHA, "kv/n", 8), at=3)
+    overwriting = scenario.bundle(put(DELTA, "kv/n", 9), at=3)
+    scenario.yes(overwriting)
+    scenario.advance(restart=True)
+    scenario.yes(bundle, EPSILON)
+
+
+@EXECUTOR.case("a false YES on an input is disputed when its bundle aborts in a later block", "A12b.1 A15")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(
+        fail(EPSILON),
+        leg(ALPHA, op("read", "kv/n")),
+        leg(DELTA, op("require_equal", ref(1, "value"), 8)),
+        expect="NO:epsilon:*",
+    )
+    scenario.yes(bundle, DELTA, is_false=True)
+    scenario.advance()
+    scenario.bundle(put(ALPHA, "kv/n", 8))
     scenario.no(bundle, EPSILON)
 
 
