@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
+from itertools import count
 from typing import NamedTuple, TypeAlias
 
 from p2p.network import GossipArrived
@@ -16,11 +17,22 @@ from sequencer.ordering.consensus.voting_rules import verify_proposal
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import FLAG_CLOSING, FLAG_OPTIMISTIC, BlockHeader, FinalizedBlock, Proposal
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
+from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.host import peer_messages as wire
+from sequencer.protocol.items.attestation import ExecutorVote, HeartbeatAttestation
 from sequencer.replica.sync.block_sync import MIN_BEHIND_HEIGHTS
-from sequencer.testing.conformance.peer.chain import ABSENT, LEADER, NODE, POWERS, SPARES, VOTER, ScriptedChain
+from sequencer.testing.conformance.peer.chain import (
+    ABSENT,
+    EXTERNAL_ROLLUP,
+    LEADER,
+    NODE,
+    POWERS,
+    SPARES,
+    VOTER,
+    ScriptedChain,
+)
 from sequencer.testing.conformance.peer.scripted_peer import NODE_NAME
 from sequencer.testing.conformance.peer.session import PeerTestSession, require
 
@@ -130,6 +142,28 @@ async def _refuse_gossip(session: PeerTestSession) -> None:
     )
     forwarded = session.leader.find(GossipArrived, lambda message: signature in message.data)
     require("forwarded message", None, forwarded and forwarded.data)
+
+
+async def _refuse_executor_vote(session: PeerTestSession, *, signature: bytes) -> None:
+    heights = count(1)
+
+    def make_vote() -> bytes:
+        heartbeat = HeartbeatAttestation(EXTERNAL_ROLLUP, height=next(heights))
+        return encode(ExecutorVote(heartbeat, executor=0, signature=signature))
+
+    follower = await session.connect(session.make_peer(None))
+    await session.gossip_until(follower, make_vote, "a ban", lambda _: follower.disconnections, topic="verdicts")
+    await session.add_block()  # A crash would also close the connection.
+    forwarded = session.leader.find(GossipArrived, lambda message: signature in message.data)
+    require("forwarded message", None, forwarded and forwarded.data)
+
+
+_case("gossip", "p2p#verdicts.1 p2p#verdicts.3", "bans the origin of malformed executor votes, and forwards none")(
+    partial(_refuse_executor_vote, signature=b"\x02" * 63)
+)
+_case("gossip", "p2p#verdicts.2 p2p#verdicts.3", "bans the origin of forged executor votes, and forwards none")(
+    partial(_refuse_executor_vote, signature=b"\x03" * 64)
+)
 
 
 @_case("voting", "V1 C1", "votes for a valid proposal, and to finalize it once exactly a quorum has")
@@ -306,6 +340,15 @@ _case("invalid", "G2", "disconnects after an integer that is not minimal")(
 _case("invalid", "p2p#framing.1", "disconnects a follower after an oversized frame")(
     partial(_refuse_frame, "open", bytes(MAX_FOLLOWER_MESSAGE_BYTES + 1))
 )
+
+
+@_case("invalid", "p2p#serving-followers.2", "bans a follower that keeps sending other messages than requests")
+async def _refuse_responses(session: PeerTestSession) -> None:
+    follower = await session.connect(session.make_peer(None))
+    for _ in range(3):  # The third strike bans a peer.
+        follower.send(wire.EpochChanges(()))
+    await follower.expect_disconnection()
+    await session.add_block()
 
 
 async def _refuse_message(make: Callable[[ScriptedChain, int], wire.PeerMessage], session: PeerTestSession) -> None:

@@ -38,6 +38,7 @@ NODE, LEADER, VOTER, ABSENT = range(4)
 SPARES = range(ABSENT + 1, len(POWERS))
 """Each of these validators connects in at most one case, because a ban outlasts that case."""
 SCRIPTED = range(LEADER, len(POWERS))
+EXTERNAL_ROLLUP = 2
 PARAMETERS = {
     "idle_ms": 50,
     "rank_delay_ms": 0,
@@ -55,7 +56,7 @@ def make_network(view_timeout_ms: int) -> NetworkSpec:
     """Return a new core network in which the node has the highest peer ids, so that the other validators dial it."""
     parameters = PARAMETERS | dict.fromkeys(("view_timeout_base_ms", "max_view_timeout_ms"), view_timeout_ms)
     entries = [f"{name}={value}" for name, value in parameters.items()]
-    config = GenesisOptions("conformance", parse_rollups("alpha"), parameters=entries)
+    config = GenesisOptions("conformance", parse_rollups("alpha,beta:executors=1"), parameters=entries)
     network = create_network(config, [f"val{index}" for index in range(len(POWERS))])
     seeds = sorted((secrets.token_bytes(32) for _ in POWERS for _ in VALIDATOR_HOSTS), key=compute_peer_id)
     keys = []
@@ -66,7 +67,8 @@ def make_network(view_timeout_ms: int) -> NetworkSpec:
         keys.append(replace(own, votes=hosts[0], data=hosts[1], open=hosts[2]))
         validators.append(replace(validator, power=power, votes=votes, data=data, open=public))
     genesis = remove_extensions(replace(network.genesis, validators=tuple(validators)))
-    return replace(network, keys=tuple(keys), genesis=genesis)
+    # No executor runs. The external rollup only makes the node subscribe to verdicts.
+    return replace(network, keys=tuple(keys), genesis=genesis, executors=())
 
 
 class ScriptedChain:

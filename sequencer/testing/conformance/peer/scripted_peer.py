@@ -11,7 +11,7 @@ import trio
 
 from p2p import network as events
 from p2p.libp2p_network import Libp2pNetwork
-from p2p.protocols import StreamName
+from p2p.protocols import StreamName, TopicName
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.chain.vote import Vote
@@ -121,9 +121,9 @@ class ScriptedPeer(events.EventHandler):
         self._exchange.record(self.name, NODE_NAME, f"{describe(payload)} ({len(payload)} bytes on {stream})")
         self.network.send(NODE_NAME, stream, payload)
 
-    async def publish(self, data: bytes) -> None:
+    async def publish(self, data: bytes, topic: TopicName) -> None:
         self._exchange.record(self.name, NODE_NAME, f"{len(data)} bytes of gossip")
-        await self.network.publish(data)
+        await self.network.publish(data, topic)
 
     def find(self, kind: type[T], condition: Callable[[T], bool] = lambda _: True) -> T | None:
         """Return the oldest matching message from the node, or None if none has arrived."""

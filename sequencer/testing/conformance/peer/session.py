@@ -12,6 +12,7 @@ from typing import TypeVar
 import trio
 
 from p2p.network import LocalHost, NetworkConfig, RemoteHost, RemotePeer
+from p2p.protocols import TopicName
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import (
     GENESIS_FILE,
@@ -132,6 +133,7 @@ class PeerTestSession:
             peers=(remote,),
             advertised_address=advertised,
             silence_seconds=START_SECONDS,
+            is_verdict_gossip_enabled=True,
         )
         if validator is not None:
             home = self._homes[validator]
@@ -201,7 +203,12 @@ class PeerTestSession:
         await self.finalize(header)
 
     async def gossip_until(
-        self, peer: ScriptedPeer, make_item: Callable[[], bytes], subject: str, get: Callable[[list[bytes]], T | None]
+        self,
+        peer: ScriptedPeer,
+        make_item: Callable[[], bytes],
+        subject: str,
+        get: Callable[[list[bytes]], T | None],
+        topic: TopicName = "items",
     ) -> T:
         """Publish new items until `get` returns a true result for them. Gossip is lost until its mesh has formed."""
         items: list[bytes] = []
@@ -211,7 +218,7 @@ class PeerTestSession:
             nonlocal due
             if trio.current_time() >= due and peer.network.get_statistics().gossip_peers:
                 items.append(make_item())
-                await peer.publish(encode_gossip_message("items", [items[-1]]))
+                await peer.publish(encode_gossip_message(topic, [items[-1]]), topic)
                 due = trio.current_time() + REPUBLISH_SECONDS
 
         return await peer.wait_for(subject, lambda: get(items), before_poll=publish_if_due)
