@@ -292,3 +292,8 @@ def report_validity(describe: Callable[[Json], Json]) -> Callable[[Json], Json]:
             return {"valid": False}
 
     return run
+
+
+def forge_certificate(certificate: Any) -> Any:
+    """Return a certificate whose last signature is a copy of its first."""
+    return replace(certificate, signatures=(*certificate.signatures[:-1], certificate.signatures[0]))

@@ -86,7 +86,7 @@ def _make_record(index: int) -> PendingRecord:
 
 
 def _list_records(network: Network) -> Iterator[Case]:
-    """Yield snapshots with two pending bundles in each order."""
+    """Yield snapshots with two pending bundles in each order, and with others than the certified ones."""
     case = partial(_make_case, network)
     first = _make_record(index=0)
     second = _make_record(index=1)
@@ -94,6 +94,10 @@ def _list_records(network: Network) -> Iterator[Case]:
     yield case("pending bundles in another order", certify_with(network, {}, second, first), is_valid=False)
     also_first = replace(second, index=0)
     yield case("two pending bundles at one position", certify_with(network, {}, first, also_first), is_valid=False)
+    certified = certify_with(network, {}, first, second)
+    records_by_fault = {"an omitted": (first,), "an altered": (first, replace(second, time_ms=second.time_ms + 1))}
+    for fault, records in records_by_fault.items():
+        yield case(f"{fault} pending bundle", replace(certified, pending=(records,)), is_valid=False, rules="R2g.1")
 
 
 def _list_malformed(network: Network) -> Iterator[Case]:

@@ -73,6 +73,16 @@ def _add_tables(suite: Suite) -> None:
     scenario.boot(batches=scenario.make_lane(scenario.peer1, length=40))
     scenario.wait(1)
 
+    scenario = suite.negative("Proposals for 32 distant views stay within the bounds", "I11.1 C1b")
+    for turn in range(32):
+        scenario.propose_block(view=101 + 4 * turn)
+
+    scenario = suite.negative("One signer's votes for 96 blocks of a view stay within the bounds", "I11.1 C1")
+    blocks = [scenario.make_block(view=2, time_ms=time_ms) for time_ms in range(96)]
+    votes = tuple(scenario.make_vote(scenario.peer1, NOTARIZE, block) for block in blocks)
+    scenario.hello(scenario.peer1, votes=votes[:64])
+    scenario.hello(scenario.peer1, votes=votes[64:])
+
     scenario = suite.negative("A proposal with 65 invented tips stays within the bounds", "I11.1", powers=(1,) * 66)
     # Each tip needs a fetch, and the table `batch_fetches` holds 64.
     scenario.propose_block(view=1, tips=[scenario.make_batch(lane) for lane in range(66) if lane != scenario.me])

@@ -6,6 +6,11 @@ from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.choices import Choice
+from sequencer_spec.generators.consensus.invalid_messages import (
+    add_invalid_certificates,
+    add_invalid_headers,
+    add_invalid_votes,
+)
 from sequencer_spec.generators.consensus.scenario import (
     FORGED_SIGNATURE,
     FORWARD_DELAY_MS,
@@ -35,6 +40,9 @@ def list_cases() -> list[Case]:
     _add_stored_proposals(suite)
     _add_requests(suite)
     _add_responses(suite)
+    add_invalid_certificates(suite)
+    add_invalid_votes(suite)
+    add_invalid_headers(suite)
     return suite.list_cases()
 
 

@@ -5,6 +5,7 @@ from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSA
 from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.choices import Choice
+from sequencer_spec.generators.consensus.invalid_messages import add_forged_offences
 from sequencer_spec.generators.consensus.scenario import (
     DEFAULTS,
     FORGED_SIGNATURE,
@@ -34,6 +35,7 @@ def list_cases() -> list[Case]:
     _add_proposals(suite)
     _add_batches(suite)
     _add_proven_forks(suite)
+    add_forged_offences(suite)
     return suite.list_cases()
 
 

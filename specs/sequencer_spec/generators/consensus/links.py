@@ -11,7 +11,7 @@ from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, PROPOSAL
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.choices import Choice
-from sequencer_spec.generators.consensus.scenario import PUSH_WAIT_MS, Scenario, Suite
+from sequencer_spec.generators.consensus.scenario import FORGED_SIGNATURE, PUSH_WAIT_MS, Scenario, Suite
 from sequencer_spec.peer_messages import ForwardedProposal, LinkReport
 from sequencer_spec.signatures import SignatureKind, encode_signers
 from sequencer_spec.types.block import BlockHeader
@@ -171,6 +171,12 @@ def add_forwarding(suite: Suite) -> None:
     receive_report(scenario, scenario.peer3, unreachable=[scenario.peer1, scenario.peer2], needs_reports=True)
     scenario.expect("link_report")
     scenario.expect_sent("author", scenario.peer1)
+
+    scenario = suite.negative("A report with a forged signature is not forwarded", "F8b.2 F8b.3")
+    report = make_report(scenario, scenario.peer1, unreachable=[scenario.peer3])
+    scenario.receive(scenario.peer1, replace(report, signature=FORGED_SIGNATURE))
+    receive_report(scenario, scenario.peer3, unreachable=[scenario.peer1], needs_reports=True)
+    scenario.expect(banned=[scenario.peer1])
 
 
 def add_forwarded_proposals(suite: Suite) -> None:

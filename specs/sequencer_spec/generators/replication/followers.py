@@ -10,9 +10,11 @@ from typing import Any
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Json, to_hex
 from sequencer_spec.generators.choices import Choice
+from sequencer_spec.generators.execution.scenario import put
 from sequencer_spec.generators.inbox import deposit
-from sequencer_spec.generators.obligations import GRACE_MS
+from sequencer_spec.generators.obligations import GRACE_MS, other_than
 from sequencer_spec.generators.replication.network import STAKE_UNIT, Network
+from sequencer_spec.generators.replication.rollups import OWN, RollupScenario
 from sequencer_spec.generators.replication.scenario import (
     ALL,
     NO_OFFER,
@@ -23,10 +25,11 @@ from sequencer_spec.generators.replication.scenario import (
     start_follower,
     strip_finalizations,
 )
-from sequencer_spec.generators.samples import ALICE, BOB, make_leg
+from sequencer_spec.generators.samples import ALICE, BOB, forge_certificate, make_leg
 from sequencer_spec.peer_messages import (
     GetEpochChanges,
     GetStateNodes,
+    HeadProof,
     SnapshotChunk,
     SnapshotManifest,
     SnapshotOffer,
@@ -51,6 +54,8 @@ def add_cases(suite: Suite) -> None:
     _add_valid_blocks(suite)
     _add_faulty_runs(suite)
     _add_block_proofs(suite)
+    _add_attached_proofs(suite)
+    _add_forged_items(suite)
     _add_sources(suite)
     _add_manifests(suite)
     _add_altered_snapshots(suite)
@@ -67,11 +72,6 @@ def _offer(scenario: Scenario, manifest: SnapshotManifest, providers: Sequence[i
     """Let the providers offer a snapshot, after the other peers have offered none."""
     scenario.receive([peer for peer in ALL if peer not in providers], NO_OFFER)
     scenario.receive(providers, SnapshotOffer(oldest=1, newest=manifest.header.height, manifest=manifest))
-
-
-def _forge(certificate: Any) -> Any:
-    """Return a certificate whose last signature is a copy of its first."""
-    return replace(certificate, signatures=(*certificate.signatures[:-1], certificate.signatures[0]))
 
 
 def _make_block(network: Network, parent: BlockHeader, fault: str | None) -> FinalizedBlock:
@@ -171,7 +171,7 @@ def _add_block_proofs(suite: Suite) -> None:
         "the finalization of another block": network.finalize(replace(last.header, time_ms=1)),
         "a finalization in another view": Certificate(*other_view, *network.sign_quorum(*other_view)),
         "a finalization by two of four": network.finalize(last.header, signers=(0, 1)),
-        "a finalization with a forged signature": _forge(last.finalization),
+        "a finalization with a forged signature": forge_certificate(last.finalization),
     }
     for fault, certificate in certificates_by_fault.items():
         name = f"A response whose last block has {fault} bans its sender"
@@ -194,6 +194,77 @@ def _add_block_proofs(suite: Suite) -> None:
     scenario.respond(0, network.extend(item))
     scenario.expect(height=1)
     assert network.ledger.inbox[0] == 1, "the deposit must be executed"
+
+
+def _add_attached_proofs(suite: Suite) -> None:
+    """Add cases for the commitment certificates and epoch changes that a follower receives besides its blocks."""
+    network = Network(epoch_ms=2_000)
+    first, closing, following = network.grow(3)
+
+    false_result = replace(network.ledger.commitments[1], exec_root=WRONG_DIGEST)
+    certificates_by_fault = {
+        "a forged signature": forge_certificate(network.certify(false_result)),
+        "too few signers": network.certify(false_result, signers=(0, 1)),
+    }
+    for fault, certificate in certificates_by_fault.items():
+        name = f"A commitment certificate with {fault} raises no alarm"
+        scenario = suite.case(name, "E2.2", start_follower(network))
+        scenario.respond(0, first)
+        scenario.receive(0, certificate)
+        scenario.expect(banned=[0], alarm=None)
+
+        name = f"A response whose commitment certificate has {fault} raises no alarm"
+        scenario = suite.case(name, "E2.2 R2b.5", start_follower(network))
+        scenario.rely_on(Choice.RESOURCES)  # A node may keep the valid blocks of an invalid response (G5b).
+        scenario.respond(0, first, commitment=certificate)
+        scenario.require("R2b.5", banned=[0])
+        scenario.forbid("E2.2", alarm=True)
+
+    valid = network.end_epoch(0)
+    changes_by_fault = {
+        "a forged signature": replace(valid, certificate=forge_certificate(valid.certificate)),
+        "too few signers": network.end_epoch(0, signers=(0, 1)),
+        "other validators": replace(valid, next_validators=valid.next_validators[:3]),
+    }
+    for fault, change in changes_by_fault.items():
+        for place in ("beside a finalization", "in a head proof", "in its own response"):
+            name = f"An epoch change with {fault} {place} is not stored"
+            scenario = suite.case(name, "E6b.3", start_follower(network))
+            scenario.rely_on(Choice.RESOURCES)
+            if place == "beside a finalization":
+                scenario.respond(0, first, closing, epoch_change=change)
+            elif place == "in a head proof":
+                head = HeadProof(following.header, network.finalize(following.header), changes=(change,))
+                scenario.respond(0, first, head=head)
+            else:
+                scenario.respond(0, first, closing)
+                scenario.receive_changes(0, change)
+            scenario.forbid("E6b.3", changes=other_than(0))
+
+    name = "A forged epoch change proves no other closing block once the epoch's end is known"
+    scenario = suite.case(name, "R2b.2", start_follower(network))
+    scenario.rely_on(Choice.REQUESTS)
+    rival = network.make_block(first.header, time_ms=closing.header.time_ms + 1)
+    change = network.end_epoch(0, block_digest=rival.header.digest)
+    forged = replace(change, certificate=forge_certificate(change.certificate))
+    scenario.receive_changes(1, valid)
+    scenario.respond(0, *strip_finalizations([first, rival]), epoch_change=forged)
+    scenario.expect(banned=[0])
+    scenario.forbid("R2b.2", height=2)
+
+
+def _add_forged_items(suite: Suite) -> None:
+    """Add cases in which a valid batch has forged items, whose rejection the node's commitment shows."""
+    for source, observe in {"block sync": "", "consensus": "lane"}.items():
+        name = f"A forged bundle and a forged executor certificate from {source} take no effect"
+        scenario = suite.case(name, "A3.2 A9.1", RollupScenario(observe), is_negative=True)
+        bundle = scenario.add_bundle(put(OWN))
+        scenario.deliver_block()
+        items = scenario.network.make_item(sequence=1), scenario.certify(scenario.predict(bundle))
+        # Each item ends with a signature.
+        scenario.deliver_block(*(item[:-64] + bytes(64) for item in items))
+        scenario.expect(height=2)
+        assert not scenario.state.decisions
 
 
 def _add_sources(suite: Suite) -> None:
@@ -311,7 +382,7 @@ def _add_manifests(suite: Suite) -> None:
     manifests_by_fault = {
         "another header": replace(manifest, header=replace(manifest.header, time_ms=1)),
         "a certificate by two of four": network.make_manifest(encode(snapshot), height=2, signers=(0, 1)),
-        "a forged signature": replace(manifest, chain=replace(chain, certificate=_forge(chain.certificate))),
+        "a forged signature": replace(manifest, chain=replace(chain, certificate=forge_certificate(chain.certificate))),
         "a certificate for another block": replace(manifest, chain=replace(chain, commitments=chain.commitments[:3])),
         "a broken first link": _break_link(manifest, 0),
         "a broken middle link": _break_link(manifest, 1),
@@ -344,6 +415,9 @@ def _add_altered_snapshots(suite: Suite) -> None:
     system, rollup = snapshot.namespaces
     assert isinstance(system.state, tuple)
     reordered_system = replace(system, state=(tuple(sorted(system.state[0])),))
+    enriched = _alter_balance(snapshot, namespace=1)
+    uncertified = replace(newest[0], exec_root=enriched.exec_root)
+    enriched_history = (genesis, parent, (uncertified, newest[1]))
     snapshots_by_fault = {
         "an altered system state": _alter_balance(snapshot, namespace=0),
         "entries that are not in tree order": replace(snapshot, namespaces=(reordered_system, rollup)),
@@ -352,6 +426,9 @@ def _add_altered_snapshots(suite: Suite) -> None:
         "no outcome in its last block": replace(snapshot, decided=(genesis, parent, emptied_newest)),
         "no outcome in an earlier block": replace(snapshot, decided=(genesis, emptied_parent, newest)),
         "an altered old commitment": replace(snapshot, decided=(altered_genesis, parent, newest)),
+        "an uncertified commitment that matches its state": replace(
+            enriched, commitment_digest=uncertified.digest, decided=enriched_history
+        ),
     }
     for fault, altered in snapshots_by_fault.items():
         name = f"A snapshot with {fault} bans all of its providers"
@@ -593,6 +670,7 @@ def _add_later_offers(suite: Suite) -> None:
     scenario = suite.case(name, "E6c.4", start_with_offer(providers=[1], signers=(0, 1)))
     scenario.receive_changes(1, *changes)
     scenario.expect(banned=[1], changes=2)
+    scenario.forbid("E6c.4", sent={"get_snapshot_chunk *": "*"})
 
     for epoch in (0, 1):
         name = f"An invalid end of epoch {epoch} bans its sender after the earlier ones are stored"

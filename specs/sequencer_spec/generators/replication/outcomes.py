@@ -25,6 +25,7 @@ def add_cases(suite: Suite) -> None:
     _add_kept_items(suite)
     _add_missed_epochs(suite)
     _add_missing_data(suite)
+    _add_forged_gossip(suite)
 
 
 def _end_epoch(scenario: Scenario) -> None:
@@ -163,3 +164,14 @@ def _report_pruning(scenario: Scenario) -> None:
     scenario.wait(500)
     scenario.respond(1, oldest=5)
     scenario.wait(GRACE_MS)
+
+
+def _add_forged_gossip(suite: Suite) -> None:
+    """Add a case in which a gossiped bundle would be admissible if its signature were valid."""
+    network = Network(rank_delay_ms=0)
+    name = "A gossiped bundle with a forged signature enters no batch"
+    scenario = suite.case(name, "p2p#items.2", start_member(network, "lane"), is_negative=True)
+    scenario.rely_on(Choice.MEMPOOL)
+    forged = network.make_item()[:-64] + bytes(64)
+    scenario.step(gossip=[to_hex(forged)], wait=GRACE_MS)
+    scenario.forbid("p2p#items.2", lane=containing(describe_item(forged)))
