@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from sequencer.testing.conformance.peer.cases import CASES as PEER_CASES
 from sequencer_spec.generators.coverage import read_coverage
 from sequencer_spec.generators.requirements import CORE
 from sequencer_spec.types.extension import Extension
@@ -48,6 +49,18 @@ def test_every_requirement_is_covered_and_every_cited_id_exists() -> None:
 def test_requirement_with_a_binding_case_has_one_that_needs_no_further_extension(scope: str) -> None:
     with_vector = COVERAGE.vectors.keys() & COVERAGE.list_in_scope(scope)
     assert with_vector - COVERAGE.tested_alone == set(COMBINATIONS.get(scope, ()))
+
+
+def test_each_check_on_a_received_message_has_a_core_requirement_with_a_binding_case() -> None:
+    document = (ROOT / "specs/core/messages.md").read_text()
+    table = document.split("| Message | Check | Requirements |\n|---|---|---|\n")[1].partition("\n\n")[0]
+    core = set(COVERAGE.list_in_scope(CORE))
+    tested = core & COVERAGE.tested_alone
+    tested |= {f"{rule}†" for case in PEER_CASES for rule in case.rules if rule in core}
+    for row in table.splitlines():
+        cited = set(row.split("|")[3].split())
+        assert cited, row
+        assert cited <= tested, row
 
 
 def test_coverage_table_is_current() -> None:

@@ -1,22 +1,36 @@
 """Vectors for what a node checks in a message after decoding it, and for the limit on its size."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
+from typing import Any
 
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.encoding import decode, encode, require
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
-from sequencer_spec.generators.decoding import BATCH, COMMITMENT, FINALIZATION, HEADER, HELLO, NULLIFY, SIGNATURE
+from sequencer_spec.generators.decoding import (
+    BATCH,
+    CHAIN,
+    COMMITMENT,
+    EPOCH_CHANGE,
+    FINALIZATION,
+    HEADER,
+    HELLO,
+    NULLIFY,
+    SIGNATURE,
+)
 from sequencer_spec.generators.examples import Examples
 from sequencer_spec.generators.samples import ALPHA, EXTERNAL, GENESIS, fill, to_wire
 from sequencer_spec.proofs import CertifiedChain
 from sequencer_spec.signatures import SignatureKind, sign, verify
 from sequencer_spec.types.attestation import Attestation, HeartbeatAttestation, compute_attestation_signing_bytes
-from sequencer_spec.types.block import BlockHeader
-from sequencer_spec.types.commitment import CommitmentCertificate
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
+from sequencer_spec.types.epoch_change import EpochChange
 
 _CHUNK_BYTES = 256 << 10
+_ROUTES = {cls: (stream, number) for stream, table in messages.MESSAGES.items() for number, cls in table.items()}
 
 
 @samples.report_validity
@@ -31,16 +45,16 @@ def _route(given: Json) -> Json:
             return {"epoch": None}
 
 
+def _abbreviate(body: object, *, repeated: bytes, count: int) -> Json:
+    """Return the input for a message. Each run of `count` copies of `repeated` is one part, to keep the file small."""
+    stream, number = _ROUTES[type(body)]
+    first, *rest = encode((number, body)).split(repeated * count)
+    parts = [part for piece in rest for part in ([to_hex(repeated), count], [to_hex(piece), 1])]
+    return {"stream": stream, "parts": [[to_hex(first), 1], *parts]}
+
+
 def _list_messages() -> Iterator[Case]:
-    routes = {cls: (stream, number) for stream, table in messages.MESSAGES.items() for number, cls in table.items()}
-
-    def give(body: object) -> Json:
-        """Return the input, in which each run of 128 signatures is one part so that the file stays small."""
-        stream, number = routes[type(body)]
-        first, *rest = encode((number, body)).split(encode(SIGNATURE) * 128)
-        parts = [part for piece in rest for part in ([to_hex(encode(SIGNATURE)), 128], [to_hex(piece), 1])]
-        return {"stream": stream, "parts": [[to_hex(first), 1], *parts]}
-
+    give = partial(_abbreviate, repeated=encode(SIGNATURE), count=128)
     yield Case("An empty response suits any epoch", "E6", give(messages.Batches(1, ())))
     batch = replace(BATCH, header=replace(BATCH.header, epoch=3))
     yield Case("A response has the epoch of its batches", "E6", give(messages.Batches(1, (batch,))))
@@ -64,6 +78,49 @@ def _list_messages() -> Iterator[Case]:
 
     yield make_hello_case("A Hello below 1 MiB is valid", certificates=58, is_valid=True)
     yield make_hello_case("A Hello above 1 MiB is invalid", certificates=59, is_valid=False)
+    yield from _list_limits()
+
+
+def _list_limits() -> list[Case]:
+    """Return the cases at and just above each limit that only a long message reaches."""
+    examples = Examples(rules="messages#peer-messages.1")
+    block = FinalizedBlock(HEADER, finalization=None, batches=())
+
+    def add_limit(name: str, limit: int, unit: bytes | tuple[object], make: Callable[[Any], object]) -> None:
+        """Add both cases for a field that repeats `unit`, which is one byte or a list of one element."""
+        repeated = unit if isinstance(unit, bytes) else encode(unit[0])
+        for count, add in ((limit, examples.accept), (limit + 1, examples.reject)):
+            add(name.format(f"{count:,}"), _abbreviate(make(unit * count), repeated=repeated, count=count))
+
+    def respond(blocks: tuple[FinalizedBlock, ...]) -> messages.SyncResponse:
+        return messages.SyncResponse(blocks, commitment=None, oldest=1, newest=1)
+
+    def prove_head(changes: tuple[EpochChange, ...]) -> object:
+        finalization = replace(FINALIZATION, epoch=HEADER.epoch, view=HEADER.view, digest=HEADER.digest)
+        return replace(respond((block,)), head=messages.HeadProof(HEADER, finalization, changes))
+
+    def offer(chunks: tuple[bytes, ...] = (fill(1),), commitments: tuple[Commitment, ...] = (COMMITMENT,)) -> object:
+        manifest = messages.SnapshotManifest(HEADER, 1, chunks, replace(CHAIN, commitments=commitments))
+        return messages.SnapshotOffer(oldest=1, newest=1, manifest=manifest)
+
+    def carry(payload: bytes, count: int = 1) -> object:
+        return messages.Batches(lane=1, batches=(replace(BATCH, payload=payload),) * count)
+
+    add_limit("A Hello with {} certificates", 64, (FINALIZATION,), lambda held: replace(HELLO, certificates=held))
+    add_limit("A response with {} headers", 64, (HEADER,), messages.BlockHeaders)
+    add_limit("A response with {} blocks", 513, (block,), respond)
+    add_limit("A block with {} batches", 2_048, (BATCH,), lambda batches: respond((replace(block, batches=batches),)))
+    add_limit("A head proof with {} epoch changes", 32, (EPOCH_CHANGE,), prove_head)
+    add_limit("A payload of {} bytes", 1 << 20, b"x", carry)
+    add_limit("A manifest with {} chunks", 4_096, (fill(1),), offer)
+    add_limit("A manifest with {} commitments", 4_096, (COMMITMENT,), lambda chain: offer(commitments=chain))
+    add_limit("A chunk of {} bytes", _CHUNK_BYTES, b"x", partial(messages.SnapshotChunk, 1, 0))
+    add_limit("A request for {} tree nodes", 1_024, ((b"", fill(1)),), partial(messages.GetStateNodes, 1, 0))
+    add_limit("A tree node of {} bytes", 512 << 10, b"x", lambda node: messages.StateNodes(fill(1), (node,)))
+
+    oversized = _abbreviate(carry(b"x" * (1 << 20), count=4), repeated=b"x", count=1 << 20)
+    examples.reject("A response above 4 MiB", oversized)
+    return examples.to_cases(_route)
 
 
 @samples.report_validity
@@ -128,8 +185,9 @@ def _list_votes() -> list[Case]:
 HANDLERS = [
     Handler(
         "message_epoch",
-        """Decode a Hello, Batches or BlockHeaders message. Input: {stream, parts: [[bytes, count]]}. The message has
-        each part `count` times. Output: {valid: false}, or {valid: true, epoch (null if it suits any, E6)}.""",
+        """Decode a message. Input: {stream, parts: [[bytes, count]]}. The message has each part `count` times.
+        Output: {valid: false}, or {valid: true, epoch}. The epoch is that of the first element of Batches or
+        BlockHeaders (E6), and null in all other cases.""",
         _route,
         _list_messages,
     ),

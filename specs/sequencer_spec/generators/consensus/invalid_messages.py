@@ -80,6 +80,24 @@ def add_invalid_headers(suite: Suite) -> None:
     scenario.expect(delivered=None)
 
 
+def add_invalid_haves(suite: Suite) -> None:
+    """Add cases in which a malformed HAVE would make a proposed batch available (V6)."""
+    for fault in ("an unknown lane", "too few positions"):
+        scenario = suite.negative(f"A HAVE with {fault} allows no vote", "messages#have.1", observe="consensus")
+        batch = scenario.make_batch(scenario.peer2)
+        valid = scenario.make_have(batch)
+        if fault == "an unknown lane":
+            malformed = replace(valid, entries=(*valid.entries, (4, 1, batch.digest)))
+        else:
+            malformed = replace(valid, delivered=valid.delivered[:-1])
+        scenario.propose_block(view=1, tips=[batch])
+        scenario.receive(scenario.peer2, valid)
+        scenario.receive(scenario.peer3, malformed)
+        scenario.expect(banned=[scenario.peer3])
+        scenario.receive(scenario.peer1, valid)
+        scenario.expect("notarize")
+
+
 def add_invalid_batches(suite: Suite) -> None:
     """Add cases in which a response has the requested tip, followed by a batch that is not its valid parent."""
     rules_by_fault = {

@@ -8,7 +8,7 @@ from sequencer_spec.consensus.voting import FINALIZE
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.choices import Choice
-from sequencer_spec.generators.consensus.invalid_messages import add_invalid_batches
+from sequencer_spec.generators.consensus.invalid_messages import add_invalid_batches, add_invalid_haves
 from sequencer_spec.generators.consensus.outcomes import add_outcomes
 from sequencer_spec.generators.consensus.scenario import (
     DEFAULTS,
@@ -42,6 +42,7 @@ def list_cases() -> list[Case]:
     _add_late_lanes(suite)
     _add_deferral(suite)
     add_outcomes(suite)
+    add_invalid_haves(suite)
     add_invalid_batches(suite)
     return suite.list_cases()
 

@@ -31,7 +31,7 @@ from sequencer_spec.pvss import SHARE_BYTES
 from sequencer_spec.replication.events import MAX_DEFERRED_MESSAGES
 from sequencer_spec.replication.shares import MAX_EARLY_BYTES, MAX_EARLY_MESSAGES
 from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types.attestation import BundleVerdict
+from sequencer_spec.types.attestation import BundleVerdict, HeartbeatAttestation
 from sequencer_spec.types.batch import MAX_BATCH_ITEMS
 from sequencer_spec.types.encryption import ValidatorShares
 
@@ -67,7 +67,15 @@ def _add_ordinary_use(suite: Suite) -> None:
 
 
 def _add_executor_votes(suite: Suite) -> None:
-    """Add cases in which one seat sends many revisions of a list."""
+    """Add cases in which one seat sends many heartbeats, or many revisions of a list."""
+    scenario = suite.case(
+        "Heartbeats for 129 future heights stay within the bounds", "I11.1", RollupScenario("lane exceeded")
+    )
+    votes = []
+    for height in range(1, 130):
+        votes += scenario.sign(HeartbeatAttestation(OWN, height), seats=[1])
+    scenario.gossip(*votes)
+
     name = "Early votes stay within their bound, and a vote that follows its block counts"
     scenario = suite.case(name, "I11.1", RollupScenario("lane exceeded"))
     bundle = scenario.add_bundle(put(OWN))

@@ -444,6 +444,7 @@ def _add_altered_snapshots(suite: Suite) -> None:
     scenario.expect("get_snapshot_chunk 2 0 to 1")
     scenario.receive(1, SnapshotChunk(height=2, index=0, data=encode(_alter_balance(snapshot, namespace=1))))
     scenario.expect(banned=[1], height=0)
+    scenario.forbid("messages#snapshotmanifest.1", height=2)
 
 
 class _LargeSnapshot:
