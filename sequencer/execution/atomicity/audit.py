@@ -38,6 +38,8 @@ class Dispute(WireStruct, frozen=True, dict=True):
     """Of a list of verdicts, it shows only the false one."""
     offence: str
     """What was certified, such as "a false YES"."""
+    own_result: str = ""
+    """What this executor computed instead of a verdict. It is empty for roots and for an execution client's result."""
 
     @cached_property
     def certificate(self) -> ExecutorCertificate:
@@ -49,14 +51,15 @@ class Dispute(WireStruct, frozen=True, dict=True):
         return tuple(executors[index].name for index in self.certificate.signers)
 
     def describe(self, amended_genesis: Genesis) -> str:
-        """Return a sentence that names the signers, the rollup and the bundle or height."""
+        """Return a sentence that names the signers, the rollup, the bundle or height, and this node's result."""
         attestation = self.certificate.attestation
         subject = f"height {attestation.height}"
         if self.certificate.verdicts:
             subject = f"bundle 0x{self.certificate.verdicts[0].bundle_id.hex()}"
         signers = ", ".join(self.list_signers(amended_genesis))
         rollup = amended_genesis.get_rollup(attestation.rollup).name
-        return f"{signers} certified {self.offence} for {subject} on rollup {rollup} (A12)"
+        sentence = f"{signers} certified {self.offence} for {subject} on rollup {rollup} (A12)"
+        return f"{sentence}; on this node, {self.own_result}" if self.own_result else sentence
 
 
 class AuditRecord(WireStruct, frozen=True):
@@ -139,7 +142,7 @@ class Auditor:
             return True
         certificate = self._verdicts.get((certified.bundle_id, certified.assumption))
         if certificate is not None:  # State sync skips the certificates of its blocks.
-            self._report(certificate.select([certified.bundle_id]), offence, freezes)
+            self._report(certificate.select([certified.bundle_id]), offence, freezes, _describe_result(result))
         return False
 
     def keep_certificate(self, bundle_id: Digest, assumption: Digest) -> None:
@@ -152,8 +155,19 @@ class Auditor:
         if len(self.kept) > MAX_KEPT_CERTIFICATES:
             del self.kept[next(iter(self.kept))]
 
-    def _report(self, certificate: ExecutorCertificate, offence: str, freezes: bool) -> None:
+    def _report(self, certificate: ExecutorCertificate, offence: str, freezes: bool, own_result: str = "") -> None:
         named = {signer for dispute in self.disputes for signer in dispute.certificate.signers}
         repeats = sum(dispute.offence == offence for dispute in self.disputes)
         if freezes or repeats < MAX_REPEATED_DISPUTES or not named.issuperset(certificate.signers):
-            self.disputes.append(Dispute(encode_certificate_file(certificate), offence))
+            self.disputes.append(Dispute(encode_certificate_file(certificate), offence, own_result))
+
+
+def _describe_result(result: RollupResult) -> str:
+    """Return a clause that names the condition or operation that failed, or else the outputs of the legs."""
+    if (failure := result.failure) is not None:
+        values = f" (expected {failure.expected}, got {failure.actual})" if failure.expected else ""
+        return f"{failure.path} fails with {failure.code}{values}"
+    if result.verdict is None:
+        return "a leg lacks an output that it refers to"
+    outputs = ", ".join(f"legs[{leg}].{name} = {amount}" for leg, name, amount in result.outputs)
+    return f"the legs succeed with {outputs}" if outputs else "the legs succeed"

@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from sequencer.execution.atomicity.audit import MAX_REPEATED_DISPUTES
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.attestation import Attestation, BundleVerdict
-from sequencer.protocol.items.bundle import Operation, OutputReference
+from sequencer.protocol.items.bundle import HeightWindow, Operation, OutputReference
 from tests.support.core.execution import ALPHA, BALANCE, BOB, make_leg, transfer
 from tests.support.core.external_rollups import DELTA, EPSILON, NodePair, burn, certify, mint, no_verdict, yes_verdict
 
@@ -19,6 +20,21 @@ def assert_disputed(pair: NodePair, attestation: Attestation | BundleVerdict, is
     assert [dispute.certificate for dispute in pair.executor.engine.state.audits.disputes] == [certify(attestation)]
     assert pair.executor.engine.state.is_frozen(DELTA) == is_frozen
     assert not pair.validator.engine.state.audits.disputes
+
+
+def read_alarm(pair: NodePair) -> str:
+    state = pair.executor.engine.state
+    (dispute,) = state.audits.disputes
+    return dispute.describe(state.amended_genesis)
+
+
+def test_A12_alarm_names_the_failed_condition_even_after_a_restart() -> None:
+    pair = NodePair()
+    conditions = (HeightWindow(0, 100), HeightWindow(50, 60))
+    bundle = pair.executor.bundle(structs.replace(make_leg(DELTA), conditions=conditions))
+    pair.run(bundle, yes_verdict(bundle))
+    pair.executor.restart()
+    assert "legs[0].conditions[1] fails with OUTSIDE_HEIGHTS (expected " in read_alarm(pair)
 
 
 def test_A12b_false_yes_keeps_its_signers_across_a_restart_before_the_commit() -> None:
@@ -53,6 +69,7 @@ def test_A12b_false_outputs_are_disputed() -> None:
     verdict = yes_verdict(bundle, outputs=((0, "amount", 2),))
     pair.run(bundle, verdict)
     assert_disputed(pair, verdict, is_frozen=True)
+    assert read_alarm(pair).endswith("the legs succeed with legs[0].amount = 1")
 
 
 def test_A12b_false_roots_from_before_a_restart_are_disputed_and_true_ones_are_not() -> None:
