@@ -3,6 +3,7 @@
 `checker` sends the bundles of `workload` and verifies `sequencer.testing.invariants`. A *contest* is a series of
 bundles that compete for the same keys, which `contests` draws. `replay` runs all bundles in log order against `model`.
 A leg is *opaque* if it holds transactions that the model cannot read, so that the workload must say what they do.
+`dependencies` finds the fate of a bundle's dependencies, and `sizes` has the sizes to which bundles are padded.
 
 While faults last, `progress` requires the service that `devnet.assumptions` derives. `vote_audit` searches for
 equivocation, and `committees` follows the validator set. `summary` describes a passing run, and `explanation` a failed

@@ -62,6 +62,9 @@ class BundleDraft:
     opaque_legs: list[OpaqueLeg] = field(default_factory=list)
     cosigners: list[Account] = field(default_factory=list)
     dependencies: list[str] = field(default_factory=list)
+    has_failed_dependency: bool = False
+    """Whether one of the dependencies is known to abort the bundle."""
+    no_wait: bool = False
 
 
 def is_opaque(rollup: Rollup) -> bool:
@@ -128,7 +131,7 @@ class Contests:
         failing = self.choose("failing rollup", rollups) if should_fail else None
         self._add_opaque_legs(draft, run, rollups, failing)
         self._add_conditional_legs(draft, run, rollups, failing)
-        if not should_fail:
+        if not should_fail and not draft.has_failed_dependency:
             self._contest.predicted.update(run.writes)
 
     def _add_opaque_legs(

@@ -15,12 +15,14 @@ from sequencer.protocol.host.effects import PublishExecutorVotes, PublishItems
 from sequencer.protocol.items.attestation import VerdictList
 from sequencer.protocol.items.bundle import OutputReference
 from sequencer.testing.chaos.model import BuiltinLeg, OpaqueLeg
+from sequencer.testing.chaos.sizes import BOUNDARY_SIZES
 from sequencer.testing.chaos.workload import ChaosBundle
 from sequencer.testing.invariants import ObservedChain, Violation
 from sequencer.testing.messages import Message
 from sequencer.testing.reports.model import BundleHistory, Finding, Latency, Report, Value
 
 MAX_CONDITIONS_SHOWN = 4
+MAX_OPERATIONS_SHOWN = 4
 MAX_MESSAGES_SHOWN = 6
 """Of a longer list, a history shows the beginning and the end."""
 
@@ -92,7 +94,9 @@ def _describe_contents(submission: ChaosBundle) -> Iterator[str]:
             keys = ", ".join(f"{key} ({mode.name})" for key, mode in leg.leg.access)
             yield f"The SDK has traced its keys with the rollup's VM, and declared {keys}."
     for dependency in submission.bundle.dependencies:
-        yield f"It depends on bundle {dependency}."
+        yield f"It depends on {dependency}."
+    if submission.bundle.no_wait:
+        yield "It may not wait."
 
 
 def _describe_opaque_leg(leg: OpaqueLeg) -> str:
@@ -104,7 +108,7 @@ def _describe_builtin_leg(builtin: BuiltinLeg) -> str:
     rollup, number, leg = builtin
     conditions = [_format_call(type(condition).__name__, structs.astuple(condition)) for condition in leg.conditions]
     operations = [_format_call(operation.name, operation.arguments) for operation in leg.operations]
-    action = f"runs {', '.join(operations)}" if operations else "publishes data"
+    action = f"runs {', '.join(_abridge(operations, MAX_OPERATIONS_SHOWN))}" if operations else "publishes data"
     if conditions:
         action = f"requires {', '.join(_abridge(conditions, MAX_CONDITIONS_SHOWN))}, and {action}"
     return f"Leg {number} on {rollup} {action}."
@@ -123,6 +127,8 @@ def _format_argument(argument: object) -> str:
 def _describe_submission(submission: ChaosBundle, started_at: float) -> str:
     verb = "sent it" if submission.encrypted_id is None else "sent it encrypted"
     sending = f"The checker {verb} at {submission.sent_at - started_at:.1f} s"
+    if len(submission.item) >= min(BOUNDARY_SIZES):
+        sending += f" as {len(submission.item):,} bytes"
     if submission.accepted_by is None:
         return f"{sending}, but no node acknowledged it (last error: {submission.last_error or 'none'})."
     answer = "held" if submission.is_held else "accepted"

@@ -66,6 +66,7 @@ class ModelBundle:
     payer: bytes
     legs: tuple[BuiltinLeg | OpaqueLeg, ...]
     dependencies: tuple[str, ...] = ()
+    no_wait: bool = False
 
     @cached_property
     def rollups(self) -> tuple[str, ...]:

@@ -9,16 +9,19 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
+from sequencer.testing.chaos.dependencies import DependencyState, find_dependency_state
 from sequencer.testing.chaos.model import BundleRun, Key, ModelBundle, OpaqueLeg, Value, format_value
 from sequencer.testing.invariants import ObservedChain, ObservedDecision, Sample, Violation
 
 UNMODELLED_CAUSES = ("TIMEOUT", "SUSPENDED", "UNDERPRICED", "STATE_FULL", "STATE_UNFUNDED", "DEPOSIT_UNFUNDED", "BUSY")
 """The aborts that depend on timing, prices or quotas. `ProgressMonitor` judges the first two."""
-MIN_DEPENDENCY_HEIGHTS = 1_024
-"""A node may have forgotten a dependency that has committed this many blocks ago (A16)."""
 MAX_EARLIER_BUNDLES = 3
 """The earlier users of the same keys that a violation shows."""
+
+_Dependencies: TypeAlias = dict[str, DependencyState]
+"""The state of each dependency of a bundle by its id, in the order of the bundle's list."""
 
 
 @dataclass(slots=True)
@@ -33,6 +36,8 @@ class Coverage:
     """The bundles that shared a written key with an earlier one which no previous block had decided."""
     outputs: int = 0
     """The values that a committed leg has taken from another."""
+    dependencies: list[tuple[ModelBundle, str, DependencyState]] = field(default_factory=list)
+    """Each dependency that has determined an outcome, after its bundle and before its state."""
 
 
 class Replay:
@@ -77,58 +82,59 @@ class Replay:
 
     def _replay(self, bundle: ModelBundle) -> None:
         decision = self._get_decision(bundle.id)
-        if decision is None or not self._can_judge(bundle, decision):
+        if decision is None:
+            return
+        dependencies = {
+            dependency: find_dependency_state(self._chain, bundle_id=bundle.id, dependency=dependency)
+            for dependency in bundle.dependencies
+        }
+        if not self._can_judge(bundle, decision, dependencies):
             return
         run = BundleRun(self._state, self._chain.positions[bundle.id], bundle.payer)
         for leg in bundle.legs:
             if leg.rollup not in self._untrusted:
                 run.run(leg)
-        if problem := self._find_contradiction(bundle, run, decision):
+        if problem := self._find_contradiction(bundle, run, decision, dependencies):
             rollups = {*run.failures, decision.refusing_rollup}
             earlier = self._list_users([key for key in bundle.keys if key.rollup in rollups])
-            shown = tuple(dict.fromkeys((*bundle.dependencies, *earlier, bundle.id)))
+            required = [other.id for other in self._bundles if other.id in dependencies]
+            shown = tuple(dict.fromkeys((*required, *earlier, bundle.id)))
             self.violation = Violation("atomicity", decision.height, f"bundle {bundle.id} {problem}", bundles=shown)
             return
-        self._count(bundle, run, decision)
+        self._count(bundle, run, decision, dependencies)
         if decision.is_committed:
             self._state.update(run.writes)
 
-    def _can_judge(self, bundle: ModelBundle, decision: ObservedDecision) -> bool:
+    def _can_judge(self, bundle: ModelBundle, decision: ObservedDecision, dependencies: _Dependencies) -> bool:
         """Return whether an outcome follows from the log's order alone."""
         cause, _, subject = decision.reason.partition(":")
-        if cause == "DEP":
-            return not self._may_have_missed(bundle, f"0x{subject}", decision)
+        if cause == "DEP" and dependencies.get(f"0x{subject}") is DependencyState.UNDECIDED:
+            # The bundle may have reached its deadline, unless both items are new (A8f).
+            return self._chain.positions[f"0x{subject}"].height == decision.height
+        if cause == "CONTENDED":  # The bundle may have met an item of which the model knows nothing.
+            return not bundle.no_wait or _is_contended(bundle, dependencies)
         if cause in ("NO", "RESERVE"):
             rollup, _, code = subject.partition(":")
             return rollup not in self._untrusted and not code.startswith(UNMODELLED_CAUSES)
         return cause not in UNMODELLED_CAUSES
 
-    def _may_have_missed(self, bundle: ModelBundle, dependency: str, decision: ObservedDecision) -> bool:
-        """Return whether a dependency was decided after the bundle's deadline, or too long before the bundle."""
-        if not self._is_earlier(dependency, bundle):
-            return False
-        other = self._chain.decisions.get(dependency)
-        if other is None or other.height > decision.height:
-            return True
-        return self._chain.positions[bundle.id].height - other.height >= MIN_DEPENDENCY_HEIGHTS
-
-    def _is_satisfied(self, bundle: ModelBundle, dependency: str) -> bool:
-        decision = self._get_decision(dependency)
-        return decision is not None and decision.is_committed and self._is_earlier(dependency, bundle)
-
-    def _is_earlier(self, other_id: str, bundle: ModelBundle) -> bool:
-        positions = self._chain.positions
-        return other_id in positions and positions[other_id] < positions[bundle.id]
-
-    def _find_contradiction(self, bundle: ModelBundle, run: BundleRun, decision: ObservedDecision) -> str | None:
+    def _find_contradiction(
+        self, bundle: ModelBundle, run: BundleRun, decision: ObservedDecision, dependencies: _Dependencies
+    ) -> str | None:
         """Describe how an outcome differs from the model's. Any one of several failures may abort a bundle (A41)."""
-        unsatisfied = [dependency for dependency in bundle.dependencies if not self._is_satisfied(bundle, dependency)]
+        if _is_contended(bundle, dependencies):
+            if decision.reason == "CONTENDED":
+                return None
+            return "did not abort with CONTENDED, although it has no_wait and its dependency was undecided"
         objections = [failure.explanation for failure in run.failures.values()]
-        objections += [f"its dependency {dependency} has not committed before it" for dependency in unsatisfied]
+        for dependency, state in dependencies.items():
+            if not state.is_satisfied:
+                objections.append(f"its dependency {dependency} {state.value}")
         if decision.is_committed:
             return f"committed, although {objections[0]}" if objections else None
-        if decision.reason.replace("DEP:", "0x") in unsatisfied:
-            return None
+        if (named := decision.reason.replace("DEP:", "0x")) in dependencies:
+            objection = _find_objection_to_abort(named, dependencies)
+            return objection and f"aborted with {decision.reason}, although {objection}"
         if failure := run.failures.get(decision.refusing_rollup):
             if failure.reason is None or decision.reason == f"NO:{decision.refusing_rollup}:{failure.reason}":
                 return None
@@ -137,7 +143,9 @@ class Replay:
             return f"aborted with {decision.reason}, although no leg fails there at its position in the log"
         return f"aborted with {decision.reason}, for which the log gives no cause"
 
-    def _count(self, bundle: ModelBundle, run: BundleRun, decision: ObservedDecision) -> None:
+    def _count(
+        self, bundle: ModelBundle, run: BundleRun, decision: ObservedDecision, dependencies: _Dependencies
+    ) -> None:
         coverage = self.coverage
         coverage.bundles.append(bundle)
         if decision.is_committed:
@@ -147,6 +155,9 @@ class Replay:
         for rollup, condition, holds in run.conditions:
             if decision.is_committed or rollup == decision.refusing_rollup:  # An abort reveals only one verdict.
                 coverage.conditions[type(condition).__name__, holds] += 1
+        for dependency, state in dependencies.items():
+            if decision.is_committed or decision.reason in ("CONTENDED", f"DEP:{dependency[2:]}"):
+                coverage.dependencies.append((bundle, dependency, state))
         if self._has_conflict(bundle):
             coverage.conflicts += 1
 
@@ -212,3 +223,20 @@ class Replay:
             values=((f"{key.name} on {key.rollup}", expected, actual),),
             bundles=tuple(users),
         )
+
+
+def _is_contended(bundle: ModelBundle, dependencies: _Dependencies) -> bool:
+    """Return whether a bundle must abort because it may not wait for a dependency (A26)."""
+    return bundle.no_wait and any(state.was_undecided_at_position for state in dependencies.values())
+
+
+def _find_objection_to_abort(named: str, dependencies: _Dependencies) -> str | None:
+    """Say why an abort must not name this dependency, or return None if it may be the first that has failed (A8)."""
+    if dependencies[named].is_satisfied or dependencies[named] is DependencyState.UNDECIDED:
+        return f"that dependency {dependencies[named].value}"
+    for dependency, state in dependencies.items():
+        if dependency == named:
+            break
+        if state.has_failed_at_position:
+            return f"it first lists the dependency {dependency}, which {state.value}"
+    return None

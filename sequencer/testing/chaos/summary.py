@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence, Set
 from typing import get_args
 
+from sequencer.ordering.mempool.window import is_small
 from sequencer.protocol.items.bundle import Condition
+from sequencer.testing.chaos.dependencies import DependencyState
 from sequencer.testing.chaos.replay import Coverage
-from sequencer.testing.chaos.workload import ChaosWorkload
+from sequencer.testing.chaos.sizes import BOUNDARY_SIZES
+from sequencer.testing.chaos.workload import ChaosBundle, ChaosWorkload
 from sequencer.testing.devnet.api import Devnet
+
+_DELIVERY = "was a delivery"
+_SEVERAL = "was one of several"
+_FOREIGN = "waited for a further rollup"
+_CONTENDED = "was undecided under no_wait"
 
 
 def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverage) -> None:
@@ -16,6 +25,7 @@ def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverag
     followers = {node["name"] for node in devnet.control("fault_list")["nodes"] if node["role"] != "validator"}
     external = devnet.list_executors_by_rollup().keys()
     decided = [submission for submission in workload.submissions if submission.decision is not None]
+    gossiped = [submission for submission in decided if followers.issuperset(submission.recipients)]
     counts = {
         "commits": len(coverage.bundles) - coverage.refusals,
         "refusals": coverage.refusals,
@@ -24,7 +34,9 @@ def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverag
         "conflicts": coverage.conflicts,
         "passed outputs": coverage.outputs,
         "bundles on several external rollups": sum(len(external & bundle.rollups) > 1 for bundle in coverage.bundles),
-        "gossiped bundles": sum(followers.issuperset(submission.recipients) for submission in decided),
+        "gossiped bundles": len(gossiped),
+        "dependencies": len(coverage.dependencies),
+        "large bundles": sum(not is_small(submission.item) for submission in decided),
     }
     if coverage.bundles:
         phrases = [f"{subject} ({count})" for subject, count in counts.items() if count]
@@ -34,6 +46,13 @@ def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverag
         kinds = [kind.__name__ for kind in get_args(Condition) if not coverage.conditions[kind.__name__, holds]]
         if kinds and counts[f"{adjective} conditions"]:
             devnet.unchecked.append(f"a {adjective} {' or '.join(kinds)}")
+    if coverage.dependencies and (forms := _list_missing_dependencies(workload, coverage, external)):
+        devnet.unchecked.append(f"a dependency that {_join_alternatives(forms)}")
+    if counts["large bundles"]:
+        direct = [submission for submission in decided if submission.accepted_by not in followers]
+        devnet.unchecked += _list_missing_sizes("batching", decided, bulk_candidates=direct)
+        if gossiped:
+            devnet.unchecked += _list_missing_sizes("gossiping", gossiped, bulk_candidates=gossiped)
     judged = {bundle.id for bundle in coverage.bundles}
     causes = Counter(
         submission.decision.reason.partition(":")[0]
@@ -43,3 +62,39 @@ def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverag
     if causes:
         listing = ", ".join(f"{cause} ({count})" for cause, count in sorted(causes.items()))
         devnet.unchecked.append(f"the reasons of some aborts, which the model cannot predict: {listing}")
+
+
+def _list_missing_dependencies(workload: ChaosWorkload, coverage: Coverage, external: Set[str]) -> list[str]:
+    """Return the forms of dependency that have determined no outcome, as continuations of "a dependency that"."""
+    rollups = {submission.bundle.id: submission.bundle.rollups for submission in workload.submissions}
+    deliveries = {delivery for submission in workload.submissions for delivery in submission.deliveries}
+    reached: set[str] = set()
+    for bundle, dependency, state in coverage.dependencies:
+        reached.add(_CONTENDED if state is DependencyState.UNDECIDED else state.value)
+        if dependency in deliveries:
+            reached.add(_DELIVERY)
+        if len(bundle.dependencies) > 1:
+            reached.add(_SEVERAL)
+        further_rollups = set(rollups.get(dependency, ())).difference(bundle.rollups)
+        if state is DependencyState.COMMITTED_LATER and not external.isdisjoint(further_rollups):
+            reached.add(_FOREIGN)
+    states = [state.value for state in DependencyState if state is not DependencyState.UNDECIDED]
+    return [form for form in (*states, _DELIVERY, _SEVERAL, _FOREIGN, _CONTENDED) if form not in reached]
+
+
+def _list_missing_sizes(
+    activity: str, submissions: Sequence[ChaosBundle], *, bulk_candidates: Sequence[ChaosBundle]
+) -> list[str]:
+    """Return phrases for the sizes that none of the `submissions` had, and for a missing bulk request."""
+    phrases = []
+    reached = {len(submission.item) for submission in submissions}
+    if sizes := [f"{size:,}" for size in BOUNDARY_SIZES if size not in reached]:
+        phrases.append(f"{activity} a bundle of {_join_alternatives(sizes)} bytes")
+    if not any(submission.is_bulk for submission in bulk_candidates):
+        phrases.append(f"{activity} more bytes at once than a batch holds")
+    return phrases
+
+
+def _join_alternatives(phrases: Sequence[str]) -> str:
+    *others, last = phrases
+    return f"{', '.join(others)} or {last}" if others else last

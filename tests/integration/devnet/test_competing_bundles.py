@@ -1,13 +1,17 @@
-"""The checker fails a network that gets conditions, speculation or gossip wrong, and says what it has exercised."""
+"""The checker fails a network that gets conditions, dependencies, speculation or gossip wrong."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 import pytest
 import trio
 
 from sequencer.node.runtime.publisher import Publisher
+from sequencer.ordering.lanes.own_lane import OwnLane
+from sequencer.ordering.mempool.window import BYTES_PER_WEIGHT
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.replica.attestation.speculation import Speculation
 from sequencer.testing import Checker, Devnet, ViolationError
 from tests.support.waiting import pass_virtual_time
@@ -17,15 +21,23 @@ ROLLUPS = "alpha,gamma:transfer:executors=1,delta:transfer:executors=1"
 LOAD_SECONDS = 6
 
 
-def run_checker(rollups: str = ROLLUPS) -> None:
-    with Devnet(1, rollups, time="virtual", seed=1) as devnet, Checker(devnet, recovery_seconds=15):
-        trio.run(pass_virtual_time, LOAD_SECONDS)
+def run_checker(rollups: str = ROLLUPS, *, seconds: float = LOAD_SECONDS, options: Sequence[str] = ()) -> None:
+    with Devnet(1, rollups, options=options, time="virtual", seed=1) as devnet, Checker(devnet, recovery_seconds=15):
+        trio.run(pass_virtual_time, seconds)
 
 
 def test_summary_counts_what_has_occurred_and_disclaims_the_rest(capsys: pytest.CaptureFixture[str]) -> None:
-    subjects = ("false conditions", "conflicts", "passed outputs", "several external rollups", "gossiped bundles")
+    subjects = (
+        "false conditions",
+        "conflicts",
+        "passed outputs",
+        "several external rollups",
+        "gossiped bundles",
+        "large bundles",
+    )
     run_checker()
-    _, checked, _ = capsys.readouterr().err.splitlines()
+    _, checked, unchecked = capsys.readouterr().err.splitlines()
+    assert "batching more bytes at once than a batch holds" in unchecked
     assert [subject for subject in subjects if f"{subject} (" not in checked] == []
 
     run_checker("feed:data")
@@ -64,7 +76,7 @@ def test_executor_that_keeps_an_outdated_verdict_violates_progress(monkeypatch: 
 
     monkeypatch.setattr(Speculation, "_find_local_verdict", keep_verdict)
     with pytest.raises(ViolationError, match=r"(?s)Progress failed.*TIMEOUT.*gossiped the verdict"):
-        run_checker()
+        run_checker(seconds=15)  # Only a few contests make an executor revise a verdict.
 
 
 @pytest.mark.parametrize("is_encrypted", [False, True])
@@ -79,3 +91,45 @@ def test_executor_that_does_not_gossip_some_bundles_violates_durability(
     monkeypatch.setattr(Publisher, "publish", publish_some)
     with pytest.raises(ViolationError, match=r"(?s)^Durability.* \w+-0 held bundle.*No recorded message"):
         run_checker()
+
+
+def test_longer_run_reaches_every_size_and_every_dependency_that_is_not_too_old(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    run_checker(seconds=25)
+    _, _, unchecked = capsys.readouterr().err.splitlines()
+    assert "a dependency that was too old;" in unchecked
+    assert "bytes" not in unchecked
+
+
+@pytest.mark.parametrize("mutant", ["deps_ignored", "unknown_dependency_accepted"])
+def test_A16_network_that_ignores_a_failed_dependency_violates_atomicity(mutant: str) -> None:
+    with pytest.raises(ViolationError, match=r"^Atomicity.* committed, although its dependency"):
+        run_checker("alpha,beta", options=["--mutant", mutant])
+
+
+@pytest.mark.parametrize("size", [BYTES_PER_WEIGHT, MAX_ITEM_BYTES])
+def test_executor_that_does_not_gossip_bundles_of_one_size_violates_durability(
+    size: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    publish = Publisher.publish
+
+    def publish_some(publisher: Publisher, items: list[bytes]) -> None:
+        publish(publisher, [item for item in items if len(item) != size])
+
+    monkeypatch.setattr(Publisher, "publish", publish_some)
+    with pytest.raises(ViolationError, match=rf"(?s)^Durability.* as {size:,} bytes"):
+        run_checker()
+
+
+def test_validator_that_loses_the_items_behind_a_full_batch_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    pop_items = OwnLane._pop_items
+
+    def pop_and_lose_the_rest(lane: OwnLane) -> object:
+        items = pop_items(lane)
+        pop_items(lane)
+        return items
+
+    monkeypatch.setattr(OwnLane, "_pop_items", pop_and_lose_the_rest)
+    with pytest.raises(ViolationError, match=r"^(Durability|Progress)"):
+        run_checker("alpha", seconds=10)

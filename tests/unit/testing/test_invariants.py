@@ -45,6 +45,7 @@ def make_block(height: int, digest: str = "0xaa", commitment: str = "0xbb") -> d
         "height": height,
         "digest": digest,
         "commitment": {"digest": commitment},
+        "time_ms": 0,
         "results": [],
         "outcomes": outcomes,
     }

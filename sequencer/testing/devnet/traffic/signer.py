@@ -103,6 +103,7 @@ class TrafficSigner:
         cosigners: Sequence[Account] = (),
         is_encrypted: bool = False,
         dependencies: Sequence[Digest] = (),
+        no_wait: bool = False,
     ) -> TrafficItem:
         """Sign the legs as a bundle, an EVM bundle (A30) or a wrapper (A36).
 
@@ -112,20 +113,22 @@ class TrafficSigner:
             sender: Signs the Ethereum legs. The caller passes the outcome to its `record`.
             cosigners: The other accounts that the legs name.
             is_encrypted: Whether the item will be the plaintext of the payer's next encrypted bundle (H5).
-            dependencies: The bundles that must commit first. An item with Ethereum legs cannot have any.
+            dependencies: The items that must commit first. An EVM bundle cannot have any.
+            no_wait: Whether a bundle without Ethereum legs aborts instead of waiting (A26).
         """
         genesis = self._genesis
         account, nonce_key, sequence = payer
         first, last = self._window
+        builder = BundleBuilder(genesis)
+        for dependency in dependencies:
+            builder.add_dependency(dependency)
         if len(legs := [draft for draft in drafts if isinstance(draft, Leg)]) == len(drafts):
-            builder = BundleBuilder(genesis).add_legs(legs)
-            for dependency in dependencies:
-                builder.add_dependency(dependency)
-            bundle = builder.build(account, sequence, first, nonce_key=nonce_key, valid_until=last)
+            builder.add_legs(legs)
+            bundle = builder.build(account, sequence, first, nonce_key=nonce_key, valid_until=last, no_wait=no_wait)
             return TrafficItem(sign_bundle(bundle, [account, *cosigners]))
         assert sender is not None
-        assert not dependencies
-        parts = list[Transaction | BundleBuilder]()
+        assert not no_wait
+        parts: list[Transaction | BundleBuilder] = [builder]
         transactions = list[Transaction]()
         for draft in drafts:
             if isinstance(draft, Leg):
@@ -148,6 +151,7 @@ class TrafficSigner:
             )
             bundle = replace(wrapper.build(sequence, first, nonce_key), valid_until=last)
             return TrafficItem(sign_bundle(bundle, [account, *cosigners]), wrapper.item.transactions)
+        assert not dependencies
         if is_encrypted:
             transactions = [add_payer_marker(transaction, self.make_header(payer)) for transaction in transactions]
         bound = bind_and_sign(genesis.network_id, transactions, keys, NO_EXPIRY)

@@ -125,6 +125,48 @@ def test_A16_bundle_commits_exactly_if_its_dependency_has_committed_earlier() ->
     assert replay([dependent, BUYERS[1]], "DEP:02", COMMIT).violation is None
 
 
+def is_confirmed(reason: str, *dependencies: str, height: int = 2, block_ms: int = 1, no_wait: bool = False) -> bool:
+    """Return whether the model accepts the outcome of a bundle that one block has both ordered and decided.
+
+    Block 1 has committed 0x0c and aborted 0x0a. The item 0x0b is just before the bundle, and commits one block later.
+    """
+    chain = ObservedChain(0)
+    for number in range(1, height + 1):
+        block = {"height": number, "time_ms": number * block_ms, "results": [], "outcomes": []}
+        chain.add("val0", block | {"digest": "", "commitment": {"digest": ""}})
+    for index, (item_id, ordered_height) in enumerate({"0x0c": 1, "0x0a": 1, "0x0b": height, "0x04": height}.items()):
+        chain.positions[item_id] = Position(ordered_height, index, TIME_MS)
+    chain.decisions["0x0c"] = ObservedDecision(1, is_committed=True)
+    chain.decisions["0x0a"] = ObservedDecision(1, is_committed=False)
+    chain.decisions["0x0b"] = ObservedDecision(height + 1, is_committed=True)
+    chain.decisions["0x04"] = ObservedDecision(height, reason == COMMIT, reason)
+    bundle = ModelBundle("0x04", PAYER, (make_leg("alpha", 0),), dependencies, no_wait)
+    return Replay([bundle], chain, height + 1).violation is None
+
+
+def test_A41_abort_must_name_the_first_failed_dependency() -> None:
+    reasons = (COMMIT, "DEP:0c", "DEP:0a", "DEP:ff")
+    assert [reason for reason in reasons if is_confirmed(reason, "0x0c", "0x0a", "0xff")] == ["DEP:0a"]
+    assert [reason for reason in reasons if is_confirmed(reason, "0xff", "0x0a", "0x0c")] == ["DEP:ff"]
+
+
+def test_A26_only_a_bundle_with_no_wait_is_decided_before_its_dependency() -> None:
+    reasons = (COMMIT, "DEP:0b", "CONTENDED")
+    assert [reason for reason in reasons if is_confirmed(reason, "0x0b")] == []
+    assert [reason for reason in reasons if is_confirmed(reason, "0x0b", no_wait=True)] == ["CONTENDED"]
+
+
+@pytest.mark.parametrize(
+    ("blocks_between", "block_ms", "is_too_old"),
+    [(1_023, 500, False), (1_024, 500, True), (1_200, 100, False), (1_201, 100, True), (8_192, 1, True)],
+)
+def test_A16_committed_dependency_fails_exactly_if_it_is_too_old(
+    blocks_between: int, block_ms: int, is_too_old: bool
+) -> None:
+    assert is_confirmed("DEP:0c", "0x0c", height=blocks_between + 2, block_ms=block_ms) == is_too_old
+    assert is_confirmed(COMMIT, "0x0c", height=blocks_between + 2, block_ms=block_ms) != is_too_old
+
+
 @pytest.mark.parametrize(
     ("height", "states", "is_right"),
     [

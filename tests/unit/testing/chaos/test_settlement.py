@@ -92,6 +92,7 @@ def make_chain(*committed: int) -> ObservedChain:
                 "height": height,
                 "digest": "",
                 "commitment": {"digest": to_hex(COMMITMENT)},
+                "time_ms": 0,
                 "results": [],
                 "outcomes": outcomes,
             },
