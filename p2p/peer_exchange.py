@@ -82,7 +82,7 @@ class PeerExchange:
         *,
         get_admission: Callable[[PeerConnection], Admission],
         on_greeting: Callable[[PeerConnection, Greeting], None],
-        report_misbehaviour: Callable[[str], None],
+        report_misbehaviour: Callable[[str, str], None],
         counters: Counter[str],
     ) -> None:
         self._genesis_hash = config.genesis_hash
@@ -197,7 +197,7 @@ class PeerExchange:
                 await self._store(connection, greeting.records, quota)
         except (msgspec.DecodeError, UnicodeDecodeError, ProtocolViolation):
             self._counters["greetings_invalid"] += 1
-            self._report_misbehaviour(connection.peer_id)
+            self._report_misbehaviour(connection.peer_id, "invalid greeting")
             return None
         self._on_greeting(connection, greeting)
         return greeting

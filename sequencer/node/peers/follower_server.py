@@ -207,7 +207,7 @@ class FollowerServer:
     def reject(self, peer_id: str) -> None:
         """Report a follower to the network as misbehaving, because it has sent a message that is not a request."""
         self.counters["follower_messages_invalid"] += 1
-        self._network.report_misbehaviour(peer_id)
+        self._network.report_misbehaviour(peer_id, "a follower may send only requests")
 
     def on_outdated_peer(self, peer_id: str, genesis_hash: Digest) -> None:
         """Answer a peer's requests from the chain of an earlier genesis until it disconnects."""

@@ -6,8 +6,8 @@ A leg is *opaque* if it holds transactions that the model cannot read, so that t
 `dependencies` finds the fate of a bundle's dependencies, and `sizes` has the sizes to which bundles are padded.
 
 While faults last, `progress` requires the service that `devnet.assumptions` derives. `vote_audit` searches for
-equivocation, and `committees` follows the validator set. `summary` describes a passing run, and `explanation` a failed
-one. For `sequencer chaos`, `runner` injects the faults of `schedule`.
+equivocation, `accusations` reads bans and evidence, and `committees` follows the validator set. `summary` describes a
+passing run, and `explanation` a failed one. For `sequencer chaos`, `runner` injects the faults of `schedule`.
 With an L1, `bridge_workload` uses the bridge, and `settlement` compares the contract with the network.
 
 After each episode, `reconnection` bounds the time to restore connections, `service_audit` checks the nodes' health and

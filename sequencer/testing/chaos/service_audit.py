@@ -1,7 +1,6 @@
 """Check what a recovered network tells its clients and operators, which `Checker` leaves out to stay cheap.
 
-Every node must be healthy. Its streams must match its blocks, it must pass the conformance checks of the API, and it
-must not have banned an honest peer.
+Every node must be healthy. Its streams must match its blocks, and it must pass the conformance checks of the API.
 """
 
 from __future__ import annotations
@@ -32,8 +31,6 @@ class ServiceAudit:
     """Audits a devnet after each `Checker.heal`, and records violations in the checker. It spends from `alice`."""
 
     def __init__(self, devnet: Devnet, checker: Checker) -> None:
-        self.attackers: set[str] = set()
-        """The nodes that have been Byzantine at some time, and may therefore be banned."""
         self._devnet = devnet
         self._checker = checker
         self._audits = 0
@@ -44,10 +41,6 @@ class ServiceAudit:
         self._checker.require(lambda: list(self._find_unhealthy(nodes)), "the health check did not pass on")
         if self._checker.violations:
             return
-        for node in nodes:
-            for peer, reason in self._devnet.read_bans(node).items():
-                if self.attackers.isdisjoint((node, peer)):
-                    self._checker.fail("progress", f"{node} has banned the honest {peer}: {reason}")
         node = nodes[self._audits % len(nodes)]
         try:
             trio.run(self._check_streams, node)

@@ -34,6 +34,12 @@ def find_safety_failure(name: str, home: Path) -> SafetyFailure | None:
     return None
 
 
+def read_bans(home: Path) -> dict[str, str]:
+    """Return each peer that a node has ever banned, with the latest reason."""
+    events = (_parse_event(line) for line in _read_lines(home) if "peer_banned" in line)
+    return {event["peer"]: event["reason"] for event in events if event.get("event") == "peer_banned"}
+
+
 def read_last_output(home: Path) -> str:
     """Return a node's last plain lines as one. They include the error with which it has exited."""
     lines = [line for line in _read_lines(home) if not _parse_event(line) and not line.startswith(LIMITS_PREFIX)]

@@ -132,7 +132,7 @@ async def test_third_strike_disconnects_and_bans_a_follower() -> None:
             name = get_peer(0, "open").peer_id
             await node.wait_for_event(FollowerUp(name))
             for _ in range(3):
-                node.network.report_misbehaviour(name)
+                node.network.report_misbehaviour(name, "invalid greeting")
             await node.wait_for_event(FollowerDown(name))
         await connect_until_closed(node, "open", SEEDS["open"][0])
         assert node.count("banned_rejected") >= 1

@@ -65,7 +65,7 @@ class RecordingNetwork(Libp2pNetwork):
         self.stalled = ""
         """The name of a follower whose send queue is always full."""
 
-    def report_misbehaviour(self, name: str) -> None:
+    def report_misbehaviour(self, name: str, reason: str) -> None:
         self.strikes[name] += 1
 
     def send(self, name: str, stream: str, payload: bytes) -> bool:

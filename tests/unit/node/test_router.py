@@ -336,7 +336,7 @@ async def test_non_request_from_a_follower_earns_a_strike_without_being_decoded(
     with patch.object(harness.own, "report_misbehaviour") as report:
         for payload in (encode_message(MESSAGE), encode_message(SyncResponse((), None)), b"no message"):
             harness.router.on_event(MessageArrived("untrusted", "open", payload))
-    assert [call.args for call in report.call_args_list] == [("untrusted",)] * 3
+    assert [call.args[0] for call in report.call_args_list] == ["untrusted"] * 3
     assert harness.router.counters == {}
     nursery.cancel_scope.cancel()
 

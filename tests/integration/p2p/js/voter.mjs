@@ -1,5 +1,6 @@
 // Takes a validator's seat with stock js-libp2p: sequencer devnet --node 'val1=node voter.mjs'
-// It signs whatever its peers vote for and never proposes, so it exercises the wire protocol but is no correct validator.
+// It repeats its peers' votes, unless they conflict with its own. It never proposes or checks a block, and a restart
+// makes it forget its votes, so it exercises the wire protocol but is no complete validator.
 import './polyfill.mjs'
 import { readFileSync } from 'node:fs'
 import { noise } from '@chainsafe/libp2p-noise'
@@ -12,6 +13,8 @@ import { createLibp2p } from 'libp2p'
 const [HELLO, HAVE, VOTE, COMMITMENT_VOTE] = [1, 2, 4, 8]
 const COMMITMENT_KIND = 6
 const HELLO_VOTES = 7
+const NOTARIZE_KIND = 2
+const REMEMBERED_VOTES = 10_000
 
 const node = JSON.parse(readFileSync(process.argv[2]))
 const fromHex = (text) => Buffer.from(text.slice(2), 'hex')
@@ -25,9 +28,20 @@ const sign = (epoch, kind, number, digest) =>
   )
 const copyVote = async ([kind, epoch, view, digest, , , entry]) => [kind, epoch, view, digest, await sign(epoch, kind, view, digest), false, entry]
 
+// In each view, a validator may notarize one block, and may either finalize one block or nullify the view.
+const choices = new Map()
+function claimVote([kind, epoch, view, digest]) {
+  const slot = `${epoch}/${view}/${kind === NOTARIZE_KIND}`
+  const choice = `${kind}/${Buffer.from(digest).toString('hex')}`
+  if (!choices.has(slot)) choices.set(slot, choice)
+  if (choices.size > REMEMBERED_VOTES) choices.delete(choices.keys().next().value)
+  return choices.get(slot) === choice
+}
+
 async function answer(type, body) {
-  if (type === HELLO) return body.toSpliced(HELLO_VOTES, 1, await Promise.all(body[HELLO_VOTES].map(copyVote)))
+  if (type === HELLO) return body.toSpliced(HELLO_VOTES, 1, await Promise.all(body[HELLO_VOTES].filter(claimVote).map(copyVote)))
   if (type === HAVE) return body
+  if (type === VOTE && !claimVote(body)) return
   if (type === VOTE) return copyVote(body)
   if (type === COMMITMENT_VOTE) return [...body.slice(0, 3), await sign(body[0], COMMITMENT_KIND, body[1], body[2])]
 }
