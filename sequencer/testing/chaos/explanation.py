@@ -54,9 +54,9 @@ def add_bundles(
     """
     started_at = time.monotonic() - report.seconds
     report.latencies = [
-        Latency(submission.group, submission.sent_at - started_at, submission.decided_at - submission.sent_at)
+        Latency(submission.group, submission.sent_at - started_at, submission.latency_seconds)
         for submission in submissions
-        if submission.decided_at is not None and not submission.has_gap
+        if submission.latency_seconds is not None
     ]
     by_id = {submission.bundle.id: submission for submission in submissions}
     for bundle_id in _choose_bundles(violations, chain):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence, Set
+from statistics import median
 from typing import get_args
 
 from sequencer.ordering.mempool.window import is_small
@@ -25,6 +26,8 @@ def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverag
     followers = {node["name"] for node in devnet.control("fault_list")["nodes"] if node["role"] != "validator"}
     external = devnet.list_executors_by_rollup().keys()
     decided = [submission for submission in workload.submissions if submission.decision is not None]
+    if latencies := [submission.latency_seconds for submission in decided if submission.latency_seconds is not None]:
+        devnet.exercised.append(f"time to a decision: median {median(latencies):.2f} s, maximum {max(latencies):.2f} s")
     gossiped = [submission for submission in decided if followers.issuperset(submission.recipients)]
     counts = {
         "commits": len(coverage.bundles) - coverage.refusals,

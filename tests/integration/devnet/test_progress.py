@@ -143,6 +143,8 @@ def test_wrong_use_of_the_checker_names_the_remedy() -> None:
     with Devnet(validators=1, rollups="alpha", time="virtual", seed=1) as devnet:
         with pytest.raises(DevnetError, match="rate: "):
             Checker(devnet, rate=0)
+        with pytest.raises(DevnetError, match="report: "):
+            Checker(devnet, report=devnet.directory)
         with pytest.raises(DevnetError, match="byzantine: "):
             Checker(devnet, byzantine=["val0"])
         with pytest.raises(DevnetError, match="with Checker"):

@@ -1,4 +1,4 @@
-"""What the simulator, `Checker`, `Devnet` and the pytest fixture keep and say after a failure."""
+"""What the simulator, `Checker`, `Devnet` and the pytest fixture keep and say after a run."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ import sys
 from pathlib import Path
 
 import pytest
+import trio
 
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.testing import Devnet
+from sequencer.testing.behaviours import Behaviour, Effect, get_own_proposal
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.reports.page import render_page
 from sequencer.testing.reports.storage import FAILURES_VARIABLE
@@ -24,6 +26,7 @@ from sequencer.vm.journal_vm import JournalVM
 from tests.support.guides import read_blocks
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_chromium, needs_engine
+from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.release
 
@@ -137,3 +140,27 @@ def test_pages_show_the_offending_view_and_bundle_without_loading_anything() -> 
             assert page.locator("#messages .message", has_text="proposal").first.is_visible()
             assert page.evaluate("document.documentElement.scrollWidth") == 400
         assert requests == []
+
+
+class LateLeader(Behaviour):
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        if get_own_proposal(effect) is None:
+            return (effect,)
+        self.perform(effect, delay_us=450_000)
+        return ()
+
+
+def test_passing_run_shows_the_effect_of_a_late_leader_and_saves_its_plots(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    page = tmp_path / "run.html"
+
+    def measure_median(byzantine: dict[str, type[Behaviour]]) -> float:
+        with Devnet(byzantine=byzantine, time="virtual", seed=1) as devnet, Checker(devnet, report=page):
+            trio.run(pass_virtual_time, 5)
+        (median,) = re.findall(r"^Exercised: .*time to a decision: median (\S+) s", capsys.readouterr().err)
+        return float(median)
+
+    assert measure_median({"val3": LateLeader}) > 1.5 * measure_median({})
+    for text in ("found no violations", '<section id="latency">', '<section id="nodes">'):
+        assert text in page.read_text()
