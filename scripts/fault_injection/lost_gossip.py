@@ -32,6 +32,11 @@ def main() -> None:
             devnet.power_cut("full0")  # Its clients' bundles are then only in its journal (O5).
         checker.heal()
 
+        print("Isolating the full node, which then gets no blocks either.")
+        devnet.partition("full0")
+        time.sleep(2 * OUTAGE_SECONDS)
+        checker.heal()
+
         print("Leaving one link to the validators.")
         devnet.partition(followers, devnet.validators[1:])
         checker.heal()
