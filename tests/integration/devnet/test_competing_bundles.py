@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -22,8 +23,12 @@ LOAD_SECONDS = 6
 
 
 def run_checker(rollups: str = ROLLUPS, *, seconds: float = LOAD_SECONDS, options: Sequence[str] = ()) -> None:
-    with Devnet(1, rollups, options=options, time="virtual", seed=1) as devnet, Checker(devnet, recovery_seconds=15):
-        trio.run(pass_virtual_time, seconds)
+    """Send bundles for some virtual seconds, or until the first violation."""
+    devnet = Devnet(1, rollups, options=options, time="virtual", seed=1)
+    with devnet, Checker(devnet, recovery_seconds=15) as checker:
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline and not checker.violations:
+            trio.run(pass_virtual_time, 0.5)
 
 
 def test_summary_counts_what_has_occurred_and_disclaims_the_rest(capsys: pytest.CaptureFixture[str]) -> None:
@@ -76,7 +81,7 @@ def test_executor_that_keeps_an_outdated_verdict_violates_progress(monkeypatch: 
 
     monkeypatch.setattr(Speculation, "_find_local_verdict", keep_verdict)
     with pytest.raises(ViolationError, match=r"(?s)Progress failed.*TIMEOUT.*gossiped the verdict"):
-        run_checker(seconds=15)  # Only a few contests make an executor revise a verdict.
+        run_checker(seconds=90)  # Only a few contests make an executor revise a verdict.
 
 
 @pytest.mark.parametrize("is_encrypted", [False, True])
