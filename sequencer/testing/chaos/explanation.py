@@ -93,7 +93,7 @@ def _describe_contents(submission: ChaosBundle) -> Iterator[str]:
         if has_undeclared_key and isinstance(leg, BuiltinLeg) and leg.leg.access is not None:
             keys = ", ".join(f"{key} ({mode.name})" for key, mode in leg.leg.access)
             yield f"The SDK has traced its keys with the rollup's VM, and declared {keys}."
-    for dependency in submission.bundle.dependencies:
+    for dependency in dict.fromkeys(submission.bundle.dependencies):
         yield f"It depends on {dependency}."
     if submission.bundle.no_wait:
         yield "It may not wait."

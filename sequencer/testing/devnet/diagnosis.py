@@ -7,7 +7,7 @@ once, and takes the time of the latest block from the recorded heights instead o
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from sequencer.api.health import Problem
-from sequencer.testing.devnet.node_output import read_small_limits
+from sequencer.testing.devnet.node_output import read_disconnections, read_small_limits
 from sequencer.testing.reports.model import Diagnosis, ObservedMessage, Report
 from sequencer.testing.rpc import CallError, call
 
@@ -44,7 +44,12 @@ class _Node:
 
 
 def diagnose(
-    listing: Sequence[Mapping[str, Any]], timeline: Report, *, homes: Path, record: MessageRecord | None
+    listing: Sequence[Mapping[str, Any]],
+    timeline: Report,
+    *,
+    homes: Path,
+    programs: Collection[str],
+    record: MessageRecord | None,
 ) -> Diagnosis:
     """Describe the present state of a devnet.
 
@@ -52,6 +57,7 @@ def diagnose(
         listing: The entries of `fault_list` for the nodes whose answers can be trusted.
         timeline: A report with the heights of the nodes up to now.
         homes: The directory that contains their homes.
+        programs: The validators that are a user's programs, and need not serve RPC.
         record: The messages between the nodes, which only a devnet in virtual time has.
     """
     started_at = time.monotonic() - timeline.seconds
@@ -67,6 +73,9 @@ def diagnose(
 
     details: list[str] = []
     for node in nodes:
+        if not node.status and node.state == "running" and node.name in programs:
+            details += _describe_program(node.name, nodes, homes)
+            continue
         if not node.status:
             details.append(f"{node.name} is {'not responding' if node.state == 'running' else node.state}.")
             continue
@@ -124,6 +133,16 @@ def _query(entry: Mapping[str, Any]) -> _Node:
             if views and views[-1].get("waiting"):  # A user's own validator may lack the field.
                 node.views = views
     return node
+
+
+def _describe_program(name: str, nodes: Sequence[_Node], homes: Path) -> Iterator[str]:
+    """Say which validators are connected to a program without RPC, and why the first of the others is not."""
+    validators = [node for node in nodes if node.views]
+    connected = [node.name for node in validators if name in node.status["connected"]]
+    yield f"{name} serves no RPC, and is connected to {', '.join(connected) or 'no validator'}."
+    if witness := next((node.name for node in validators if node.name not in connected), None):
+        for host, reason in read_disconnections(homes / witness, name).items():
+            yield f"{witness} reports why its {host} connection to {name} ended: {reason}."
 
 
 def _describe_lag(node: _Node, highest: int, home: Path) -> str:

@@ -1,6 +1,7 @@
 """Read the standard error of a node, which mixes plain lines with its warnings and errors as JSON.
 
-The file lasts across restarts, so it also tells of a node that is dead or that has been started again.
+The file lasts across restarts, so it also tells of a node that is dead or that has been started again. Events below
+the level of a warning are only in the node's event log.
 """
 
 from __future__ import annotations
@@ -40,6 +41,18 @@ def read_bans(home: Path) -> dict[str, str]:
     return {event["peer"]: event["reason"] for event in events if event.get("event") == "peer_banned"}
 
 
+def read_disconnections(home: Path, peer: str) -> dict[str, str]:
+    """Return why a validator's votes and data connections to a peer have last ended, by the name of the host."""
+    from sequencer.node.logs import EVENT_LOG_FILE  # Importing the logger would slow the start of a devnet.
+
+    reasons = {}
+    for line in _read_lines(home, EVENT_LOG_FILE):
+        event = _parse_event(line)
+        if event.get("event") == "connection_ended" and event["peer"] == peer and event["host"] != "open":
+            reasons[event["host"]] = event["reason"]
+    return reasons
+
+
 def read_last_output(home: Path) -> str:
     """Return a node's last plain lines as one. They include the error with which it has exited."""
     lines = [line for line in _read_lines(home) if not _parse_event(line) and not line.startswith(LIMITS_PREFIX)]
@@ -54,9 +67,9 @@ def read_small_limits(home: Path) -> str | None:
     return None
 
 
-def _read_lines(home: Path) -> list[str]:
+def _read_lines(home: Path, name: str = LOG_FILE) -> list[str]:
     try:
-        return (home / LOG_FILE).read_text(errors="replace").strip().splitlines()
+        return (home / name).read_text(errors="replace").strip().splitlines()
     except FileNotFoundError:
         return []
 

@@ -71,6 +71,16 @@ def test_program_that_does_not_vote_violates_progress_once_the_quorum_needs_it(t
 
 
 @needs_node
+def test_program_that_opens_no_stream_fails_with_that_reason_although_the_quorum_does_not_need_it(
+    tmp_path: Path,
+) -> None:
+    devnet = make_devnet(tmp_path, "connection.newStream(protocol)", "new Promise(() => {})")
+    finding = r"(?s)^Progress.* could connect to val3.* has not opened its data stream"
+    with pytest.raises(ViolationError, match=finding), devnet, Checker(devnet, recovery_seconds=15):
+        pass
+
+
+@needs_node
 def test_example_of_the_guide_requires_commits_that_need_the_program(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.testing import Devnet
+from sequencer.testing import Devnet, DevnetError
 from sequencer.testing.behaviours import Behaviour, Effect, get_own_proposal
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.reports.page import render_page
@@ -164,3 +164,11 @@ def test_passing_run_shows_the_effect_of_a_late_leader_and_saves_its_plots(
     assert measure_median({"val3": LateLeader}) > 1.5 * measure_median({})
     for text in ("found no violations", '<section id="latency">', '<section id="nodes">'):
         assert text in page.read_text()
+
+
+def test_run_that_fails_after_its_checker_has_passed_leaves_no_passing_report(tmp_path: Path) -> None:
+    page = tmp_path / "run.html"
+    devnet = Devnet(rollups="alpha", time="virtual", seed=1)
+    with pytest.raises(DevnetError, match="matched no message"), devnet, Checker(devnet, report=page):
+        devnet.drop("proposal", view=999_999)
+    assert not page.exists()
