@@ -28,7 +28,17 @@ from sequencer.protocol.items.item import check_item
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.relays.inbox_relay import MAX_RANGES
 from tests.support.core import evm
-from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, VERIFY, at, make_genesis, make_payer, make_signer
+from tests.support.core.committee import (
+    PARAMETERS,
+    TOKEN_SCHEME,
+    VERIFY,
+    SigningCommittee,
+    at,
+    make_genesis,
+    make_payer,
+    make_signer,
+    name_digest,
+)
 from tests.support.core.inbox import L1_KEYS, L1_SENDER, add_l1
 from tests.support.core.replicas import ReplicaCluster, assert_prefixes, is_executed, is_running_evm, make_bundle
 
@@ -296,3 +306,16 @@ def test_B7_backlog_without_a_quorum_of_readers_delays_no_ethereum_transaction()
     sent = cluster.submit_loop(100_000)
     cluster.run(cluster.now_ms + 30_000, lambda: is_executed(cluster, sent))
     assert (is_executed(cluster, sent), cluster.balances) == (True, {0})
+
+
+def test_I11_validator_under_alarm_queues_no_votes_for_the_peers_that_connect() -> None:
+    cluster = BridgeCluster()
+    cluster.finalize(make_block(deposit(1)), readers=(0,))
+    replica = cluster.replicas[0]
+    certificate = SigningCommittee(GENESIS).commitment_certificate(1, name_digest("other"))
+    cluster.handle(0, events.MessageReceived(1, certificate))
+    cluster.run(1_500, lambda: replica.get_alarm() is not None)
+    assert replica.get_alarm() is not None
+
+    cluster.handle(0, events.PeerConnected(1))
+    assert not replica.inbox.effects
