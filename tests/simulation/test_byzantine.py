@@ -9,14 +9,18 @@ from importlib import import_module
 import pytest
 
 from sequencer.cli.main import main
+from sequencer.protocol.host.events import Event, ItemsChecked
 from sequencer.protocol.host.peer_messages import decode_message, encode_message, get_stream
 from sequencer.testing import byzantine
 from sequencer.testing.byzantine import registry
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.simulation import byzantine as simulated_byzantine
 from sequencer.testing.simulation.behaviour_registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
+from sequencer.testing.simulation.byzantine.node import ByzantineNode
+from sequencer.testing.simulation.byzantine.twins import TwinNode
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import CampaignResult, run_seed
+from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.simulator import Simulation
 from tests.unit.specs.markdown import get_section, read_document, read_tables
@@ -47,6 +51,24 @@ def test_behaviour_of_one_validator_in_four_fires_without_a_violation(name: str)
         if result.fired.get(name):
             return
     pytest.fail(f"{name} never affected a correct validator")
+
+
+@pytest.mark.release
+def test_second_twin_gets_no_response_that_is_meant_for_the_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    responses: list[ItemsChecked] = []
+    receivers: set[type[SimulatedNode]] = set()
+    handle = SimulatedNode.handle
+
+    def record_and_handle(node: SimulatedNode, event: Event) -> None:
+        if isinstance(event, ItemsChecked):
+            responses.append(event)
+            receivers.add(type(node))
+        handle(node, event)
+
+    monkeypatch.setattr(SimulatedNode, "handle", record_and_handle)
+    run_seed(1, SimulationOptions(byzantine=1, behaviours=("twins",), faults=()), end_us=10 * SECOND)
+    assert receivers >= {ByzantineNode, TwinNode}
+    assert len(set(map(id, responses))) == len(responses)
 
 
 @pytest.mark.release

@@ -9,7 +9,17 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from sequencer.protocol.host.effects import Broadcast, Send
-from sequencer.protocol.host.events import ItemsGossiped, ItemsSubmitted, MessageReceived
+from sequencer.protocol.host.events import (
+    Continued,
+    ItemsChecked,
+    ItemsGossiped,
+    ItemsSubmitted,
+    LoadedForPeer,
+    MessageReceived,
+    SnapshotInstalled,
+    StateNodesStored,
+    TimerFired,
+)
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.primitives import ValidatorId
 from sequencer.testing.byzantine.host import Effect, Event, FollowerRequest
@@ -19,6 +29,8 @@ from sequencer.testing.simulation.runtime.scheduler import SECOND
 
 REGROUP_SECONDS = (1, 5)
 """The range of the time between reassignments of the peers."""
+_DRIVER_RESPONSES = (Continued, ItemsChecked, LoadedForPeer, SnapshotInstalled, StateNodesStored, TimerFired)
+"""The events that answer a validator's own effects. The second twin gets them from its own driver."""
 
 
 class Twins(SimulatedBehaviour):
@@ -34,11 +46,11 @@ class Twins(SimulatedBehaviour):
         self._regroup()
 
     def on_event(self, event: Event) -> bool:
-        """Route a message to the sender's twins, client items to one random twin, and other events to both.
+        """Route a message to the sender's twins, client items to one random twin, and other outside events to both.
 
         Return whether the first twin should receive the event.
         """
-        if isinstance(event, FollowerRequest):
+        if isinstance(event, (FollowerRequest, *_DRIVER_RESPONSES)):
             return True
         if isinstance(event, MessageReceived):
             if event.peer in self._second_peers:
