@@ -70,9 +70,9 @@ def call_batch(url: str, method: str, parameters: Sequence[object], max_seconds:
     return [responses]
 
 
-def call(url: str, method: str, *positional: object, **named: object) -> Any:
+def call(url: str, method: str, *positional: object, max_seconds: float = CALL_SECONDS, **named: object) -> Any:
     """Return the result of one call, or raise `CallError`."""
-    (response,) = call_batch(url, method, [named or positional], CALL_SECONDS)
+    (response,) = call_batch(url, method, [named or positional], max_seconds)
     if "error" in response:
         raise CallError(f"{method} at {url}: {response['error']}")
     return response["result"]
