@@ -180,6 +180,9 @@ async def select_protocol(stream: Stream, protocols: Sequence[str]) -> str:
     except (BaseLibp2pError, ValueError) as error:  # ValueError includes invalid UTF-8 from the peer.
         stream.close(reset=True)
         raise ConnectionLost(f"open {protocols[0]}: {error}") from error
+    except trio.Cancelled:
+        stream.close(reset=True)  # Nobody would read a slow peer's late answer, or ever close the stream.
+        raise
 
 
 class _HandshakeStream(ReadWriteCloser):

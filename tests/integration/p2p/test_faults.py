@@ -179,3 +179,17 @@ async def expect_violation(act: Callable[[PeerConnection, Stream], Awaitable[Non
             with trio.fail_after(TIMEOUT_SECONDS):
                 assert await host.dial(get_peer(1, "votes", address), serve)
         await node.wait_for_count("votes_violation")
+
+
+@pytest.mark.usefixtures("world")
+async def test_negotiations_that_are_cancelled_leave_no_stream_and_keep_the_connection() -> None:
+    async with run_cluster(2) as (first, second):
+        (connection,) = first.network._hosts["votes"].connections
+        for _ in range(2 * MAX_STREAMS):
+            with trio.move_on_after(0):
+                await connection.open_stream(VOTES)
+            await trio.sleep(0.1)  # The peer answers too late.
+        await wait_until(lambda: not connection.muxer.buffered_bytes)
+        first.network.send("node1", "votes", b"vote")
+        assert await second.wait_for_messages(1) == [b"vote"]
+        assert not connection.is_closed
