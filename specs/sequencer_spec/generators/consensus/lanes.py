@@ -302,7 +302,7 @@ def _add_haves(suite: Suite) -> None:
     scenario.boot(batches=[lane[0], forked_lane[1], lane[1]])
     scenario.connect(scenario.peer2)
     scenario.expect("hello")
-    scenario.forbid("L4.2 L4d.3", sent=containing({"type": "hello", "have": containing([scenario.peer1, 2, "*"])}))
+    scenario.forbid("L4.2 L4d.3", sent=with_message("hello", have=containing([scenario.peer1, 2, "*"])))
 
 
 def _propose_offline_lane(scenario: Scenario) -> list[Batch]:
