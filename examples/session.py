@@ -153,6 +153,9 @@ class ExampleSession:
         async with nullcontext(self.client) if url is None else Client(url) as client:
             if url is not None:
                 await client.fetch_genesis(self.client.genesis.hash)
+                # That node would reject the bundle until it has reached this height, for which a read waits.
+                client.min_heights.include(account.height)
+                await client.get_account(self.alice.address)
             receipt = await client.send_and_wait(sign_bundle(bundle, [self.alice, *signers]))
             details = await client.get_receipt(receipt.bundle_id)
         failures = [f"{leg.rollup}: expected {leg.expected}, actual {leg.actual}" for leg in details.failures]
