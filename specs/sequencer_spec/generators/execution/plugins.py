@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA, balance, make_genesis
 from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, Suite, leg, op, put
 from sequencer_spec.types.bundle import Operation
@@ -37,7 +38,9 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("write", "kv/a", 1)))
 
 
-@PLUGINS.case("a node needs no plug-in of an external rollup, not even to deliver to it", "A40b.2")
+@PLUGINS.case(
+    "a node needs no plug-in of an external rollup, not even to deliver to it", "A40b.2", choice=Choice.OPERATION
+)
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 5)), put(DELTA))
     scenario.yes(bundle)

@@ -453,7 +453,8 @@ class Suite:
     """The cases of one vector file.
 
     The options of a case override those of its suite. `make` returns the genesis, `executes` is an external rollup
-    that the node executes, and `is_negative` marks a negative case in which no item fails. All others go to `make`.
+    that the node executes, and `is_negative` marks a negative case in which no item fails. `choice` is the free
+    choice of a regression case. All others go to `make`.
     """
 
     def __init__(self, make: Callable[..., Genesis] = make_genesis, **options: Any) -> None:
@@ -476,6 +477,7 @@ class Suite:
             options = dict(definition.options)
             executes = options.pop("executes", None)
             is_negative = options.pop("is_negative", False)
+            choice = options.pop("choice", None)
             make = options.pop("make", self._make)
             scenario = Scenario(make(**options))
             definition.build(scenario)
@@ -488,7 +490,7 @@ class Suite:
                 given["executes"] = executes
             given["blocks"] = scenario.blocks
             given |= render_results(scenario.code_results)
-            yield Case(definition.name, definition.rules, given, is_negative)
+            yield Case(definition.name, definition.rules, given, is_negative, choice=choice)
 
 
 def _describe_options(options: Mapping[str, Any]) -> str:
