@@ -27,7 +27,7 @@ from tests.support.p2p_cluster import (
     run_node,
     run_raw_host,
 )
-from tests.support.waiting import wait_until
+from tests.support.waiting import pass_virtual_time, wait_until
 
 VOTES = get_protocol_id("votes", NETWORK_ID)
 
@@ -188,7 +188,7 @@ async def test_negotiations_that_are_cancelled_leave_no_stream_and_keep_the_conn
         for _ in range(2 * MAX_STREAMS):
             with trio.move_on_after(0):
                 await connection.open_stream(VOTES)
-            await trio.sleep(0.1)  # The peer answers too late.
+            await pass_virtual_time(0.1)  # The peer answers too late.
         await wait_until(lambda: not connection.muxer.buffered_bytes)
         first.network.send("node1", "votes", b"vote")
         assert await second.wait_for_messages(1) == [b"vote"]
