@@ -58,7 +58,7 @@ if has_optimized_python; then
 fi
 
 # Building geth takes about 8 minutes of CPU time, so it is kept between runs.
-geth_version=$(sed -n 's/^GETH_VERSION = "\(.*\)"$/\1/p' sequencer/node/executor/geth/connection.py)
+geth_version=$(sed -n 's/^GETH_VERSION = "\(.*\)"$/\1/p' sequencer/node/extensions/execution_clients/geth/connection.py)
 export GOBIN="$cache/geth-$geth_version"
 export PATH="$GOBIN:$PATH:/usr/local/go/bin"
 if [[ $(geth version 2>/dev/null) != *"Version: $geth_version-"* ]]; then
@@ -78,7 +78,7 @@ step npm install --prefer-offline --ignore-scripts --no-audit --loglevel error
 
 # Usage: clippy CRATE_DIRECTORY TARGET_DIRECTORY
 clippy() {
-    # These are the settings of sequencer/node/cargo.py, whose compiled build scripts clippy can reuse.
+    # These are the settings of sequencer/node/extensions/cargo.py, whose compiled build scripts clippy can reuse.
     CARGO_TARGET_DIR="$cache/$2" PYO3_NO_PYTHON=1 \
         nice -n 19 cargo clippy --manifest-path "$1/Cargo.toml" --quiet --release --locked -- -D warnings
 }

@@ -33,8 +33,8 @@ from sequencer.protocol.state.state_tree import StateTree
 from sequencer.testing.bench.hostile_programs import GAS, MAX_WORD, TARGET, op, push, store_code
 from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.rpc import call_batch
-from sequencer.vm.evm.engine import Engine
-from sequencer.vm.evm.execution import Environment, Execution, Tracer, run_to_end
+from sequencer.vm.extensions.ethereum.engine import Engine
+from sequencer.vm.extensions.ethereum.execution import Environment, Execution, Tracer, run_to_end
 
 Json: TypeAlias = dict[str, Any]
 CONTRACTS = 4

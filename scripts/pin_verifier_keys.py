@@ -1,4 +1,4 @@
-"""Build the circuits of validity rollups, and write their verifier keys to `sequencer/protocol/validity/keys.py`.
+"""Build the circuits of validity rollups, and write their keys to `sequencer/protocol/validity_proofs/keys.py`.
 
 Run this after a change to a circuit, and then record the tests' proofs with `python -m tests.support.validity`.
 The executable specification has its own copy of `FOLD_KEY_DIGEST`, from which the vectors are generated.
@@ -10,10 +10,10 @@ import base64
 import textwrap
 from pathlib import Path
 
-from sequencer.node.cargo import build_prover
-from sequencer.node.prover.program import ProverProgram, VerifierKeys
+from sequencer.node.extensions.cargo import build_prover
+from sequencer.node.extensions.validity_proofs.program import ProverProgram, VerifierKeys
 
-PATH = Path(__file__).parents[1] / "sequencer/protocol/validity/keys.py"
+PATH = Path(__file__).parents[1] / "sequencer/protocol/validity_proofs/keys.py"
 HEADER = '''"""The verifier keys of the circuits, written by `scripts/pin_verifier_keys.py`."""
 
 from base64 import b64decode

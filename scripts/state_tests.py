@@ -23,7 +23,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
-from sequencer.execution.staking.unbonding import StakingRules
+from sequencer.execution.extensions.staking.unbonding import StakingRules
 from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.chain.rollup_table import RollupTable
@@ -38,13 +38,13 @@ from sequencer.protocol.ethereum.transaction import (
     decode_transaction,
 )
 from sequencer.protocol.ethereum.trie import compute_trie_root
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, EvmTerms
 from sequencer.protocol.parameters import MAX_STATE_QUOTA, Parameters
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, build_tree
-from sequencer.vm.evm.engine import Engine
-from sequencer.vm.evm.execution import Environment, run_to_end
-from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.extensions.ethereum.engine import Engine
+from sequencer.vm.extensions.ethereum.execution import Environment, run_to_end
+from sequencer.vm.extensions.ethereum.vm import EvmVM
 from sequencer.vm.interface import BlockContext
 
 Json: TypeAlias = dict[str, Any]

@@ -19,7 +19,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from sequencer.api import keys
-from sequencer.node.cargo import NO_BUILD_VARIABLE
+from sequencer.node.extensions.cargo import NO_BUILD_VARIABLE
 from sequencer.protocol import native
 from sequencer.protocol.errors import MissingEngineError
 from sequencer.testing.devnet.l1.anvil import Anvil, run_l1_anvil

@@ -42,7 +42,7 @@ jobs:
         uses: actions/cache@v4
         with:
           path: ~/.cache/shared-sequencer-node
-          key: builds-${{ runner.arch }}-${{ github.event_name }}-${{ hashFiles('native/**/*.rs', 'native/**/Cargo.*', 'sequencer/node/executor/geth/connection.py', 'examples/clients/cosmos/go/**') }}
+          key: builds-${{ runner.arch }}-${{ github.event_name }}-${{ hashFiles('native/**/*.rs', 'native/**/Cargo.*', 'sequencer/node/extensions/execution_clients/geth/connection.py', 'examples/clients/cosmos/go/**') }}
           restore-keys: builds-${{ runner.arch }}-
       - run: .ci/run
       - run: .ci/release

@@ -1,4 +1,4 @@
-//! The Python module `_sequencer_evm`, which binds revm. `sequencer/vm/evm/engine.py` shows how to call it.
+//! The Python module `_sequencer_evm`, which binds revm. `sequencer/vm/extensions/ethereum/engine.py` shows how to call it.
 //!
 //! The engine turns one transaction and a readable state into a result and a list of changes. It knows nothing about
 //! bundles, admission or how the state is stored. Each transaction runs on a coroutine, so that it can pause.

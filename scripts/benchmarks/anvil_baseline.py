@@ -14,7 +14,7 @@ import psutil
 from sequencer.api.contracts import load_contract
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.codec import decode
-from sequencer.protocol.items.evm_bundle import EvmItem
+from sequencer.protocol.items.extensions.evm_bundle import EvmItem
 from sequencer.testing.bench import erc20
 from sequencer.testing.bench.network import measure_verify_us
 from sequencer.testing.devnet.l1.anvil import run_l1_anvil

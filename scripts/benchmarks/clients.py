@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from examples.solana import BUILT_IN, OVERDRAFT, load_demo
 from sequencer.protocol.chain.genesis import Rollup
-from sequencer.protocol.items.client_legs import make_client_leg
+from sequencer.protocol.items.extensions.client_legs import make_client_leg
 from sequencer.sdk import Account, SignedBundle, SyncClient, make_binding
 from sequencer.sdk.evm import derive_key
 from sequencer.testing import Devnet

@@ -26,7 +26,7 @@ from wsproto import ConnectionType, WSConnection, events
 
 from scripts.benchmarks.anvil_baseline import read_cpu_seconds
 from sequencer.api.websocket import WebSocket
-from sequencer.node.executor.process import ChildProcess
+from sequencer.node.extensions.execution_clients.process import ChildProcess
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.bench.network import SAMPLE_SECONDS, VERIFICATIONS_PER_SAMPLE, BenchReport, measure_verify_us
 from sequencer.testing.bench.workloads import ENTRY_BYTES, MAX_ENTRIES_PER_TX

@@ -15,7 +15,7 @@ import yaml
 
 from scripts.check_deployment.shell import ROOT, run
 from scripts.next_release import apply_change
-from sequencer.node.cargo import build_engine
+from sequencer.node.extensions.cargo import build_engine
 
 COMPOSE_FILE = ROOT / "deploy/docker/compose.yaml"
 DEBOOTSTRAP = "mmdebstrap --mode=root --variant=apt --dpkgopt=force-unsafe-io"

@@ -14,13 +14,13 @@ from sequencer.protocol.errors import LocalError
 AREAS = {
     "atomicity": [
         "execution/atomicity/*.py",
-        "execution/development/*.py",
-        "execution/directory/*.py",
+        "execution/extensions/development/*.py",
+        "execution/extensions/directory/*.py",
         "execution/transfers/*.py",
     ],
-    "attestation": ["replica/attestation/*.py"],
+    "executors": ["replica/executors/*.py"],
     "consensus": ["ordering/*.py", "ordering/consensus/*.py"],
-    "engine": ["execution/*.py", "execution/engine/*.py", "execution/continuation/*.py"],
+    "engine": ["execution/*.py", "execution/engine/*.py", "execution/upgrades/*.py"],
     "lanes": ["ordering/lanes/*.py", "ordering/mempool/*.py", "ordering/mempool/pacers/*.py"],
     "objects": [
         "protocol/*.py",
@@ -30,18 +30,24 @@ AREAS = {
         "protocol/ethereum/*.py",
         "protocol/host/*.py",
         "protocol/items/*.py",
+        "protocol/items/extensions/*.py",
     ],
     "proofs": ["protocol/light/*.py", "protocol/results/*.py", "protocol/state/*.py"],
     "replication": [
         "replica/*.py",
         "replica/certification/*.py",
         "replica/links/*.py",
-        "replica/relays/*.py",
+        "replica/extensions/*.py",
         "replica/sync/*.py",
     ],
-    "security": ["execution/security/*.py", "protocol/security/*.py", "protocol/validity/*.py", "vm/steps/*.py"],
-    "staking": ["execution/staking/*.py"],
-    "vms": ["vm/*.py", "vm/builtin/*.py", "vm/evm/*.py", "vm/client/*.py"],
+    "secured-rollups": [
+        "execution/extensions/secured_rollups/*.py",
+        "protocol/secured_rollups/*.py",
+        "protocol/validity_proofs/*.py",
+        "vm/extensions/secured_rollups/*.py",
+    ],
+    "staking": ["execution/extensions/staking/*.py"],
+    "vms": ["vm/*.py", "vm/builtin/*.py", "vm/extensions/ethereum/*.py", "vm/extensions/execution_clients/*.py"],
 }
 """The modules of the pure core, as patterns under `sequencer/`, grouped into the rows of the result table."""
 CRITICAL_MODULES = (

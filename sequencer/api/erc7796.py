@@ -18,7 +18,7 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.items.bundle import MAX_CONDITIONS_PER_LEG, Condition, Equals, HeightWindow, TimeWindow
-from sequencer.protocol.items.evm_bundle import MAX_CONDITIONS, EvmCondition, EvmConditionKind
+from sequencer.protocol.items.extensions.evm_bundle import MAX_CONDITIONS, EvmCondition, EvmConditionKind
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Address, StateValue
 from sequencer.vm.builtin.conditions import make_account_nonce_key
 

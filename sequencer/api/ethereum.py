@@ -20,9 +20,9 @@ from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.chain_settings import MAX_CODE_LIMIT
 from sequencer.protocol.ethereum.mailbox import MAX_MESSAGE_BYTES, MAX_MESSAGES
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
-from sequencer.protocol.items.evm_bundle import MAX_CONDITIONS
+from sequencer.protocol.items.extensions.evm_bundle import MAX_CONDITIONS
 from sequencer.protocol.parameters import MAX_LEGS
-from sequencer.protocol.security.records import StepStatus
+from sequencer.protocol.secured_rollups.records import StepStatus
 
 WORD_MAX = 2**256 - 1
 MAX_TOPICS = 4

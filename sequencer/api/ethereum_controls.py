@@ -9,7 +9,7 @@ from msgspec import Struct
 from sequencer.api.encoding import StrictStruct, make_scalar
 from sequencer.api.ethereum import Address, Code, Data, Quantity, Quantity64, read_quantity
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.items.control import MAX_SECONDS
+from sequencer.protocol.items.extensions.control import MAX_SECONDS
 
 MIN_INTERVAL_SECONDS = 0.001
 

@@ -122,7 +122,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 def _build_missing_engine(error: MissingEngineError) -> bool:
     """Compile the engine if the error says that nobody has tried yet, and return whether it is now there."""
-    from sequencer.node.cargo import NO_BUILD_VARIABLE, build_engine
+    from sequencer.node.extensions.cargo import NO_BUILD_VARIABLE, build_engine
 
     if error.problem is not None or os.environ.get(NO_BUILD_VARIABLE):
         return False

@@ -20,9 +20,9 @@ from prometheus_client import disable_created_metrics
 
 from sequencer.node.home.home import Home
 from sequencer.node.hooks import PRODUCTION_HOOKS, NodeHooks
+from sequencer.node.lifecycle.signals import list_stop_signals
+from sequencer.node.lifecycle.stop_record import unwrap_exception_group
 from sequencer.node.node import NodeAddresses, run_node
-from sequencer.node.signals import list_stop_signals
-from sequencer.node.stop_record import unwrap_exception_group
 from sequencer.protocol.errors import InvariantViolation, StoreError
 
 GC_THRESHOLDS = (10_000, 10, 1_000)

@@ -4,7 +4,7 @@
 examples/markets/solver_server.py is a complete service.
 """
 
-from sequencer.node.cargo import BuildError, build_prover
+from sequencer.node.extensions.cargo import BuildError, build_prover
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.json_server import JsonRpcServer
 from sequencer.node.http.jsonrpc import Params

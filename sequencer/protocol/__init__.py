@@ -6,14 +6,18 @@ which holds fees and stakes. The *validators* of an *epoch* form its *committee*
 thirds of the voting power, and a *weak quorum* has enough to include a correct validator. A *client* is a program that
 calls a node's API. *The L1* is the Ethereum chain on which a network settles.
 
-items      the entries of the log, such as bundles
-chain      the genesis, and the batches, blocks and votes that order items
-results    what executing a block produces, and proofs of it
-light      the verification of those proofs
-host       the inputs and outputs of the replica
-state      Merkle trees of keys and values
-validity   the statements and verification of validity proofs
-ethereum   Ethereum's formats
-codec      the canonical encoding
-crypto     hashes, signatures and threshold encryption
+items             the entries of the log, such as bundles
+chain             the genesis, and the batches, blocks and votes that order items
+results           what executing a block produces, and proofs of it
+light             the verification of those proofs
+host              the inputs and outputs of the replica
+state             Merkle trees of keys and values
+codec             the canonical encoding
+crypto            hashes, signatures and threshold encryption
+
+Three packages belong to extensions. They share no folder, because `items` uses the first and the others use `items`.
+
+ethereum          Ethereum's formats
+secured_rollups   the assertions, fraud proofs and uploads of secured rollups
+validity_proofs   the statements and verification of validity proofs
 """

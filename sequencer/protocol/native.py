@@ -1,6 +1,6 @@
 """Load the EVM engine, the extension module that `native/` builds. Contracts and validity rollups need it.
 
-A release wheel contains the engine. Any other installation finds it in the user's cache, once `sequencer.node.cargo`
+A release wheel contains the engine. Any other installation finds it in the user's cache, once `sequencer build`
 has compiled it. Hashes and signature checks use the engine if it was there when the process started. Otherwise they
 give the same results more slowly.
 """

@@ -8,9 +8,13 @@ once, and `epoch_components` those that are rebuilt for each committee. `recover
 `signing_guard` decides whether a validator may sign. An *observer* is a validator that has lost the record of its votes
 and therefore does not. A node also stops signing when it raises the *alarm*, having detected a safety violation.
 
-certification   collects signatures on results, evidence and decryption shares
-attestation     signs and collects the verdicts of external rollups
-relays          puts items that no client submits into the log
+A *relayed* item is one that no client submits: an executor certificate, an accusation or a certified range of the L1
+inbox. Every validator can build these items, so the leader adds them to its own block, in `leader_relay`. A chain
+*carries* the items in its unexecuted batches.
+
+executors       signs and collects the verdicts of external rollups
+certification   collects signatures on results, and evidence
 links           works around missing connections between validators
 sync            catches up with peers
+extensions      holds the components that only an extension needs
 """

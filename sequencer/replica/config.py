@@ -15,7 +15,7 @@ from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Epoch, RollupId, ValidatorIndex
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.share_allocation import allocate_shares
-from sequencer.replica.attestation.identity import RollupNodeIdentity
+from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.replica.pipeline import MAX_WORK_PER_SLICE
 from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.vm.definition import VMDefinition

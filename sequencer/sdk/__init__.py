@@ -55,7 +55,7 @@ from sequencer.protocol.items.bundle import (
     TimeWindow,
 )
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.client_legs import make_binding
+from sequencer.protocol.items.extensions.client_legs import make_binding
 from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.items.transfer import Transfer
@@ -81,7 +81,7 @@ from sequencer.protocol.light.committees import VerifiedCommittees
 from sequencer.protocol.light.data import Publication
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId
 from sequencer.protocol.private_keys import PrivateKeys
-from sequencer.protocol.security.records import StepStatus
+from sequencer.protocol.secured_rollups.records import StepStatus
 from sequencer.protocol.version import ProtocolVersionError
 from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.blocking import SyncClient

@@ -19,7 +19,7 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, Bundle, BundleHeader
 from sequencer.protocol.items.client_item import ClientItem, SignedBundle
-from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
+from sequencer.protocol.items.extensions.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.plaintext_checks import check_plaintext
 from sequencer.protocol.light.client import LightClient

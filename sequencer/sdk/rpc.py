@@ -21,7 +21,7 @@ from sequencer.api.results.state import AccountResponse, DevAccount, StateRespon
 from sequencer.api.results.status import StatusResponse
 from sequencer.api.results.submissions import ReceiptResponse, SimulationResponse, SubmissionResponse, TransactionStatus
 from sequencer.api.results.validators import SlashingInfo, StakesResponse
-from sequencer.api.security import SecurityInfo
+from sequencer.api.secured_rollups import SecurityInfo
 from sequencer.protocol.codec import decode, encode
 from sequencer.sdk.transport import Connection, Endpoint
 

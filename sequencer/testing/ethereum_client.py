@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
-from sequencer.node.executor.geth.contents import (
+from sequencer.node.extensions.execution_clients.geth.contents import (
     BlockContents,
     GethAccount,
     GethReceipt,
@@ -16,7 +16,7 @@ from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host.execution_api import RECENT_HASHES, ClientBlock, ClientHead, CommitBlock, Trial, TryBlock
-from sequencer.protocol.items.wrapper import read_wrapper
+from sequencer.protocol.items.extensions.wrapper import read_wrapper
 from sequencer.protocol.primitives import Digest, RollupId
 
 

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 
 from sequencer.protocol import native
 from sequencer.protocol.crypto.hashing import DIGEST_BYTES
-from sequencer.protocol.validity.keys import FOLD_KEY_DIGEST
-from sequencer.protocol.validity.proofs import fill_slots
+from sequencer.protocol.validity_proofs.keys import FOLD_KEY_DIGEST
+from sequencer.protocol.validity_proofs.proofs import fill_slots
 
 MARKER = b"simulated"
 _TRANSITION_BYTES = 2 * DIGEST_BYTES

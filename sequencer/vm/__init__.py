@@ -1,8 +1,8 @@
 """What a leg does on one rollup, and the public interface for the authors of VMs (docs/guides/custom-vm.md).
 
-A *VM* defines a rollup's operations. `builtin` and `evm` hold those of this project. Another package publishes a
-`VMDefinition` in the entry point group `sequencer.vms`. Most VMs need only a table of operations, each a function of a
-`LegContext` and a tuple of arguments. Others implement the `VM` protocol.
+A *VM* defines a rollup's operations. `builtin` and `extensions` hold those of this project. Another package publishes
+a `VMDefinition` in the entry point group `sequencer.vms`. Most VMs need only a table of operations, each a function of
+a `LegContext` and a tuple of arguments. Others implement the `VM` protocol.
 
 To run the example of `VMDefinition`, save it as `tally_vm.py` in a directory `tally`, beside this `pyproject.toml`:
 

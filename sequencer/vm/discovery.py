@@ -20,9 +20,9 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin import transfer
 from sequencer.vm.definition import VMDefinition
-from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS
-from sequencer.vm.evm.factory import make_rollup_factory
-from sequencer.vm.evm.upstream import Upstream
+from sequencer.vm.extensions.ethereum.engine import RESPONSIVE_WAIT_SECONDS
+from sequencer.vm.extensions.ethereum.factory import make_rollup_factory
+from sequencer.vm.extensions.ethereum.upstream import Upstream
 from sequencer.vm.registry import BUILTIN_VMS, check_version, is_builtin, list_executed, make_vm_factory
 
 ENTRY_POINT_GROUP = "sequencer.vms"

@@ -8,7 +8,7 @@ To write another implementation, read it in this order, with each part beside it
 1. Bytes (encoding.md): `encoding`, `hashing`, `signatures`, `merkle`, `state_tree`, and the objects in `types`.
 2. Items (objects.md): `item_checks` decides which items are well-formed.
 3. Ordering (lanes.md, ordering.md, messages.md): `peer_messages`, the package `consensus`, and `evidence`.
-4. Execution (atomicity.md): the package `execution`, and `attestation` for the executors of external rollups.
+4. Execution (atomicity.md): the package `execution`, and `executors` for the executors of external rollups.
 5. Whole nodes (sync.md, epochs.md, p2p.md): the package `replication`, `snapshots` and `session`.
 6. Clients (light-client.md): `light_client`, `proofs`, `client_checks` and `block_stream`. A client can skip 3 to 5.
 
@@ -19,7 +19,7 @@ The remaining modules belong to one feature each:
 - Encrypted bundles (encryption.md): `pvss`.
 - Validity rollups (validity-proofs.md): `poseidon` and `validity`.
 - The L1 (claims.md, l1-contract.md): `claims` and `settlement_contract`.
-- Upgrades (upgrades.md): the package `continuation`.
+- Upgrades (upgrades.md): the package `upgrades`.
 
 `generators` and `draws` only produce test cases, and state no rules.
 

@@ -62,9 +62,9 @@ def test_node_with_all_variants_passes_the_binding_steps(monkeypatch: pytest.Mon
         ("timer_steps", "ordering.consensus.timeouts.MAX_GROWTH_VIEWS", 1),
         ("vote_steps", "ordering.consensus.inclusion.SUSPENSION_ROUNDS", 0),
         ("sync_steps", "replica.sync.block_sync.BlockSync._follow", lambda *_, **__: None),
-        ("member_steps", "replica.certification.share_exchange.MAX_RESENT_MESSAGES", 4),
-        ("relay_steps", "replica.relays.leader_relay.LeaderRelay.add_to_lane", lambda *_: False),
-        ("executor_steps", "replica.attestation.attester.REPUBLISH_HEIGHTS", 5),
+        ("member_steps", "replica.extensions.share_exchange.MAX_RESENT_MESSAGES", 4),
+        ("relay_steps", "replica.leader_relay.LeaderRelay.add_to_lane", lambda *_: False),
+        ("executor_steps", "replica.executors.attester.REPUBLISH_HEIGHTS", 5),
     ],
 )
 def test_node_that_breaks_a_requirement_fails_the_default_run(

@@ -19,7 +19,7 @@ from sequencer.cli.main import main
 from sequencer.execution.atomicity.clock import advance_clock
 from sequencer.execution.engine.block_run import BlockRun
 from sequencer.protocol.pricing import PriceRule
-from sequencer.protocol.security.window_clock import WindowClock
+from sequencer.protocol.secured_rollups.window_clock import WindowClock
 from sequencer.testing.conformance import shrinking
 from sequencer.testing.conformance.vectors import read_vectors
 from sequencer_spec.draws.catalogue import DRAWS, Draw

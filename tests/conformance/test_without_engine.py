@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.node.cargo import NO_BUILD_VARIABLE
+from sequencer.node.extensions.cargo import NO_BUILD_VARIABLE
 
 
 @pytest.fixture(autouse=True)

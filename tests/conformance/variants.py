@@ -148,6 +148,6 @@ VARIANTS = {
     ),
     "bids higher for challenges": Variant(
         "executor_steps",
-        set_constants("replica.attestation", {"watcher.MAX_CHALLENGE_PRICE": 40, "watcher.RESEND_HEIGHTS": 4}),
+        set_constants("replica.extensions", {"watcher.MAX_CHALLENGE_PRICE": 40, "watcher.RESEND_HEIGHTS": 4}),
     ),
 }

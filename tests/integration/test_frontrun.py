@@ -21,7 +21,7 @@ from sequencer.protocol.crypto.pvss import POINT_BYTES, Ciphertext
 from sequencer.protocol.host.peer_messages import PeerMessage, StreamKind, decode_message, decode_open_message
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.encrypted_bundle import compute_label
+from sequencer.protocol.items.extensions.encrypted_bundle import compute_label
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.share_allocation import allocate_shares

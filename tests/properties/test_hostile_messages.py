@@ -27,8 +27,8 @@ from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from tests.support.core.committee import VERIFY, SigningCommittee, at, make_signer, name_digest
-from tests.unit.protocol.test_evidence import NOTARIZE, make_equivocation, make_invalid_proposal, sign_digest
-from tests.unit.protocol.test_peer_messages import MESSAGES
+from tests.unit.protocol.chain.test_evidence import NOTARIZE, make_equivocation, make_invalid_proposal, sign_digest
+from tests.unit.protocol.host.test_peer_messages import MESSAGES
 
 VALIDATORS = SigningCommittee()
 HOSTILE: tuple[object, ...] = (

@@ -20,6 +20,8 @@ from sequencer import __version__
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.extensions.upgrades.plan_file import PlanFile
+from sequencer.node.extensions.upgrades.preparation import prepare_start
 from sequencer.node.genesis.files import write_homes
 from sequencer.node.home.home import read_home, write_genesis
 from sequencer.node.home.replica_config import make_replica_config
@@ -27,8 +29,6 @@ from sequencer.node.home.storage import open_store
 from sequencer.node.home.upgrades import EXPORT_FILE, PLAN_FILE, UPGRADE_DIRECTORY, has_export
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import FORMAT_FILE, STORE_FORMAT
-from sequencer.node.upgrade.plan_file import PlanFile
-from sequencer.node.upgrade.preparation import prepare_start
 from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.items.item import check_item

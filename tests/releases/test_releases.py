@@ -12,12 +12,12 @@ import pytest
 from sequencer import __version__
 from sequencer.api.mnemonic import derive_key
 from sequencer.execution.engine.startup import copy_engine
-from sequencer.execution.staking.ledger import make_stake_key, read_stake
+from sequencer.execution.extensions.staking.ledger import make_stake_key, read_stake
 from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.evm_bundle import encode_evm_item
+from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.version import PROTOCOL_VERSION

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from sequencer.node.executor.geth.connection import make_install_command
+from sequencer.node.extensions.execution_clients.geth.connection import make_install_command
 
 needs_geth = pytest.mark.skipif(
     shutil.which("geth") is None and not os.environ.get("CI"),

@@ -11,14 +11,18 @@ from unittest.mock import AsyncMock, Mock
 
 import trio
 
-from sequencer.node.executor.block_store import RollupBlockStore, read_page
-from sequencer.node.executor.block_transfer import PageSource
-from sequencer.node.executor.execution_client import ExecutionClient
-from sequencer.node.executor.geth.adapter import GethAdapter
-from sequencer.node.executor.geth.connection import Geth
-from sequencer.node.executor.geth.genesis import compute_first_block_hash, get_block_gas_limit, make_geth_genesis
-from sequencer.node.executor.geth.payload import Payload
-from sequencer.node.executor.geth.process import GethProcess
+from sequencer.node.extensions.execution_clients.block_store import RollupBlockStore, read_page
+from sequencer.node.extensions.execution_clients.block_transfer import PageSource
+from sequencer.node.extensions.execution_clients.execution_client import ExecutionClient
+from sequencer.node.extensions.execution_clients.geth.adapter import GethAdapter
+from sequencer.node.extensions.execution_clients.geth.connection import Geth
+from sequencer.node.extensions.execution_clients.geth.genesis import (
+    compute_first_block_hash,
+    get_block_gas_limit,
+    make_geth_genesis,
+)
+from sequencer.node.extensions.execution_clients.geth.payload import Payload
+from sequencer.node.extensions.execution_clients.geth.process import GethProcess
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.client_reads import ClientReads
 from sequencer.node.rpc.eth.sources.geth.port import GethPort

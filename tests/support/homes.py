@@ -16,8 +16,8 @@ from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import VALIDATOR_HOSTS, Home, NodeKeys, change_setting, read_home, write_home
 from sequencer.node.home.identity import find_rollup_node_identity
+from sequencer.node.lifecycle.stop_record import unwrap_exception_group
 from sequencer.node.node import NodeAddresses, run_node
-from sequencer.node.stop_record import unwrap_exception_group
 from sequencer.protocol.errors import InvariantViolation, StoreError
 from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client

@@ -14,9 +14,9 @@ from msgspec.structs import replace
 
 from sequencer.api.keys import read_key
 from sequencer.cli.main import main
-from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.startup import restore_engine, start_engine
+from sequencer.execution.upgrades.export import VerifiedExport
 from sequencer.node.genesis.network import make_validator_keys
 from sequencer.node.genesis.recovery import assemble_recovery
 from sequencer.node.home.member import describe_validator
@@ -37,9 +37,9 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.bundle import AccessSet, Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.evm_bundle import encode_evm_item
+from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
+from sequencer.protocol.items.extensions.wrapper import compute_extra, make_legs
 from sequencer.protocol.items.item import check_item
-from sequencer.protocol.items.wrapper import compute_extra, make_legs
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.sdk.builder import with_suggested_price

@@ -8,7 +8,7 @@ from typing import Any
 import httpx
 import trio
 
-from sequencer.node.logs import EVENT_LOG_FILE
+from sequencer.node.monitoring.logs import EVENT_LOG_FILE
 from sequencer.node.store.vote_log import read_records
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.assets import make_balance_key

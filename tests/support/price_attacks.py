@@ -19,9 +19,9 @@ from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import BundleVerdict, RootAttestation, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Argument, Bundle, Leg, Operation, OutputReference
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.wrapper import make_plain_leg
+from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.protocol.pricing import MIN_PRICE, Resource
-from sequencer.protocol.security.window_clock import ESCALATION_MS, read_window_clock
+from sequencer.protocol.secured_rollups.window_clock import ESCALATION_MS, read_window_clock
 from tests.support.init_network import ATTACKER, GWEI, HONEST, PENNILESS, InitNetwork, make_leg, sign
 
 ALPHA, BETA, EVM_A, EVM_B, ATTESTED, EXTERNAL_EVM, OPTIMISTIC, OPTIMISTIC_EVM, VALIDITY = range(1, 10)

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.startup import restore_engine
+from sequencer.execution.upgrades.export import VerifiedExport
 from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest, make_executor_key
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.codec import encode

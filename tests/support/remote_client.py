@@ -9,15 +9,15 @@ from unittest.mock import Mock
 
 from sequencer.api import execution
 from sequencer.api.encoding import encode_json
-from sequencer.node.executor.block_store import RollupBlockStore, read_page
-from sequencer.node.executor.block_transfer import PageSource
-from sequencer.node.executor.execution_client import ExecutionClient
-from sequencer.node.executor.remote.adapter import RemoteAdapter
-from sequencer.node.executor.remote.connection import RemoteClient
-from sequencer.node.executor.remote.process import RemoteProcess
+from sequencer.node.extensions.execution_clients.block_store import RollupBlockStore, read_page
+from sequencer.node.extensions.execution_clients.block_transfer import PageSource
+from sequencer.node.extensions.execution_clients.execution_client import ExecutionClient
+from sequencer.node.extensions.execution_clients.remote.adapter import RemoteAdapter
+from sequencer.node.extensions.execution_clients.remote.connection import RemoteClient
+from sequencer.node.extensions.execution_clients.remote.process import RemoteProcess
 from sequencer.protocol.host import execution_api as api
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.client_legs import make_binding, make_client_leg
+from sequencer.protocol.items.extensions.client_legs import make_binding, make_client_leg
 from sequencer.sdk.transport import Params
 from sequencer.testing import ledger
 

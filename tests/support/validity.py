@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from sequencer.node.cargo import build_prover
-from sequencer.node.prover.program import ProverProgram
+from sequencer.node.extensions.cargo import build_prover
+from sequencer.node.extensions.validity_proofs.program import ProverProgram
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.primitives import RollupId
-from sequencer.protocol.validity.ledger import ValidityLedger
-from sequencer.protocol.validity.proofs import Transition
-from sequencer.protocol.validity.state import list_genesis_balances, make_domain
-from sequencer.protocol.validity.step import NOBODY, Payment, hash_balance_key
+from sequencer.protocol.validity_proofs.ledger import ValidityLedger
+from sequencer.protocol.validity_proofs.proofs import Transition
+from sequencer.protocol.validity_proofs.state import list_genesis_balances, make_domain
+from sequencer.protocol.validity_proofs.step import NOBODY, Payment, hash_balance_key
 from tests.support.core.execution import ALICE, BOB, GENESIS, UNFUNDED_ACCOUNT
 from tests.support.core.external_rollups import DELTA, EPSILON
 

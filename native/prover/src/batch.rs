@@ -1,6 +1,6 @@
 //! The circuit that runs payment steps (Z4). Its public inputs are the digests of the states before and after.
 //!
-//! `sequencer/protocol/validity/ledger.py` computes the same function and supplies the private inputs.
+//! `sequencer/protocol/validity_proofs/ledger.py` computes the same function and supplies the private inputs.
 
 use plonky2::field::types::Field;
 use plonky2::hash::hashing::PlonkyPermutation;

@@ -1,4 +1,4 @@
-//! The prover of validity rollups. It keeps no state, and `sequencer/node/prover/program.py` drives it.
+//! The prover of validity rollups. It keeps no state, and `sequencer/node/extensions/validity_proofs/program.py` drives it.
 //!
 //! It reads one request per line, and answers with a line that starts with `ok` or `error`. Proofs, keys and lists of
 //! field elements are hexadecimal. A circuit is built when a request first needs it.

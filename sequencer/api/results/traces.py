@@ -11,7 +11,7 @@ from sequencer.api.results.common import FailureInfo
 from sequencer.api.results.submissions import BundleStatus, Finality
 from sequencer.protocol.display import readable
 from sequencer.protocol.results.executed import VerdictSource
-from sequencer.protocol.security.records import StepStatus
+from sequencer.protocol.secured_rollups.records import StepStatus
 
 VerdictText: TypeAlias = Annotated[str, documented_as(Literal["yes", "no"])]
 

@@ -233,8 +233,8 @@ def force(
     from sequencer.api.encoding import from_json, parse_json
     from sequencer.api.transactions import read_item
     from sequencer.cli.sending.wallet import is_signed, open_wallet
-    from sequencer.protocol.items.evm_bundle import encode_evm_item
-    from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT
+    from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
+    from sequencer.protocol.items.extensions.inbox import FORCED_ONLY_HEIGHT
     from sequencer.sdk.abi import parse_argument
 
     content = source.encode() if source.startswith("0x") else read_file(Path(source), MAX_FILE_BYTES)
@@ -341,7 +341,7 @@ async def _read_home_claims(home: Path, epoch: int, payee: bytes) -> Sequence[Cl
 
 
 async def _read_file_claims(path: Path, epoch: int, payee: bytes) -> Sequence[ClaimProof]:
-    from sequencer.protocol.items.inbox import ETHER
+    from sequencer.protocol.items.assets import ETHER
     from sequencer.protocol.state.solvency_proof import SolvencyProof
 
     file = SolvencyProof.from_bytes(read_file(path, MAX_FILE_BYTES))

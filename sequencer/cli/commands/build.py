@@ -11,6 +11,6 @@ def build() -> None:
     Other commands do this by themselves when they can do nothing without the engine. It takes a few minutes, and needs
     Rust's cargo and a C compiler.
     """
-    from sequencer.node.cargo import build_engine
+    from sequencer.node.extensions.cargo import build_engine
 
     print(build_engine("this command", print_diagnostic))

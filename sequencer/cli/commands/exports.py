@@ -15,7 +15,7 @@ from sequencer.cli.output import print_diagnostic, print_result
 from sequencer.protocol.errors import VerificationError
 
 if TYPE_CHECKING:
-    from sequencer.execution.continuation.export import VerifiedExport
+    from sequencer.execution.upgrades.export import VerifiedExport
     from sequencer.protocol.chain.commitment import Commitment
     from sequencer.protocol.chain.genesis import Genesis
     from sequencer.protocol.light.trust import TrustedEpoch
@@ -63,8 +63,8 @@ def export(
 
     The file holds no secrets. Pass it to `sequencer init --export`.
     """
+    from sequencer.node.extensions.upgrades.exports import export_home, read_progress
     from sequencer.node.home.home import read_home
-    from sequencer.node.upgrade.exports import export_home, read_progress
 
     if output.exists():
         raise CommandError(f"--output {output}: the file exists; choose another name")
@@ -92,8 +92,8 @@ def read_export(
     Raises:
         VerificationError: The export is forged, or omits a block that the node in `predecessor` knows to be certified.
     """
-    from sequencer.execution.continuation.export import verify_export
-    from sequencer.node.upgrade.exports import read_export_file
+    from sequencer.execution.upgrades.export import verify_export
+    from sequencer.node.extensions.upgrades.exports import read_export_file
     from sequencer.protocol.crypto.signatures import verify_ed25519
 
     if path is None or predecessor is None:
@@ -120,9 +120,9 @@ def _read_predecessor(
     The epoch is None and the height is 0 if the predecessor and `trust` do not establish them.
     """
     from sequencer.api.genesis_file import read_genesis
+    from sequencer.node.extensions.upgrades.exports import can_run, read_progress
     from sequencer.node.home.home import read_home
     from sequencer.node.home.upgrades import read_predecessors
-    from sequencer.node.upgrade.exports import can_run, read_progress
     from sequencer.protocol.light.trust import TrustedEpoch, compute_trust_expiry
 
     if path.is_dir():

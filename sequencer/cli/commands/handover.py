@@ -18,7 +18,7 @@ from sequencer.cli.sending.evm import parse_key
 from sequencer.cli.sending.payments import run_payment
 
 if TYPE_CHECKING:
-    from sequencer.execution.continuation.export import VerifiedExport
+    from sequencer.execution.upgrades.export import VerifiedExport
     from sequencer.protocol.chain.genesis import Genesis
     from sequencer.sdk.bridge import PaymentJournal
     from sequencer.sdk.bridge.contract import SettlementContract
@@ -133,7 +133,7 @@ async def _post_remaining(contract: SettlementContract, key: bytes, export: Veri
 
 def _read_continuation(path: Path, export: VerifiedExport) -> Genesis:
     from sequencer.api.genesis_file import read_genesis
-    from sequencer.execution.continuation.genesis import verify_continuation
+    from sequencer.execution.upgrades.genesis import verify_continuation
 
     if export.genesis.l1 is None:
         raise CommandError("the exported network has no L1, so its continuation needs no approval", "no_l1")

@@ -16,7 +16,7 @@ from sequencer.protocol.errors import VerificationError
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
-    from sequencer.execution.continuation.export import VerifiedExport
+    from sequencer.execution.upgrades.export import VerifiedExport
     from sequencer.node.home.config import NodeConfig
     from sequencer.node.home.home import Home, NodeKeys
     from sequencer.node.home.member import Member
@@ -117,7 +117,7 @@ def join_genesis(
 ) -> dict[str, object]:
     """Complete a home that has only keys. `read_export` verifies the export that a continuation must follow from."""
     from sequencer.api.genesis_file import read_genesis
-    from sequencer.execution.continuation.genesis import count_created_stake, verify_continuation
+    from sequencer.execution.upgrades.genesis import count_created_stake, verify_continuation
     from sequencer.node.home.home import MEMBER_FILE, complete_home
     from sequencer.node.home.member import ValidatorMember, read_members
 

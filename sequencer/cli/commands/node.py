@@ -16,7 +16,7 @@ from sequencer.cli.commands.exports import export
 from sequencer.cli.commands.upgrade import plan_upgrade, upgrade
 from sequencer.cli.common import Archive, CommandError, JsonFlag, NodeHome, PassphraseFile, StopWhenStdinCloses
 from sequencer.cli.output import print_diagnostic, print_json, print_result
-from sequencer.node.signals import handle_node_signals
+from sequencer.node.lifecycle.signals import handle_node_signals
 from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:
@@ -50,8 +50,8 @@ def node(
         raise CommandError("pass --home DIR, a directory that `sequencer init` created (see --help)")
     else:
         if archive:  # It is saved, because one later start without the option must not cost the history.
-            from sequencer.node.formats import check_formats
             from sequencer.node.home.home import change_setting
+            from sequencer.node.lifecycle.formats import check_formats
 
             check_formats(home)
             change_setting(home, "storage.archive", "true", _check_behaviours)

@@ -98,7 +98,7 @@ def _wait_for_anchored(
 ) -> None:
     """Wait until the node reports that the height is anchored, and then until it proves that (B3)."""
     from sequencer.cli.verification import verify_response
-    from sequencer.protocol.items.inbox import ANCHORED_HEIGHT_KEY
+    from sequencer.protocol.items.extensions.inbox import ANCHORED_HEIGHT_KEY
 
     request = {"kind": "state", "rollup": "system", "key": ANCHORED_HEIGHT_KEY}
     with connect(url) as client:

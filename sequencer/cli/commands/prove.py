@@ -42,9 +42,9 @@ def prove(
     """
     from sequencer.cli.commands.stake import get_signer
     from sequencer.cli.sending.wallet import run_with_wallet
-    from sequencer.node.cargo import build_prover
-    from sequencer.node.prover.program import ProverProgram
-    from sequencer.node.prover.service import ProverService, reclaim_deposit, run_in_thread
+    from sequencer.node.extensions.cargo import build_prover
+    from sequencer.node.extensions.validity_proofs.program import ProverProgram
+    from sequencer.node.extensions.validity_proofs.service import ProverService, reclaim_deposit, run_in_thread
 
     def report(sentence: str, fields: dict[str, object]) -> None:
         print_json({**fields, "message": sentence}) if as_json else print_line(sentence)

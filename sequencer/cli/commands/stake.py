@@ -18,7 +18,7 @@ from sequencer.cli.tracing.outcomes import print_outcome
 if TYPE_CHECKING:
     from sequencer.api.results.validators import StakesResponse
     from sequencer.cli.sending.wallet import Wallet
-    from sequencer.protocol.items.accusation import Offence
+    from sequencer.protocol.items.extensions.accusation import Offence
     from sequencer.sdk.builder import Account, BundleBuilder
     from sequencer.sdk.client import Client
 

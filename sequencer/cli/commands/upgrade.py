@@ -89,10 +89,10 @@ def plan_upgrade(
     No upgrade can change an external rollup's gas rate or number of seats.
     """
     from sequencer.api.genesis_file import read_genesis
+    from sequencer.node.extensions.upgrades.plan_file import PlanFile, describe_plan
+    from sequencer.node.extensions.upgrades.preparation import parse_pending_plan
     from sequencer.node.genesis.overrides import override_parameters
     from sequencer.node.store.node_store import STORE_FORMAT
-    from sequencer.node.upgrade.plan_file import PlanFile, describe_plan
-    from sequencer.node.upgrade.preparation import parse_pending_plan
     from sequencer.protocol.version import PROTOCOL_VERSION
 
     genesis = read_genesis(genesis_file, as_predecessor=True)
@@ -212,9 +212,9 @@ def upgrade(
     settings and history. If the plan names another release, it waits there until you restart it with that release.
     Without options, the command completes the upgrade of a stopped node, as the node's next start would.
     """
+    from sequencer.node.extensions.upgrades.exports import adopt_export
+    from sequencer.node.extensions.upgrades.preparation import correct_upgrade, reserve_home, upgrade_if_due
     from sequencer.node.home.home import read_home
-    from sequencer.node.upgrade.exports import adopt_export
-    from sequencer.node.upgrade.preparation import correct_upgrade, reserve_home, upgrade_if_due
 
     if export is None:
         reject_options("requires --export", force=force or None)
@@ -248,11 +248,11 @@ def upgrade(
 
 
 def _cancel(home: Path) -> dict[str, object]:
+    from sequencer.node.extensions.upgrades.plan_file import PlanError, read_plan_bytes
+    from sequencer.node.extensions.upgrades.preparation import parse_pending_plan
     from sequencer.node.home.home import read_config
     from sequencer.node.home.upgrades import PLAN_FILE, has_export
     from sequencer.node.store.disk import Disk
-    from sequencer.node.upgrade.plan_file import PlanError, read_plan_bytes
-    from sequencer.node.upgrade.preparation import parse_pending_plan
 
     _, genesis = read_config(home, is_upgrading=True)
     with suppress(PlanError):  # An unusable plan can be removed too.
@@ -276,13 +276,13 @@ def _schedule(home: Path, source: Path, passphrase: bytes | None) -> dict[str, o
 
     Return a description of the plan with the status `scheduled`, or `applied` after a correction.
     """
+    from sequencer.node.extensions.upgrades.plan_file import MAX_PLAN_BYTES, PlanFile, describe_plan
+    from sequencer.node.extensions.upgrades.preparation import correct_upgrade, parse_pending_plan
     from sequencer.node.home.home import read_config, read_home
     from sequencer.node.home.upgrades import PLAN_FILE
     from sequencer.node.store.disk import Disk
     from sequencer.node.store.epoch_changes import has_epoch_change
     from sequencer.node.store.node_store import EPOCH_DIRECTORY, read_store_format
-    from sequencer.node.upgrade.plan_file import MAX_PLAN_BYTES, PlanFile, describe_plan
-    from sequencer.node.upgrade.preparation import correct_upgrade, parse_pending_plan
 
     if str(source) == "-":
         contents = sys.stdin.buffer.read(MAX_PLAN_BYTES)
@@ -313,9 +313,9 @@ def _schedule(home: Path, source: Path, passphrase: bytes | None) -> dict[str, o
 def _recover(node: Home, genesis_file: Path, export: Path | None, force: bool) -> Home:
     from sequencer.api.genesis_file import read_genesis
     from sequencer.cli.commands.members import check_recovery_member
+    from sequencer.node.extensions.upgrades.exports import adopt_export
+    from sequencer.node.extensions.upgrades.preparation import recover_home, upgrade_if_due
     from sequencer.node.home.upgrades import has_export, is_switching
-    from sequencer.node.upgrade.exports import adopt_export
-    from sequencer.node.upgrade.preparation import recover_home, upgrade_if_due
 
     genesis = read_genesis(genesis_file)
     if is_switching(node.path):

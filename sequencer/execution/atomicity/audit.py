@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from msgspec import structs
 
-from sequencer.execution.security.step_log import StepLog, StepLogRecord
+from sequencer.execution.extensions.secured_rollups.step_log import StepLog, StepLogRecord
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import WireStruct, cached_property
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST

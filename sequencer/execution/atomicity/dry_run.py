@@ -26,9 +26,9 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.attestation import BundleVerdict, LegOutput, Verdict
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.extensions.wrapper import find_defect
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
-from sequencer.protocol.items.wrapper import find_defect
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.evaluation import RollupResult, make_rollup_result
 from sequencer.vm.interface import LegFailure

@@ -1,6 +1,6 @@
 """The admission of INBOX items, and the effects of inbox entries on the system state (B3-B5, B8).
 
-`sequencer.protocol.items.inbox` lists the keys that other components read. In addition, the system state has:
+`sequencer.protocol.items.extensions.inbox` lists the keys that other components read. The system state also has:
 
     withdrawn/<hex L1 address>   the deposits of this sender that had a bad destination, in gwei
 """
@@ -15,9 +15,9 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.ethereum.l1_messages import compute_message_slot
-from sequencer.protocol.items import inbox
-from sequencer.protocol.items.assets import make_size_key
-from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Freeze, ListedEntry
+from sequencer.protocol.items.assets import ETHER, make_size_key
+from sequencer.protocol.items.extensions import inbox
+from sequencer.protocol.items.extensions.inbox import AcceptedCheckpoint, Deposit, Freeze, ListedEntry
 from sequencer.protocol.items.inbox_checks import CertifiedRange
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.transfer import Transfer
@@ -82,11 +82,11 @@ def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transf
     if not isinstance(entry, Deposit):
         _record_notice(system, entry)
     elif entry.gwei and _takes_delivery(entry, block):
-        system.add(reserves.make_in_transit_key(inbox.ETHER), entry.gwei)
+        system.add(reserves.make_in_transit_key(ETHER), entry.gwei)
         return entry.to_transfer(listed.index)
     elif entry.gwei and entry.rollup in block.evm.vms and (entry.evm_address or entry.is_l1_message):
         target = entry.evm_address or compute_message_slot(listed.index, entry.sender, entry.recipient)
-        system.add(reserves.make_reserve_key(entry.rollup, inbox.ETHER), entry.gwei)
+        system.add(reserves.make_reserve_key(entry.rollup, ETHER), entry.gwei)
         growth = block.evm.deposit(entry.rollup, target, entry.gwei * inbox.WEI_PER_GWEI)
         system.add(make_size_key(entry.rollup), growth)
     else:

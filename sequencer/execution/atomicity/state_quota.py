@@ -14,8 +14,8 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import NamedTuple, TypeAlias
 
-from sequencer.execution.security.supervisor import SecurityConfig
-from sequencer.execution.staking import ledger
+from sequencer.execution.extensions.secured_rollups.supervisor import SecurityConfig
+from sequencer.execution.extensions.staking import ledger
 from sequencer.protocol.chain.directory import ExecutorKey, SeatKeys, make_seat_key
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import decode
@@ -34,8 +34,8 @@ from sequencer.protocol.items.bundle import (
     Argument,
     Bundle,
 )
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.fees import DELIVERY_BYTES, NONCE_KEY_BYTES, compute_prepaid_bytes
-from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.state.journal import Journal

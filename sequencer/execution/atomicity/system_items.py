@@ -10,9 +10,9 @@ from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
 from sequencer.execution.atomicity.runner import TentativeRun
 from sequencer.execution.atomicity.state_quota import Growth, is_system_exit
-from sequencer.execution.development.controller import Controller
-from sequencer.execution.security.supervisor import Supervisor
-from sequencer.execution.staking.operations import make_stake_operations
+from sequencer.execution.extensions.development.controller import Controller
+from sequencer.execution.extensions.secured_rollups.supervisor import Supervisor
+from sequencer.execution.extensions.staking.operations import make_stake_operations
 from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.items.bundle import CONTROL, PAY, SET_EXIT, UPLOAD, Bundle
 from sequencer.protocol.items.outcome import Status

@@ -15,11 +15,17 @@ from sequencer.protocol.ethereum.chain_settings import read_chain_settings
 from sequencer.protocol.ethereum.state import State, is_delegated, read_account, read_head
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
-from sequencer.protocol.items.evm_bundle import EVM_ACCOUNT_BYTES, BudgetId, EvmBundle, GasDemand, split_evm_account
+from sequencer.protocol.items.extensions.evm_bundle import (
+    EVM_ACCOUNT_BYTES,
+    BudgetId,
+    EvmBundle,
+    GasDemand,
+    split_evm_account,
+)
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.pricing import Resource
 from sequencer.protocol.primitives import Address, Height, RollupId
-from sequencer.vm.evm.upstream import NotLoadedError
+from sequencer.vm.extensions.ethereum.upstream import NotLoadedError
 
 
 class AdmissionChecks:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord, Dispute
-from sequencer.execution.security.step_log import StepLog
+from sequencer.execution.extensions.secured_rollups.step_log import StepLog
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.proofs import encode_certificate_file
 

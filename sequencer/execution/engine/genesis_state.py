@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from sequencer.execution.engine.stored_size import make_stored_size_key, measure_state
-from sequencer.execution.staking.genesis import (
+from sequencer.execution.extensions.staking.genesis import (
     count_genesis_supply,
     map_genesis_bonds,
     raise_stakes,
@@ -17,12 +17,12 @@ from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import make_fee_balance_key, make_size_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
-from sequencer.protocol.security.payments import ValidityRecord, make_proven_key
-from sequencer.protocol.security.records import Progress, make_progress_key
+from sequencer.protocol.secured_rollups.payments import ValidityRecord, make_proven_key
+from sequencer.protocol.secured_rollups.records import Progress, make_progress_key
 from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.vm.builtin.assets import verify_genesis_assets
-from sequencer.vm.evm.vm import seal_genesis
+from sequencer.vm.extensions.ethereum.vm import seal_genesis
 
 
 def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:

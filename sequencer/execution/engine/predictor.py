@@ -11,8 +11,8 @@ from sequencer.execution.engine.working_state import WorkingState
 from sequencer.protocol.items.attestation import Attestation, BundleVerdict
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Rejection
-from sequencer.vm.evm.execution import run_to_end
-from sequencer.vm.evm.upstream import NotLoadedError
+from sequencer.vm.extensions.ethereum.execution import run_to_end
+from sequencer.vm.extensions.ethereum.upstream import NotLoadedError
 from sequencer.vm.interface import LegFailure
 
 MAX_DRY_RUN_WORK = 2_048

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from sequencer.execution.atomicity.open_block import OpenBlock
-from sequencer.execution.development.controller import Controller
 from sequencer.execution.engine.agenda import Agenda
 from sequencer.execution.engine.empty_blocks import compute_empty_block_time
+from sequencer.execution.extensions.development.controller import Controller
 from sequencer.protocol.ethereum.state import read_head
-from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.extensions.ethereum.execution import Sliced
 
 WORK_PER_SEAL = 2
 """The work of sealing a block of an embedded EVM rollup."""

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from sequencer.execution.engine.executed_state import ExecutedState
-from sequencer.execution.security.bonds import is_bonded
-from sequencer.execution.security.context import RollupContext
+from sequencer.execution.extensions.secured_rollups.bonds import is_bonded
+from sequencer.execution.extensions.secured_rollups.context import RollupContext
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.steps import Step
+from sequencer.protocol.items.extensions.steps import Step
 from sequencer.protocol.primitives import RollupId
-from sequencer.protocol.security.records import read_progress, read_segment
+from sequencer.protocol.secured_rollups.records import read_progress, read_segment
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.protocol.state.witness import PartialTree
-from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.extensions.ethereum.execution import Sliced
+from sequencer.vm.extensions.secured_rollups import StepVM
 from sequencer.vm.interface import BlockContext, LegFailure
-from sequencer.vm.steps import StepVM
 
 
 def make_security_context(executed: ExecutedState, rollup: RollupId) -> RollupContext:

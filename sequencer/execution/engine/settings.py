@@ -6,11 +6,11 @@ from collections.abc import Collection, Mapping
 
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.meters import make_meter_rules
-from sequencer.execution.directory.operations import make_directory_operations
-from sequencer.execution.security.supervisor import SecurityConfig
-from sequencer.execution.staking.unbonding import get_staking_rules
+from sequencer.execution.extensions.directory.operations import make_directory_operations
+from sequencer.execution.extensions.secured_rollups.supervisor import SecurityConfig
+from sequencer.execution.extensions.staking.unbonding import get_staking_rules
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.items.steps import L1_DESTINATION
+from sequencer.protocol.items.extensions.steps import L1_DESTINATION
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.registry import list_destinations, list_executed, make_vm_factories

@@ -24,10 +24,10 @@ from msgspec import Meta, MsgspecError, Raw, msgpack
 from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.decisions import MAX_DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
 from sequencer.execution.atomicity.pending_record import PendingRecord
-from sequencer.execution.directory.operations import read_amended_genesis
 from sequencer.execution.engine.baseline import BASELINE_KEY, Baseline, BaselineState, compute_baseline_root
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.execution.engine.stored_size import read_stored_size
+from sequencer.execution.extensions.directory.operations import read_amended_genesis
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.directory import MAX_DIRECTORY_ENTRIES

@@ -9,7 +9,6 @@ from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.decisions import DecidedHeight
 from sequencer.execution.atomicity.pending_table import PendingTable, restore_table
-from sequencer.execution.directory.operations import read_amended_genesis
 from sequencer.execution.engine.audits import Audits
 from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.commitments import make_genesis_commitment, make_genesis_execution_entries
@@ -19,6 +18,7 @@ from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.execution.engine.history import StateVersion
 from sequencer.execution.engine.settings import make_execution_config
 from sequencer.execution.engine.snapshot import EngineSnapshot, read_snapshot
+from sequencer.execution.extensions.directory.operations import read_amended_genesis
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError

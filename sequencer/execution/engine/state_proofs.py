@@ -6,7 +6,7 @@ from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Height, RollupId
-from sequencer.vm.evm.upstream import Upstream
+from sequencer.vm.extensions.ethereum.upstream import Upstream
 
 
 def prove_state(executed: ExecutedState, height: Height, rollup: RollupId, key: str) -> bytes:

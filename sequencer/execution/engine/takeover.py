@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity.meters import reset_prices
 from sequencer.execution.atomicity.open_block import OpenBlock
-from sequencer.execution.staking.genesis import register_validators, retire_validators
+from sequencer.execution.extensions.staking.genesis import register_validators, retire_validators
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.directory import DIRECTORY_KEY
 from sequencer.protocol.chain.genesis import Genesis

@@ -6,11 +6,11 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from sequencer.execution.continuation.export import VerifiedExport
-from sequencer.execution.continuation.genesis import continue_genesis, count_liquid_units, verify_continuation
-from sequencer.execution.directory.capacity import BUDGETS_KEY
-from sequencer.execution.staking.genesis import map_genesis_stakes
-from sequencer.execution.staking.ledger import STAKED_KEY, read_amount, read_stake
+from sequencer.execution.extensions.directory.capacity import BUDGETS_KEY
+from sequencer.execution.extensions.staking.genesis import map_genesis_stakes
+from sequencer.execution.extensions.staking.ledger import STAKED_KEY, read_amount, read_stake
+from sequencer.execution.upgrades.export import VerifiedExport
+from sequencer.execution.upgrades.genesis import continue_genesis, count_liquid_units, verify_continuation
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.node.genesis.overrides import override_parameters
 from sequencer.node.genesis.stakes import set_stakes

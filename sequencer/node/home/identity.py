@@ -21,7 +21,7 @@ from sequencer.node.home.home import (
 from sequencer.node.home.peer_directory import PeerDirectory, get_peer_ids
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.crypto.signatures import Ed25519Signer
-from sequencer.replica.attestation.identity import RollupNodeIdentity
+from sequencer.replica.executors.identity import RollupNodeIdentity
 
 
 def check_validator_keys(home: Home) -> None:

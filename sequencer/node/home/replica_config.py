@@ -13,7 +13,7 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.pipeline import MAX_WORK_PER_SLICE
 from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.vm.discovery import load_node_vms
-from sequencer.vm.evm.upstream import Upstream
+from sequencer.vm.extensions.ethereum.upstream import Upstream
 
 MIN_SNAPSHOTS_PER_RETENTION = 4
 """Blocks above the second newest snapshot cannot be pruned, so several snapshots must fall within `retain_bytes`."""

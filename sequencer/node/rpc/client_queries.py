@@ -15,9 +15,9 @@ from sequencer.api import execution
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.results.state import ClientQueryResponse
-from sequencer.node.executor.adapter import clean_message
-from sequencer.node.executor.execution_client import IdlePeriod
-from sequencer.node.executor.remote.connection import MAX_QUERY_RESPONSE_BYTES, RemoteClient
+from sequencer.node.extensions.execution_clients.adapter import clean_message
+from sequencer.node.extensions.execution_clients.execution_client import IdlePeriod
+from sequencer.node.extensions.execution_clients.remote.connection import MAX_QUERY_RESPONSE_BYTES, RemoteClient
 from sequencer.node.http.cpu_budget import hold_external_slot
 from sequencer.node.rpc.client_reads import ClientReads
 from sequencer.protocol.errors import DecodeError, LocalError

@@ -16,9 +16,9 @@ import trio
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.min_height import BEHIND_REASON
 from sequencer.execution.engine.executed_state import ExecutedState
-from sequencer.node.executor.execution_client import ExecutionClient
+from sequencer.node.extensions.execution_clients.execution_client import ExecutionClient
 from sequencer.protocol.chain.genesis import Rollup
-from sequencer.vm.client.blocks import read_cursor
+from sequencer.vm.extensions.execution_clients.blocks import read_cursor
 
 MAX_LAG_SECONDS = 0.2
 """The estimated work that may accumulate while commits wait for a query. The next verdict waits for that work."""

@@ -33,7 +33,7 @@ from sequencer.protocol.items.bundle import (
     OutputReference,
     TimeWindow,
 )
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
 from sequencer.protocol.primitives import Address, RollupId
 
 MAX_SHOWN_BYTES = 36

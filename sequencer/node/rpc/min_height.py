@@ -17,7 +17,7 @@ from sequencer.api.min_height import BEHIND_REASON, MIN_HEIGHT_PARAMETER
 from sequencer.node.http.cpu_budget import wait_for_cpu
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.protocol.primitives import Height, RollupId
-from sequencer.vm.client.blocks import find_covering_block
+from sequencer.vm.extensions.execution_clients.blocks import find_covering_block
 
 CATCH_UP_SECONDS = 2.0
 """How long a call waits. The client then tries its other nodes before it asks again."""

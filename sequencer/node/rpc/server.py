@@ -15,7 +15,7 @@ from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.connections import ConnectionManager
 from sequencer.node.http.guard import EVM_PATH_PREFIX, RequestGuard
 from sequencer.node.http.metrics import RpcMetrics
-from sequencer.node.queue_metrics import QueueCollector
+from sequencer.node.monitoring.queue_metrics import QueueCollector
 from sequencer.node.rpc.application import RpcApplication
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend

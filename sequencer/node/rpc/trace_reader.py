@@ -27,9 +27,9 @@ from sequencer.protocol.ethereum.transaction import (
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.control import check_mined_item
-from sequencer.protocol.items.encrypted_bundle import compute_payer_marker
-from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS, EvmBundle, EvmItem, get_payer_markers
+from sequencer.protocol.items.extensions.control import check_mined_item
+from sequencer.protocol.items.extensions.encrypted_bundle import compute_payer_marker
+from sequencer.protocol.items.extensions.evm_bundle import PAYER_MARKER_ADDRESS, EvmBundle, EvmItem, get_payer_markers
 from sequencer.protocol.items.item import CheckedItem, ItemKind, check_item, peek_bundle_header
 from sequencer.protocol.items.leaves import ExecutionEntry, decode_envelope_leaf
 from sequencer.protocol.items.outcome import Status

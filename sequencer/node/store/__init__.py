@@ -10,6 +10,7 @@ index          The SQLite index of those files, which is updated in the backgrou
 index_check    The check of a large index for damage, which does not delay the start.
 transaction_index   Its tables for finding items by id.
 snapshots      Execution states for restarts and state sync.
+retention      The blocks that pruning must keep for executors and watchers.
 archive        The history of the state on an archive node.
 epoch_changes  The proofs of epoch changes.
 evidence_log   Evidence against Byzantine validators.

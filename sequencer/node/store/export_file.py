@@ -14,8 +14,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from sequencer.execution.continuation.export import Export
 from sequencer.execution.engine.snapshot import EngineSnapshot, read_snapshot
+from sequencer.execution.upgrades.export import Export
 from sequencer.node.store.database import Record
 from sequencer.node.store.states import StateStore
 from sequencer.protocol.chain.genesis import Genesis

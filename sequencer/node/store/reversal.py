@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
-from sequencer.execution.continuation.export import VerifiedExport
+from sequencer.execution.upgrades.export import VerifiedExport
 from sequencer.node.store.disk import Disk, remove_file
 from sequencer.node.store.encoding import VoteLogPosition
 from sequencer.node.store.lineage import LINEAGE_FILE, GenesisStart, extend_lineage, read_lineage, write_lineage

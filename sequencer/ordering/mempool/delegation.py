@@ -11,7 +11,7 @@ from collections.abc import Callable
 from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.evm_index import EvmIndex
 from sequencer.ordering.mempool.sequence_queue import Queues
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 
 

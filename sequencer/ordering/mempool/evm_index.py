@@ -7,7 +7,7 @@ from itertools import islice
 
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.client_item import ClientItem
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
 from sequencer.protocol.primitives import Digest, QueueKey, RollupId
 
 MAX_RECENT_HASHES = 4_096

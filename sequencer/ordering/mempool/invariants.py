@@ -30,7 +30,7 @@ from sequencer.ordering.mempool.pacers.gas import estimate_likely_gas
 from sequencer.ordering.mempool.sequence_queue import follows_gap, has_predecessors
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.errors import InvariantViolation
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
 from sequencer.protocol.primitives import Address, Digest, QueueKey
 
 _Comparison: TypeAlias = tuple[str, object, object]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.sequence_queue import Queues, list_conflicts
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 
 PRICE_BUMP_PERCENT = 10

@@ -21,7 +21,7 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.protocol.host.stored_data import StoredData, StoreRequest
 from sequencer.protocol.items.attestation import ExecutorVote
-from sequencer.protocol.items.inbox import InboxRange
+from sequencer.protocol.items.extensions.inbox import InboxRange
 from sequencer.protocol.items.item import CheckedItem, estimate_decoded_bytes
 from sequencer.protocol.primitives import Epoch, ValidatorId
 from sequencer.protocol.private_keys import PrivateKeys

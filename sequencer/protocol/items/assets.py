@@ -14,9 +14,10 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, RollupId, StateValue
 
+ETHER = "eth"
+"""The asset that represents bridged ether on rollups with balances. It is counted in gwei."""
 FEE_BALANCE_PREFIX = "deposit/"
 BURNED_KEY = "burned"
 """The system key of the total of all fees paid."""

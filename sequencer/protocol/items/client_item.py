@@ -14,13 +14,19 @@ from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.bundle_checks import check_bundle, check_network
-from sequencer.protocol.items.evm_bundle import EVM_BUNDLE_KIND, AdmissionState, EvmBundle, GasDemand, check_evm_item
 from sequencer.protocol.items.extension_checks import check_kind_extension, check_operation_extension
+from sequencer.protocol.items.extensions.evm_bundle import (
+    EVM_BUNDLE_KIND,
+    AdmissionState,
+    EvmBundle,
+    GasDemand,
+    check_evm_item,
+)
+from sequencer.protocol.items.extensions.secured_bundle import list_gas_demands
+from sequencer.protocol.items.extensions.system_arguments import check_signed_argument
+from sequencer.protocol.items.extensions.wrapper import count_kept_bytes
 from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.items.secured_bundle import list_gas_demands
-from sequencer.protocol.items.system_arguments import check_signed_argument
-from sequencer.protocol.items.wrapper import count_kept_bytes
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS, Parameters
 from sequencer.protocol.primitives import Digest, Height, Nonce, QueueKey, Signature
 

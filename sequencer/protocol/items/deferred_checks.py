@@ -13,9 +13,9 @@ from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import BatchVerifier, SignedMessage
 from sequencer.protocol.ethereum.signatures import SignedDigest, recover_addresses
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.evm_bundle import ParsedEvmItem, check_parsed_item
+from sequencer.protocol.items.extensions.evm_bundle import ParsedEvmItem, check_parsed_item
+from sequencer.protocol.items.extensions.wrapper import find_defect
 from sequencer.protocol.items.item import CheckedItem, begin_check, check_item
-from sequencer.protocol.items.wrapper import find_defect
 from sequencer.protocol.primitives import RollupId
 
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from sequencer.protocol.chain.extensions import Extension, explain_absence
 from sequencer.protocol.chain.genesis import ItemRules
-from sequencer.protocol.items.accusation import ACCUSATION_KIND
 from sequencer.protocol.items.attestation import AttestationKind
 from sequencer.protocol.items.bundle import (
     ACCUSE,
@@ -24,8 +23,9 @@ from sequencer.protocol.items.bundle import (
     UPLOAD,
     Bundle,
 )
-from sequencer.protocol.items.evm_bundle import EVM_BUNDLE_KIND
-from sequencer.protocol.items.inbox import INBOX_KIND
+from sequencer.protocol.items.extensions.accusation import ACCUSATION_KIND
+from sequencer.protocol.items.extensions.evm_bundle import EVM_BUNDLE_KIND
+from sequencer.protocol.items.extensions.inbox import INBOX_KIND
 from sequencer.protocol.items.outcome import Reason, Rejection
 
 _EXTENSIONS_BY_KIND: dict[int, Extension] = {

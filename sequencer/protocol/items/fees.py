@@ -11,8 +11,8 @@ from msgspec import Struct
 
 from sequencer.protocol.chain.kinds import Kind
 from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle, BundleHeader
-from sequencer.protocol.items.secured_bundle import STEP_GAS_PER_WORK, compute_budgeted_gas, read_part
-from sequencer.protocol.items.wrapper import get_valid_until
+from sequencer.protocol.items.extensions.secured_bundle import STEP_GAS_PER_WORK, compute_budgeted_gas, read_part
+from sequencer.protocol.items.extensions.wrapper import get_valid_until
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId

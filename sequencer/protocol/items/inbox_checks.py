@@ -7,11 +7,11 @@ from typing import TypeAlias
 
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import Verifier
-from sequencer.protocol.items import inbox
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import ClientItem, SignedBundle, check_client_item
-from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.inbox import INBOX_KIND, ForcedItem, InboxItem, InboxRange, ListedEntry
+from sequencer.protocol.items.extensions import inbox
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.inbox import INBOX_KIND, ForcedItem, InboxItem, InboxRange, ListedEntry
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Epoch, PublicKey
 

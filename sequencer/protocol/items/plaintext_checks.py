@@ -6,10 +6,10 @@ from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import ClientItem, SignedBundle, check_client_item
-from sequencer.protocol.items.encrypted_bundle import compute_payer_marker, get_declared_gas
-from sequencer.protocol.items.evm_bundle import EvmBundle, get_payer_markers
+from sequencer.protocol.items.extensions.encrypted_bundle import compute_payer_marker, get_declared_gas
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, get_payer_markers
+from sequencer.protocol.items.extensions.wrapper import read_wrapper
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.items.wrapper import read_wrapper
 
 
 def check_plaintext(item: bytes, encrypted: Bundle, rules: ItemRules, verifier: Verifier) -> ClientItem | Rejection:

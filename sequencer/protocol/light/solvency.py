@@ -12,7 +12,7 @@ from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
-from sequencer.protocol.items.inbox import ETHER_DEPOSITED_KEY
+from sequencer.protocol.items.extensions.inbox import ETHER_DEPOSITED_KEY
 from sequencer.protocol.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Epoch, RollupId
 from sequencer.protocol.results.claims import Claim, ClaimKind, compute_supplies, encode_asset_entry

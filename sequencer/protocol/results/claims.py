@@ -19,8 +19,7 @@ from sequencer.protocol.codec import U32_MAX, U64, U64_MAX, WireStruct
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.display import readable
-from sequencer.protocol.items.assets import sum_genesis_assets
-from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.items.assets import ETHER, sum_genesis_assets
 from sequencer.protocol.primitives import Digest, ReadState, RollupId
 
 CLAIM_BYTES = 69

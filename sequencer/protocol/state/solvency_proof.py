@@ -14,8 +14,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.merkle import compute_path
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.state import make_account_key
-from sequencer.protocol.items.assets import BALANCE_PREFIX
-from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.items.assets import BALANCE_PREFIX, ETHER
 from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId
 from sequencer.protocol.results.claims import (

@@ -16,7 +16,7 @@ from msgspec import Meta
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.hashing import DIGEST_BYTES, ZERO_DIGEST, Tag
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.items.steps import MAX_WITNESS_BYTES
+from sequencer.protocol.items.extensions.steps import MAX_WITNESS_BYTES
 from sequencer.protocol.primitives import Digest, StateKey, StateValue, StoredValue
 from sequencer.protocol.state.state_tree import (
     BRANCH_WIDTH,

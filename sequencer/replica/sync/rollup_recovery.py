@@ -9,14 +9,14 @@ from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.genesis_state import make_initial_state
 from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot
-from sequencer.execution.security.step_log import StepLogRecord
+from sequencer.execution.extensions.secured_rollups.step_log import StepLogRecord
 from sequencer.protocol.chain.rollup_state import StateRequirement
 from sequencer.protocol.primitives import RollupId
-from sequencer.protocol.security.records import read_assertion, read_progress
+from sequencer.protocol.secured_rollups.records import read_assertion, read_progress
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.sync.state_sync import FetchedSnapshot
-from sequencer.vm.client.blocks import is_at_rest
+from sequencer.vm.extensions.execution_clients.blocks import is_at_rest
 
 
 class IncompleteSnapshot:

@@ -13,7 +13,8 @@ A *journal* holds the signed transactions of one operation, so that the operatio
 """
 
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
-from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
+from sequencer.protocol.items.assets import ETHER
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.protocol.results.claims import Claim, ClaimProof
 from sequencer.sdk.bridge.client import Bridge, PartialCollectionError, collect_claims
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, ContractStatus, InboxRecord, SettlementContract

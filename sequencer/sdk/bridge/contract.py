@@ -20,7 +20,7 @@ from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.inbox import WEI_PER_GWEI, Deposit, Entry, decode_entry
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI, Deposit, Entry, decode_entry
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.claims import Claim, ClaimProof
 from sequencer.sdk.abi import decode_result, encode_call

@@ -22,7 +22,7 @@ from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
-from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.protocol.primitives import Epoch, Height
 from sequencer.sdk.bridge.contract import SettlementContract
 from sequencer.sdk.bridge.l1 import L1Error, L1Receipt, Poller

@@ -11,7 +11,7 @@ from itertools import groupby
 from typing import Any
 
 from sequencer.protocol.errors import SequencerError
-from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, InboxRange, decode_entry, extend_inbox_hash
+from sequencer.protocol.items.extensions.inbox import INBOX_EVENT_TOPIC, InboxRange, decode_entry, extend_inbox_hash
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.abi import decode_result
 from sequencer.sdk.bridge.l1 import L1Client, L1Error, L1FailureKind, L1Log, classify_failure

@@ -24,7 +24,7 @@ from sequencer.protocol.ethereum.vault import (
     compute_backing_slot,
     compute_transfer_slot,
 )
-from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge.journal import PaymentJournal, Signed

@@ -19,8 +19,8 @@ from sequencer.protocol.ethereum.transaction import (
     sign_transaction,
 )
 from sequencer.protocol.items.bundle import BundleHeader
-from sequencer.protocol.items.encrypted_bundle import compute_payer_marker
-from sequencer.protocol.items.evm_bundle import (
+from sequencer.protocol.items.extensions.encrypted_bundle import compute_payer_marker
+from sequencer.protocol.items.extensions.evm_bundle import (
     PAYER_MARKER_ADDRESS,
     hash_conditions,
 )

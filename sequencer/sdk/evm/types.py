@@ -20,7 +20,7 @@ from sequencer.protocol.ethereum.transaction import (
     get_address,
 )
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.evm_bundle import (
+from sequencer.protocol.items.extensions.evm_bundle import (
     compute_evm_bundle_id,
     encode_evm_item,
 )

@@ -15,8 +15,8 @@ from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.mailbox import Message, read_sent
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, OutputReference
-from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
-from sequencer.protocol.items.wrapper import compute_extra, get_valid_until, make_legs, read_wrapper
+from sequencer.protocol.items.extensions.evm_bundle import compute_evm_bundle_id
+from sequencer.protocol.items.extensions.wrapper import compute_extra, get_valid_until, make_legs, read_wrapper
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, choose_valid_until, declare_access
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign

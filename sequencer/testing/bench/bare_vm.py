@@ -12,13 +12,13 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.ethereum.transaction import decode_transaction
-from sequencer.protocol.items.evm_bundle import EvmItem
+from sequencer.protocol.items.extensions.evm_bundle import EvmItem
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.load.traffic import Traffic
-from sequencer.vm.evm.execution import run_to_end
-from sequencer.vm.evm.factory import make_evm_factory
-from sequencer.vm.evm.vm import EvmVM, seal_genesis
+from sequencer.vm.extensions.ethereum.execution import run_to_end
+from sequencer.vm.extensions.ethereum.factory import make_evm_factory
+from sequencer.vm.extensions.ethereum.vm import EvmVM, seal_genesis
 from sequencer.vm.interface import BlockContext
 
 BLOCK_TRANSACTIONS = 100

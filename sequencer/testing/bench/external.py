@@ -14,8 +14,8 @@ from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20
 from sequencer.testing.bench.failures import DEFAULT_FAILURES, Failures

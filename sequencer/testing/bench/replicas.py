@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.crypto.signatures import Ed25519Signer, Verifier
-from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.executors.identity import RollupNodeIdentity
 
 
 def list_replica_configs(spec: NetworkSpec, verifier: Verifier) -> Iterator[ReplicaConfig]:

@@ -15,7 +15,7 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
-from sequencer.protocol.items.evm_bundle import encode_evm_item
+from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
 from sequencer.protocol.items.item import check_item
 from sequencer.testing.bench.hostile_programs import TARGET
 from sequencer.testing.devnet.network import DevnetConfig, generate_network

@@ -15,6 +15,7 @@ from dataclasses import replace
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.host.effects import PublishExecutorVotes, StoreExecution
 from sequencer.protocol.host.events import ExecutorVotesReceived
+from sequencer.protocol.items.assets import ETHER
 from sequencer.protocol.items.attestation import (
     Assertion,
     Attestation,
@@ -24,10 +25,9 @@ from sequencer.protocol.items.attestation import (
     Verdict,
     VerdictList,
 )
-from sequencer.protocol.items.inbox import ETHER
-from sequencer.protocol.items.steps import L1_DESTINATION, Applied, Void
+from sequencer.protocol.items.extensions.steps import L1_DESTINATION, Applied, Void
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.replica.attestation.identity import RollupNodeIdentity
+from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.host import BehaviourHost, Effect, Event
 

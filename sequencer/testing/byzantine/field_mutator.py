@@ -23,7 +23,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.effects import Broadcast, PersistBatch, Send
 from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import PeerMessage, decode_message, encode_message, get_stream
-from sequencer.protocol.items.inbox import RangeVote
+from sequencer.protocol.items.extensions.inbox import RangeVote
 from sequencer.protocol.primitives import Tip, ValidatorIndex
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.byzantine.behaviour import MessageT, RewritingLeader, get_own_proposal, make_child_header

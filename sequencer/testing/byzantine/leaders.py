@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.execution.staking.committees import read_epoch_start
+from sequencer.execution.committees import read_epoch_start
 from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, Proposal, compute_flags
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.host.effects import Broadcast, Send
 from sequencer.protocol.host.events import ExecutorVotesReceived, MessageReceived
 from sequencer.protocol.host.peer_messages import EvidenceMessage
-from sequencer.protocol.items.inbox import RangeVote
+from sequencer.protocol.items.extensions.inbox import RangeVote
 from sequencer.protocol.primitives import ValidatorId, View
 from sequencer.testing.byzantine.behaviour import Behaviour, RewritingLeader, get_own_proposal
 from sequencer.testing.byzantine.host import MILLISECOND, BoundedDict, Effect, Event

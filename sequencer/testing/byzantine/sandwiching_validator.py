@@ -20,7 +20,7 @@ from sequencer.protocol.host.peer_messages import DecryptionShares
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, Condition, Equals, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.encrypted_bundle import compute_label, get_declared_gas, unpad
+from sequencer.protocol.items.extensions.encrypted_bundle import compute_label, get_declared_gas, unpad
 from sequencer.protocol.primitives import Digest, RollupId, ValidatorIndex
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.replica.replica import Replica

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from sequencer.api.encoding import to_hex
-from sequencer.node.executor.geth.genesis import COURIER_BALANCE
+from sequencer.node.extensions.execution_clients.geth.genesis import COURIER_BALANCE
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import sum_balances
 from sequencer.protocol.ethereum.vault import VAULT_ADDRESS, compute_backing_slot
-from sequencer.protocol.items.wrapper import COURIER
+from sequencer.protocol.items.extensions.wrapper import COURIER
 from sequencer.sdk.bridge.vault import find_escrow_chain, list_backed_rollups
 from sequencer.testing.chaos.external_state import ExternalStateReader
 from sequencer.testing.rpc import call

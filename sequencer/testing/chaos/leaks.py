@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from sequencer.node.queue_metrics import QUEUE_METRIC
+from sequencer.node.monitoring.queue_metrics import QUEUE_METRIC
 from sequencer.testing import rpc
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import NamedTuple
 
-from sequencer.node.logs import EVENT_LOG_FILE
+from sequencer.node.monitoring.logs import EVENT_LOG_FILE
 from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.devnet.api import Devnet
 

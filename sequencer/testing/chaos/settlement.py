@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.items.inbox import (
+from sequencer.protocol.items.extensions.inbox import (
     INBOX_COUNT_KEY,
     INBOX_EVENT_TOPIC,
     WEI_PER_GWEI,

@@ -20,7 +20,7 @@ from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 from sequencer.protocol.primitives import StateValue
 from sequencer.testing.devnet.accounts import FundedAccounts, make_development_contracts
 from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS
-from sequencer.vm.evm.upstream import encode_write
+from sequencer.vm.extensions.ethereum.upstream import encode_write
 
 MAX_GAS_LIMIT = DEVELOPMENT_LIMITS.max_call_gas
 """The highest block gas limit that a forked rollup inherits.

@@ -12,8 +12,8 @@ import trio
 from sequencer.api.ethereum import Address, Hash, Quantity, Quantity64
 from sequencer.api.l1_urls import make_absolute, resolve_urls
 from sequencer.api.state_dump import DumpedAccount
-from sequencer.node.fork.cache import UpstreamCache, create_cache, get_cache_path
-from sequencer.node.fork.provider import Provider, ProviderError, UpstreamBlock
+from sequencer.node.extensions.development.cache import UpstreamCache, create_cache, get_cache_path
+from sequencer.node.extensions.development.provider import Provider, ProviderError, UpstreamBlock
 from sequencer.node.genesis.overrides import group_state_files, read_accounts
 from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.node.home.config import FORK_CACHE_NAME

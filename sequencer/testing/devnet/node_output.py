@@ -43,7 +43,7 @@ def read_bans(home: Path) -> dict[str, str]:
 
 def read_disconnections(home: Path, peer: str) -> dict[str, str]:
     """Return why a validator's votes and data connections to a peer have last ended, by the name of the host."""
-    from sequencer.node.logs import EVENT_LOG_FILE  # Importing the logger would slow the start of a devnet.
+    from sequencer.node.monitoring.logs import EVENT_LOG_FILE  # Importing the logger would slow the start of a devnet.
 
     reasons = {}
     for line in _read_lines(home, EVENT_LOG_FILE):

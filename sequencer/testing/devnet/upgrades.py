@@ -1,7 +1,7 @@
 """Give the plan of an upgrade to a devnet's nodes, and read their progress from their homes.
 
-The nodes upgrade by themselves, as `sequencer.node.upgrade` describes. Their files show how far they have come even
-while their ports are closed.
+The nodes upgrade by themselves, as `sequencer.node.extensions.upgrades` describes. Their files show how far they
+have come even while their ports are closed.
 """
 
 from __future__ import annotations
@@ -12,7 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sequencer.api.genesis_file import read_genesis
-from sequencer.execution.continuation.plan import check_plan
+from sequencer.execution.upgrades.plan import check_plan
+from sequencer.node.extensions.upgrades.exports import read_own_export
+from sequencer.node.extensions.upgrades.plan_file import PlanFile, read_plan_bytes
 from sequencer.node.genesis.overrides import override_parameters
 from sequencer.node.home.config import NodeConfig
 from sequencer.node.home.home import GENESIS_FILE, Home, NodeKeys, get_role, write_home
@@ -27,8 +29,6 @@ from sequencer.node.home.upgrades import (
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.epoch_changes import has_epoch_change
 from sequencer.node.store.node_store import EPOCH_DIRECTORY, STORE_FORMAT
-from sequencer.node.upgrade.exports import read_own_export
-from sequencer.node.upgrade.plan_file import PlanFile, read_plan_bytes
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.primitives import Epoch

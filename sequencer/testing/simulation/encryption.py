@@ -17,7 +17,7 @@ from sequencer.protocol.crypto import pvss
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.encrypted_bundle import compute_label, make_encrypted_bundle
+from sequencer.protocol.items.extensions.encrypted_bundle import compute_label, make_encrypted_bundle
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.share_allocation import allocate_shares

@@ -18,11 +18,11 @@ from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.host.effects import Effect, PersistEpochChange
 from sequencer.protocol.host.events import L1EntriesFinalized
+from sequencer.protocol.items.assets import ETHER
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.evm_bundle import encode_evm_item
-from sequencer.protocol.items.inbox import (
-    ETHER,
+from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
+from sequencer.protocol.items.extensions.inbox import (
     FORCED_ONLY_HEIGHT,
     MAX_FORCED_GAS,
     MAX_FORCED_ITEM_BYTES,

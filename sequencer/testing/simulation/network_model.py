@@ -27,12 +27,16 @@ import trio
 
 from p2p.rate_limit import TokenBucket
 from sequencer.execution.engine.startup import start_engine
-from sequencer.node.executor.block_store import RollupBlockStore
-from sequencer.node.executor.execution_client import ExecutionClient
-from sequencer.node.executor.geth.adapter import GethAdapter
-from sequencer.node.executor.geth.connection import Geth
-from sequencer.node.executor.geth.genesis import compute_first_block_hash, get_block_gas_limit, make_geth_genesis
-from sequencer.node.executor.geth.process import GethProcess
+from sequencer.node.extensions.execution_clients.block_store import RollupBlockStore
+from sequencer.node.extensions.execution_clients.execution_client import ExecutionClient
+from sequencer.node.extensions.execution_clients.geth.adapter import GethAdapter
+from sequencer.node.extensions.execution_clients.geth.connection import Geth
+from sequencer.node.extensions.execution_clients.geth.genesis import (
+    compute_first_block_hash,
+    get_block_gas_limit,
+    make_geth_genesis,
+)
+from sequencer.node.extensions.execution_clients.geth.process import GethProcess
 from sequencer.node.peers import follower_server, gossip
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.genesis import Genesis
@@ -44,10 +48,10 @@ from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.primitives import Instant
-from sequencer.replica.attestation.identity import RollupNodeIdentity
-from sequencer.replica.attestation.root_schedule import find_due_roots
-from sequencer.replica.attestation.verdict_lists import concerns_other_rollups
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.executors.identity import RollupNodeIdentity
+from sequencer.replica.executors.root_schedule import find_due_roots
+from sequencer.replica.executors.verdict_lists import concerns_other_rollups
 from sequencer.replica.recovery import execute_block
 from sequencer.replica.replica import Replica
 from sequencer.replica.sync.recent_chain import RecentChain

@@ -30,9 +30,9 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.bundle import AccessMode, Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.extensions.secured_bundle import STEP_GAS_PER_WORK
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.secured_bundle import STEP_GAS_PER_WORK
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, Parameters
 from sequencer.protocol.pricing import MIN_PRICE
 from sequencer.protocol.primitives import RollupId

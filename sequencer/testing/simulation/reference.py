@@ -20,17 +20,17 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode as decode_node_object
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import InvariantViolation
-from sequencer.protocol.items.accusation import Accusation
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.inbox import ListedEntry
+from sequencer.protocol.items.extensions.accusation import Accusation
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.inbox import ListedEntry
+from sequencer.protocol.items.extensions.steps import Step, StepResult
 from sequencer.protocol.items.inbox_checks import CertifiedRange
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
-from sequencer.protocol.items.steps import Step, StepResult
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 from sequencer.protocol.share_allocation import ValidatorShares
 from sequencer.testing.divergence import (

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.items.steps import Step, StepResult
+from sequencer.protocol.items.extensions.steps import Step, StepResult
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.testing.simulation.reference import PLUGIN_VM
 from sequencer.vm.definition import VMDefinition
-from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.extensions.ethereum.execution import run_to_end
+from sequencer.vm.extensions.secured_rollups import StepVM, replay_step
 from sequencer.vm.registry import BUILTIN_VMS, make_vm_factory
-from sequencer.vm.steps import StepVM, replay_step
 
 VMS = {**BUILTIN_VMS, PLUGIN_VM: VMDefinition(operations=BUILTIN_VMS["amm"].operations)}
 

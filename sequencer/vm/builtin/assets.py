@@ -12,13 +12,13 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import sum_balances
 from sequencer.protocol.items.assets import (
     BALANCE_PREFIX,
+    ETHER,
     POOL_PREFIX,
     WITHDRAWN_PREFIX,
     sum_assets,
     sum_genesis_assets,
 )
-from sequencer.protocol.items.inbox import ETHER
-from sequencer.protocol.items.payments import AMOUNT_LIMIT
+from sequencer.protocol.items.extensions.payments import AMOUNT_LIMIT
 from sequencer.vm.builtin.context import MAX_ASSET_LENGTH
 
 

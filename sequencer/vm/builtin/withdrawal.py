@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from sequencer.protocol.items.assets import make_withdrawn_key
+from sequencer.protocol.items.assets import ETHER, make_withdrawn_key
 from sequencer.protocol.items.bundle import WITHDRAW
-from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.results.claims import NO_PAYEE
 from sequencer.vm.builtin.context import LegContext, Revert, Value, expect_count, parse_amount, parse_argument
 from sequencer.vm.builtin.transfer import debit

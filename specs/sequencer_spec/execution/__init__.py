@@ -15,7 +15,7 @@ plain dicts and linear scans where a node needs journals and indexes. `layout` h
 | transfers.md | `transfers` and `deliveries` (A19, A19b), `reserves` (A24) |
 | fees.md | `fees` (A17), `waiting` (A25e), `growth` and `quotas` (A28), `meters` and `charges` (A54) |
 | evm.md, wrappers.md, execution-clients.md | The package `evm`, and `client_blocks` (A38) |
-| secured-rollups.md, validity-proofs.md | The package `security` |
+| secured-rollups.md, validity-proofs.md | The package `secured_rollups` |
 | encryption.md | `decryption` |
 | epochs.md, staking.md | `epochs`, `staking`, `election`, `service` |
 | l1-inbox.md, claims.md | `inbox`, `deliveries`, `claims` |

@@ -10,7 +10,7 @@ from sequencer_spec.execution.fees import DELIVERY_BYTES, NONCE_KEY_BYTES, count
 from sequencer_spec.execution.layout import MIN_PRICE
 from sequencer_spec.execution.meters import get_available_gas, get_budget_parameters, get_price
 from sequencer_spec.execution.quotas import SYSTEM
-from sequencer_spec.execution.security.validity import PAYMENT_GAS
+from sequencer_spec.execution.secured_rollups.validity import PAYMENT_GAS
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.transfers import count_sends
 from sequencer_spec.types.bundle import Bundle

@@ -14,9 +14,9 @@ from sequencer_spec.execution.inbox import Inbox
 from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.execution.reserves import Reserves
 from sequencer_spec.execution.rollup_table import RollupTable
-from sequencer_spec.execution.security.rollup import SecuredRollup
-from sequencer_spec.execution.security.uploads import Uploads
-from sequencer_spec.execution.security.validity import ValidityRollup
+from sequencer_spec.execution.secured_rollups.rollup import SecuredRollup
+from sequencer_spec.execution.secured_rollups.uploads import Uploads
+from sequencer_spec.execution.secured_rollups.validity import ValidityRollup
 from sequencer_spec.execution.staking import Staking
 from sequencer_spec.execution.state import ChainState, Environment
 from sequencer_spec.execution.stored_size import record_stored_sizes

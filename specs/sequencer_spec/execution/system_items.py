@@ -16,7 +16,7 @@ from sequencer_spec.execution.legs import run_legs
 from sequencer_spec.execution.meters import count_use
 from sequencer_spec.execution.quotas import EXIT_OPERATIONS, SYSTEM
 from sequencer_spec.execution.rollup_table import RollupTable
-from sequencer_spec.execution.security.challenges import apply_part
+from sequencer_spec.execution.secured_rollups.challenges import apply_part
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import Revert, State, measure
 from sequencer_spec.types.bundle import Bundle

@@ -5,7 +5,7 @@ from __future__ import annotations
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.wrappers import run_external_wrapper
 from sequencer_spec.execution.legs import LegsResult, find_writes, get_inputs, list_verdict_outputs, run_legs
-from sequencer_spec.execution.security.execution import make_step, run_whole_step
+from sequencer_spec.execution.secured_rollups.execution import make_step, run_whole_step
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import Outputs, Writes
 from sequencer_spec.types.attestation import BundleVerdict, Verdict

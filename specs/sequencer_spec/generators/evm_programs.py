@@ -12,7 +12,7 @@ from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, SENT, SENT_DATA, TAKEN, 
 from sequencer_spec.execution.claims import WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.evm.rollup import EvmRollup
 from sequencer_spec.execution.evm.transactions import CodeResult
-from sequencer_spec.execution.security.steps import WITHDRAWAL_TOPIC
+from sequencer_spec.execution.secured_rollups.steps import WITHDRAWAL_TOPIC
 
 MARKER_CONTRACT = b"\xc0\xde" * 10
 EMPTY_ACCOUNT = b"\x9e" * 20

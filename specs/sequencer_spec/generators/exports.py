@@ -7,8 +7,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from sequencer_spec.continuation.exports import Export, verify_export
-from sequencer_spec.continuation.genesis import name_predecessor, verify_genesis
 from sequencer_spec.encoding import U64_MAX, InvalidError, decode, encode
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
@@ -24,6 +22,8 @@ from sequencer_spec.types.genesis import Genesis, GenesisValidator, Plugin, Secu
 from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.upgrades.exports import Export, verify_export
+from sequencer_spec.upgrades.genesis import name_predecessor, verify_genesis
 
 States = dict[int, State]
 HEIR = GenesisValidator("heir", samples.get_key("heir"), 1, "", "", "", l1_address=b"\1" * 20)

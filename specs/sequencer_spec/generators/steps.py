@@ -16,9 +16,9 @@ from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.evm.rollup import Account, make_evm_rollup
 from sequencer_spec.execution.evm.transactions import CodeResult, RunCode
 from sequencer_spec.execution.rollup_table import RollupTable
-from sequencer_spec.execution.security.evm_steps import run_evm_step
-from sequencer_spec.execution.security.steps import WITHDRAWAL_TOPIC, StepRun, run_step
-from sequencer_spec.execution.security.witness import MAX_LOAD, MAX_WITNESS_SIZE, PartialTree, measure_nodes
+from sequencer_spec.execution.secured_rollups.evm_steps import run_evm_step
+from sequencer_spec.execution.secured_rollups.steps import WITHDRAWAL_TOPIC, StepRun, run_step
+from sequencer_spec.execution.secured_rollups.witness import MAX_LOAD, MAX_WITNESS_SIZE, PartialTree, measure_nodes
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
@@ -33,7 +33,7 @@ from sequencer_spec.generators.evm_programs import (
 )
 from sequencer_spec.generators.execution.network import balance, change_rollup
 from sequencer_spec.generators.execution.scenario import leg, op, ref
-from sequencer_spec.generators.execution.security.network import make_secured_genesis
+from sequencer_spec.generators.execution.secured_rollups.network import make_secured_genesis
 from sequencer_spec.generators.execution.wrappers import REMOTE, make_plain_leg
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.plugins import PLUGIN_DESCRIPTION, PLUGIN_VMS

@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from sequencer_spec.attestation.attester import Attester, Seat
-from sequencer_spec.attestation.client import Client, create_chain
-from sequencer_spec.attestation.pool import Pool
 from sequencer_spec.evidence import Equivocation, InvalidBatch, SignedDigest
 from sequencer_spec.execution.decryption import Decryption
+from sequencer_spec.executors.attester import Attester, Seat
+from sequencer_spec.executors.client import Client, create_chain
+from sequencer_spec.executors.pool import Pool
 from sequencer_spec.peer_messages import DecryptionShares, GetSnapshotChunk, GetStateNodes, LinkReport, SnapshotManifest
 from sequencer_spec.replication.ledger import Ledger
 from sequencer_spec.signatures import get_public_key

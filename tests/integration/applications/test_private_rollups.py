@@ -19,7 +19,7 @@ import pytest
 from examples.clients import private_ledger
 from sequencer import sdk
 from sequencer.cli.main import main
-from sequencer.node.executor.remote.adapter import ClientBlockRecord
+from sequencer.node.extensions.execution_clients.remote.adapter import ClientBlockRecord
 from sequencer.protocol.codec import decode
 from sequencer.sdk import private
 from sequencer.testing import Devnet, ledger, wait_until

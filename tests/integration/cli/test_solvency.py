@@ -13,7 +13,7 @@ from sequencer.api.claims import MAX_CLAIMS_PER_QUERY
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.protocol.items.bundle import Operation
-from sequencer.protocol.items.inbox import Deposit
+from sequencer.protocol.items.extensions.inbox import Deposit
 from sequencer.sdk import Client
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import InstantNode, Shell

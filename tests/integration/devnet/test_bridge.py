@@ -12,7 +12,7 @@ import trio
 
 from examples.bridge import ONE_ETHER, WAIT_SECONDS, connect, make_devnet
 from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.sdk.bridge.client import Bridge
 from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
 from sequencer.sdk.errors import UnreachableError

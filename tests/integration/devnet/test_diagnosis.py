@@ -13,7 +13,7 @@ from unittest.mock import patch
 import pytest
 
 from p2p.libp2p_network import Libp2pNetwork
-from sequencer.node.logs import EVENT_LOG_FILE
+from sequencer.node.monitoring.logs import EVENT_LOG_FILE
 from sequencer.ordering.consensus import voting_rules
 from sequencer.ordering.consensus.block_tree import BlockTree
 from sequencer.ordering.consensus.view_record import ViewRecord

@@ -12,12 +12,12 @@ from sequencer import sdk
 from sequencer.api.mnemonic import derive_key
 from sequencer.api.results.state import AccountResponse
 from sequencer.node.home.home import get_peer_address, read_home
-from sequencer.node.retention import WARNING_SHARE
 from sequencer.node.store.node_store import MIN_RETAIN_BYTES
+from sequencer.node.store.retention import WARNING_SHARE
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.wrapper import make_plain_leg
+from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing import Devnet, ledger, wait_until
 from sequencer.testing.devnet.traffic.signer import EthereumSender

@@ -18,7 +18,7 @@ from sequencer.node.home.home import read_home, write_config
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.replica.attestation.report_pool import RETENTION_HEIGHTS
+from sequencer.replica.executors.report_pool import RETENTION_HEIGHTS
 from sequencer.sdk.bridge import Bridge
 from sequencer.testing import Devnet, ledger, wait_until
 from sequencer.testing.devnet.candidates import assign_p2p_port

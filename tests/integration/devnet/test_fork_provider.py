@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from sequencer.api.errors import RevertError
-from sequencer.node.fork.provider import MAX_REFUSED_HASHES, Provider, ProviderError
+from sequencer.node.extensions.development.provider import MAX_REFUSED_HASHES, Provider, ProviderError
 from sequencer.protocol.ethereum.pin import Pin
 from sequencer.protocol.ethereum.state import make_storage_key
 from sequencer.testing.devnet.api import Devnet

@@ -22,7 +22,7 @@ from sequencer.api.contracts import MULTICALL_ADDRESS, SUPERCHAIN_PREDEPLOYS
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_key
 from sequencer.api.state_dump import parse_accounts
-from sequencer.node.executor.process import ChildProcess
+from sequencer.node.extensions.execution_clients.process import ChildProcess
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, compute_alias
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.sdk.abi import encode_call

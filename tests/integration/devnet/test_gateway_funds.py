@@ -8,7 +8,7 @@ import pytest
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
-from sequencer.protocol.items.wrapper import make_plain_leg
+from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.sdk import Account, Bundle, choose_valid_until, sign_bundle
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key, get_address

@@ -11,7 +11,7 @@ from sequencer.api.contracts import MULTICALL_ADDRESS
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
-from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY
+from sequencer.protocol.items.extensions.wrapper import COURIER, COURIER_KEY
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key, get_address
 from sequencer.testing.devnet.api import Devnet

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.node.cargo import NO_BUILD_VARIABLE
+from sequencer.node.extensions.cargo import NO_BUILD_VARIABLE
 from sequencer.node.genesis.files import write_homes
 from sequencer.protocol import native
 from sequencer.testing.devnet.configs import make_configs
@@ -194,7 +194,7 @@ def test_library_that_cannot_be_loaded_is_named_and_not_reported_as_built() -> N
 
 
 def test_prover_cannot_be_compiled_without_rust() -> None:
-    result = run_python("-c", "from sequencer.node.cargo import build_prover; build_prover()")
+    result = run_python("-c", "from sequencer.node.extensions.cargo import build_prover; build_prover()")
     assert "BuildError" in result.stderr
     assert "https://rustup.rs" in result.stderr
 

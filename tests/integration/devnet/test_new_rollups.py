@@ -13,7 +13,7 @@ import pytest
 
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
-from sequencer.node.executor.geth.connection import GETH_VERSION
+from sequencer.node.extensions.execution_clients.geth.connection import GETH_VERSION
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import trio
 
-from sequencer.protocol.security.records import StepStatus
+from sequencer.protocol.secured_rollups.records import StepStatus
 from sequencer.sdk import Account, BundleBuilder, Client, operation
 from sequencer.testing.devnet.api import Devnet
 from tests.support.repository import ROOT

@@ -11,7 +11,8 @@ import pytest
 from sequencer import sdk
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items import client_item, wrapper
+from sequencer.protocol.items import client_item
+from sequencer.protocol.items.extensions import wrapper
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner
 from sequencer.testing.devnet.virtual.scheduler import MACHINE

@@ -23,8 +23,8 @@ from sequencer.protocol.ethereum.vault import LOCK_SIGNATURE, RELEASE_SIGNATURE,
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.inbox import WEI_PER_GWEI
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 from sequencer.sdk import Account, BundleBuilder, Client, SyncClient, sign_bundle
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import PaymentJournal

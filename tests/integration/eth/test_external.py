@@ -13,8 +13,8 @@ from examples.mixed import HOLDER, KEY, OTHER_KEY, SUPPLY, deploy_token
 from sequencer.execution.atomicity.meters import Meters
 from sequencer.node.home.home import change_setting
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.items.extensions.wrapper import COURIER_KEY
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import COURIER_KEY
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import RollupId
 from sequencer.sdk import BundleBuilder, operation

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from sequencer.node.executor.block_store import BLOCKS_FILE
-from sequencer.node.executor.geth.process import GETH_DIRECTORY
-from sequencer.node.initial_sync import INITIAL_SYNC_FILE
+from sequencer.node.extensions.execution_clients.block_store import BLOCKS_FILE
+from sequencer.node.extensions.execution_clients.geth.process import GETH_DIRECTORY
+from sequencer.node.monitoring.initial_sync import INITIAL_SYNC_FILE
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, INDEX_FILE
 from sequencer.node.store.node_store import SNAPSHOT_DIRECTORY
 from sequencer.node.store.states import STATE_DIRECTORY

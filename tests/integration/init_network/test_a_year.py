@@ -7,20 +7,20 @@ from typing import Any
 
 import pytest
 
-from sequencer.node.prover.folding import fold_unproven_steps, make_ledger
-from sequencer.node.state_usage import describe_state_usage, find_state_warnings
+from sequencer.node.extensions.validity_proofs.folding import fold_unproven_steps, make_ledger
+from sequencer.node.monitoring.state_usage import describe_state_usage, find_state_warnings
 from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
 from sequencer.protocol.chain.genesis import Plugin
 from sequencer.protocol.chain.kinds import KINDS, Security
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.client_legs import make_client_leg
+from sequencer.protocol.items.extensions.client_legs import make_client_leg
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.security.payments import read_unproven_steps
-from sequencer.protocol.security.records import read_progress
-from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
-from sequencer.protocol.validity.ledger import ValidityLedger
+from sequencer.protocol.secured_rollups.payments import read_unproven_steps
+from sequencer.protocol.secured_rollups.records import read_progress
+from sequencer.protocol.secured_rollups.uploads import ValidityProof, make_upload_legs
+from sequencer.protocol.validity_proofs.ledger import ValidityLedger
 from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulated_proofs
 from tests.support.init_network import HONEST, make_leg
 from tests.support.registration import ALPHA, CHAIN, EMBEDDED_CHAIN, LEDGER, NEW, OPTIMISTIC, OpenNetwork, get_seat

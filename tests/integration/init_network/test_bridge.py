@@ -14,7 +14,7 @@ from sequencer.protocol.chain.l1 import encode_l1_checkpoint
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import sign_digest
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.inbox import MAX_FORCED_ITEM_BYTES, encode_inbox_item
+from sequencer.protocol.items.extensions.inbox import MAX_FORCED_ITEM_BYTES, encode_inbox_item
 from sequencer.protocol.results.claims import ClaimKind, ClaimProof, compute_claims_root
 from sequencer.protocol.signing import encode_signers
 from sequencer.protocol.state.solvency_proof import iterate_payable

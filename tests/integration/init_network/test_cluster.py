@@ -31,10 +31,10 @@ from sequencer.protocol.host.peer_messages import DecryptionShares, PeerMessage
 from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Leg
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
-from sequencer.protocol.items.evm_bundle import encode_evm_item
+from sequencer.protocol.items.extensions.encrypted_bundle import make_encrypted_bundle
+from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
+from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.light.receipts import verify_receipt
 from sequencer.protocol.primitives import Instant
 from sequencer.protocol.share_allocation import allocate_shares

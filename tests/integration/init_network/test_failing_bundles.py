@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.outcome import Status
-from sequencer.replica.attestation.speculation import Speculation
-from sequencer.replica.attestation.verdict_pool import VerdictPool
+from sequencer.replica.executors.speculation import Speculation
+from sequencer.replica.executors.verdict_pool import VerdictPool
 from tests.support.core.executors import make_list
 from tests.support.init_network import ATTACKER, HONEST, OTHER, InitNetwork
 from tests.support.tools import needs_engine

@@ -11,7 +11,7 @@ from sequencer.api.errors import RpcError
 from sequencer.node.rpc.eth.gateway.payer import Payer
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.items.bundle import Leg, Operation
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.pricing import MIN_PRICE
 from tests.support.init_network import HONEST, InitNetwork
 

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from sequencer.api.contracts import load_contract
-from sequencer.execution.continuation.export import VerifiedExport
-from sequencer.execution.continuation.plan import UpgradePlan, derive_genesis
 from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.epoch_end import read_bridge_state
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.execution.engine.startup import restore_engine, start_engine
+from sequencer.execution.upgrades.export import VerifiedExport
+from sequencer.execution.upgrades.plan import UpgradePlan, derive_genesis
 from sequencer.node.genesis.settlement import name_contract
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
@@ -25,8 +25,8 @@ from sequencer.protocol.ethereum.l1_messages import (
 )
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, make_size_key
-from sequencer.protocol.items.evm_bundle import encode_evm_item
-from sequencer.protocol.items.inbox import Deposit, Entry, ForcedItem, encode_inbox_item
+from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
+from sequencer.protocol.items.extensions.inbox import Deposit, Entry, ForcedItem, encode_inbox_item
 from sequencer.protocol.state.solvency_proof import iterate_payable
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.sdk.abi import encode_call

@@ -9,7 +9,7 @@ import pytest
 
 from sequencer.api.errors import explain_abort
 from sequencer.execution.engine import epoch_end
-from sequencer.node.executor.geth.genesis import make_geth_genesis
+from sequencer.node.extensions.execution_clients.geth.genesis import make_geth_genesis
 from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -20,10 +20,10 @@ from sequencer.protocol.items.attestation import (
     Verdict,
 )
 from sequencer.protocol.items.bundle import Leg
-from sequencer.protocol.items.wrapper import make_plain_leg
+from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN
-from sequencer.replica.attestation.early_votes import EARLY_HEIGHTS
-from sequencer.replica.attestation.report_pool import IDLE_HEIGHTS
+from sequencer.replica.executors.early_votes import EARLY_HEIGHTS
+from sequencer.replica.executors.report_pool import IDLE_HEIGHTS
 from tests.support.core.executors import make_list
 from tests.support.core.vote_receiver import VoteReceiver
 from tests.support.init_network import HONEST, OTHER, sign

@@ -7,20 +7,20 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.security import segments
-from sequencer.execution.security.segments import MAX_UNPROVEN_STEPS
-from sequencer.execution.staking.ledger import read_stake
-from sequencer.node.prover.folding import fold_unproven_steps, make_ledger
+from sequencer.execution.extensions.secured_rollups import segments
+from sequencer.execution.extensions.secured_rollups.segments import MAX_UNPROVEN_STEPS
+from sequencer.execution.extensions.staking.ledger import read_stake
+from sequencer.node.extensions.validity_proofs.folding import fold_unproven_steps, make_ledger
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import ANY_PRICE
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.steps import Applied
+from sequencer.protocol.items.extensions.steps import Applied
 from sequencer.protocol.items.transfer import Transfer
-from sequencer.protocol.security.payments import read_unproven_steps, read_validity
-from sequencer.protocol.security.records import Progress, read_progress
-from sequencer.protocol.security.uploads import (
+from sequencer.protocol.secured_rollups.payments import read_unproven_steps, read_validity
+from sequencer.protocol.secured_rollups.records import Progress, read_progress
+from sequencer.protocol.secured_rollups.uploads import (
     AccountAssertion,
     Challenge,
     UploadContent,
@@ -28,10 +28,10 @@ from sequencer.protocol.security.uploads import (
     make_announced_legs,
     make_upload_legs,
 )
-from sequencer.protocol.security.window_clock import MAX_STEP_MS
-from sequencer.replica.attestation.watcher import Watcher
+from sequencer.protocol.secured_rollups.window_clock import MAX_STEP_MS
+from sequencer.replica.extensions.watcher import Watcher
 from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulated_proofs
-from sequencer.vm.steps import StepVM
+from sequencer.vm.extensions.secured_rollups import StepVM
 from tests.support.init_network import InitNetwork, make_leg
 from tests.support.tools import needs_engine
 

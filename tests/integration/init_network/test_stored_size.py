@@ -11,7 +11,7 @@ from sequencer.execution.engine.startup import restore_engine
 from sequencer.execution.engine.stored_size import make_stored_size_key, measure_state, read_stored_size
 from sequencer.node.store.states import StateStore
 from sequencer.protocol.items.bundle import Leg, Operation
-from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
+from sequencer.protocol.items.extensions.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.testing.simulation.runtime.database import SimulatedDatabase

@@ -28,8 +28,8 @@ from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.sdk.abi import encode_call
-from sequencer.vm.evm.engine import Engine
-from sequencer.vm.evm.execution import Environment, run_to_end
+from sequencer.vm.extensions.ethereum.engine import Engine
+from sequencer.vm.extensions.ethereum.execution import Environment, run_to_end
 from tests.support.init_network import GWEI, HONEST, OTHER, run_init
 from tests.support.tools import needs_engine
 

@@ -17,7 +17,7 @@ from sequencer.node.home.home import change_setting
 from sequencer.node.home.upgrades import SUCCESSOR_FILE
 from sequencer.protocol.chain.evidence import SignedDigest, find_equivocation
 from sequencer.protocol.crypto.signatures import Ed25519Signer
-from sequencer.protocol.items.accusation import make_consensus_offence
+from sequencer.protocol.items.extensions.accusation import make_consensus_offence
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import TrustedEpoch
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes

@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 
 from sequencer.api.mnemonic import derive_key
-from sequencer.node.executor.geth.contents import BlockContents, GethAccount
+from sequencer.node.extensions.execution_clients.geth.contents import BlockContents, GethAccount
 from sequencer.protocol.chain.directory import Listing, RollupRequest, amend_genesis, list_entries
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND
 from sequencer.protocol.ethereum.hashing import keccak
@@ -16,8 +16,8 @@ from sequencer.protocol.ethereum.state import read_account, read_storage
 from sequencer.protocol.ethereum.vault import LOCK_SIGNATURE, RELEASE_SIGNATURE, VAULT_ADDRESS
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
-from sequencer.protocol.items.inbox import Deposit, encode_inbox_item
-from sequencer.protocol.items.wrapper import COURIER, read_wrapper
+from sequencer.protocol.items.extensions.inbox import Deposit, encode_inbox_item
+from sequencer.protocol.items.extensions.wrapper import COURIER, read_wrapper
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.claims import ClaimKind
 from sequencer.protocol.state.solvency_proof import iterate_payable

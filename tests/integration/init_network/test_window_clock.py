@@ -7,21 +7,26 @@ from itertools import count
 
 import pytest
 
-from sequencer.execution.security.retention import compute_watcher_retention_ms
-from sequencer.execution.security.uploads import UPLOAD_MS
-from sequencer.node.rpc.methods.security import describe_window_clock
+from sequencer.execution.extensions.secured_rollups.retention import compute_watcher_retention_ms
+from sequencer.execution.extensions.secured_rollups.uploads import UPLOAD_MS
+from sequencer.node.rpc.methods.secured_rollups import describe_window_clock
 from sequencer.ordering.mempool.screening import ItemScreen
 from sequencer.ordering.mempool.window import SMALL_RESERVE, UPLOAD_RESERVE, AdmissionWindow
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import ANY_PRICE, Leg
-from sequencer.protocol.items.steps import Applied
+from sequencer.protocol.items.extensions.steps import Applied
 from sequencer.protocol.pricing import MIN_PRICE, Resource
-from sequencer.protocol.security.records import Progress, read_progress, read_upload
-from sequencer.protocol.security.uploads import AccountAssertion, make_announced_legs, make_upload_legs
-from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE, MAX_STEP_MS, WindowClock, read_window_clock
-from sequencer.replica.attestation.watcher import Watcher, compute_max_upload_fee
-from sequencer.vm.steps import StepVM
+from sequencer.protocol.secured_rollups.records import Progress, read_progress, read_upload
+from sequencer.protocol.secured_rollups.uploads import AccountAssertion, make_announced_legs, make_upload_legs
+from sequencer.protocol.secured_rollups.window_clock import (
+    MAX_CHALLENGE_PRICE,
+    MAX_STEP_MS,
+    WindowClock,
+    read_window_clock,
+)
+from sequencer.replica.extensions.watcher import Watcher, compute_max_upload_fee
+from sequencer.vm.extensions.secured_rollups import StepVM
 from tests.support.init_network import InitNetwork, make_leg
 from tests.support.tools import needs_engine
 

@@ -10,12 +10,12 @@ import pytest
 import trio
 
 from sequencer.api.mnemonic import derive_key
-from sequencer.node.executor.block_store import BLOCKS_FILE, read_page
+from sequencer.node.extensions.execution_clients.block_store import BLOCKS_FILE, read_page
 from sequencer.node.home.home import change_setting
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.items.bundle import AccessMode, Bundle, Equals
+from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.light import VerifiedCertificate, VerifiedReceipt
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.errors import ResponseError

@@ -14,7 +14,7 @@ import trio
 
 from sequencer.api.errors import RpcError
 from sequencer.api.ethereum_traces import TraceOptions
-from sequencer.node.executor.client_process import PID_FILE
+from sequencer.node.extensions.execution_clients.client_process import PID_FILE
 from sequencer.node.http.cpu_budget import CURRENT_METER, Meter
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.sources.geth.traces import trace

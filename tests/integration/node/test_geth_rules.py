@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from sequencer.node.executor.geth.genesis import make_geth_genesis
+from sequencer.node.extensions.execution_clients.geth.genesis import make_geth_genesis
 from sequencer.protocol.chain.kinds import MAX_GETH_GAS_PER_SECOND
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import EvmAccount, list_account_entries, make_account_key
 from sequencer.protocol.ethereum.transaction import MAX_NONCE, Transaction
 from sequencer.protocol.host import execution_api as api
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 from tests.support.core.evm import ALICE, BOB
 from tests.support.core.executors import GAMMA
 from tests.support.core.geth_rollup import GENESIS, Network, make

@@ -11,11 +11,11 @@ import structlog
 
 from sequencer.api.encoding import from_json
 from sequencer.api.mnemonic import derive_key
-from sequencer.node.bridge.reader import L1Reader
+from sequencer.node.extensions.bridge.reader import L1Reader
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.host.events import L1EntriesFinalized, L1FinalityViolated
-from sequencer.protocol.items.inbox import Deposit, InboxRange, decode_entry
-from sequencer.replica.relays.inbox_relay import InboxRelay
+from sequencer.protocol.items.extensions.inbox import Deposit, InboxRange, decode_entry
+from sequencer.replica.extensions.inbox_relay import InboxRelay
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client
 from sequencer.sdk.bridge.transactions import broadcast

@@ -13,7 +13,7 @@ import pytest
 
 from sequencer.api.health import Problem
 from sequencer.node.home.home import change_setting
-from sequencer.node.state_usage import FULL_PERCENT, WARNING_PERCENT
+from sequencer.node.monitoring.state_usage import FULL_PERCENT, WARNING_PERCENT
 from sequencer.testing import Devnet, wait_until
 
 DEPLOY = Path(__file__).parents[3] / "deploy"

@@ -15,10 +15,10 @@ from sequencer.api.genesis_file import read_genesis
 from sequencer.api.health import is_ready
 from sequencer.api.keys import read_key
 from sequencer.api.stream import SUBMIT_PATH, SubmitRequest, SubmitResponse
+from sequencer.node.extensions.upgrades import successor, successor_fetcher, successor_server
+from sequencer.node.extensions.upgrades.watcher import UpgradeWatcher
 from sequencer.node.home.home import GENESIS_FILE, change_setting
 from sequencer.node.home.upgrades import SUCCESSOR_FILE
-from sequencer.node.upgrade import successor, successor_fetcher, successor_server
-from sequencer.node.upgrade.watcher import UpgradeWatcher
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES
 from sequencer.protocol.crypto.signatures import Ed25519Signer

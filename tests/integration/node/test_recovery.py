@@ -10,16 +10,16 @@ import trio
 
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
+from sequencer.node.extensions.upgrades.exports import read_progress
 from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import change_setting, get_peer_address, read_home
 from sequencer.node.runtime.transaction_journal import GATEWAY_JOURNAL_FILE
 from sequencer.node.store.export_file import open_export_file, write_export_file
 from sequencer.node.store.node_store import JOURNAL_FILE
-from sequencer.node.upgrade.exports import read_progress
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.sdk import BundleBuilder, Client, operation, sign_bundle
 from sequencer.sdk.bridge import Bridge, L1Client
 from sequencer.sdk.errors import OutdatedGenesisError, ResponseError

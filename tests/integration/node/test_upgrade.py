@@ -16,11 +16,11 @@ from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
 from sequencer.api.mnemonic import derive_key
 from sequencer.api.transactions import RawTransaction
+from sequencer.node.extensions.upgrades.preparation import prepare_start
 from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.node.home.home import change_setting, read_home
 from sequencer.node.home.upgrades import get_upgrade_directory
 from sequencer.node.store.node_store import JOURNAL_FILE, STORE_FORMAT
-from sequencer.node.upgrade.preparation import prepare_start
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.version import PROTOCOL_VERSION

@@ -18,11 +18,11 @@ import trio
 
 from sequencer.cli.commands.exports import read_export
 from sequencer.cli.main import main
+from sequencer.node.extensions.upgrades.plan_file import PlanFile
 from sequencer.node.home.home import change_setting, get_peer_address, read_home
 from sequencer.node.home.upgrades import EXPORT_FILE, PLAN_FILE, get_upgrade_directory, read_predecessors
 from sequencer.node.node import run_node
 from sequencer.node.store.node_store import STORE_FORMAT
-from sequencer.node.upgrade.plan_file import PlanFile
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.items.assets import make_balance_key

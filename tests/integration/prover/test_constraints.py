@@ -10,16 +10,16 @@ from collections.abc import Callable, Iterator, Sequence
 
 import pytest
 
-from sequencer.node.cargo import build_prover
-from sequencer.node.prover.program import ProverProgram
+from sequencer.node.extensions.cargo import build_prover
+from sequencer.node.extensions.validity_proofs.program import ProverProgram
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.payments import AMOUNT_LIMIT
-from sequencer.protocol.validity.ledger import ValidityLedger
-from sequencer.protocol.validity.poseidon import FIELD_ORDER, pack
-from sequencer.protocol.validity.proofs import AGGREGATE_SLOTS
-from sequencer.protocol.validity.step import END, NOBODY, Payment
-from sequencer.protocol.validity.tree import Leaf
+from sequencer.protocol.items.extensions.payments import AMOUNT_LIMIT
+from sequencer.protocol.validity_proofs.ledger import ValidityLedger
+from sequencer.protocol.validity_proofs.poseidon import FIELD_ORDER, pack
+from sequencer.protocol.validity_proofs.proofs import AGGREGATE_SLOTS
+from sequencer.protocol.validity_proofs.step import END, NOBODY, Payment
+from sequencer.protocol.validity_proofs.tree import Leaf
 from tests.support.errors import raises
 from tests.support.tools import needs_prover
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.node.cargo import build_prover
-from sequencer.node.prover.program import ProverProgram
+from sequencer.node.extensions.cargo import build_prover
+from sequencer.node.extensions.validity_proofs.program import ProverProgram
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.validity.keys import AGGREGATE_KEY, FOLD_KEY, FOLD_KEY_DIGEST
+from sequencer.protocol.validity_proofs.keys import AGGREGATE_KEY, FOLD_KEY, FOLD_KEY_DIGEST
 from tests.support.errors import raises
 from tests.support.tools import needs_prover
 

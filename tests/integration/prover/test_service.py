@@ -14,15 +14,15 @@ from msgspec import structs
 
 from sequencer.api.results.state import AccountResponse
 from sequencer.execution.engine.startup import start_engine
-from sequencer.node.prover.service import ProverService
-from sequencer.node.rpc.methods import validity as handlers
+from sequencer.node.extensions.validity_proofs.service import ProverService
+from sequencer.node.rpc.methods import validity_proofs as handlers
 from sequencer.protocol.chain.genesis import GenesisExecutor, RollupKind
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, Security
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.host.effects import SubmissionResult
-from sequencer.protocol.security.payments import read_validity
-from sequencer.protocol.security.records import read_upload
-from sequencer.protocol.security.uploads import ProvenSegments, ValidityProof, make_upload_legs
+from sequencer.protocol.secured_rollups.payments import read_validity
+from sequencer.protocol.secured_rollups.records import read_upload
+from sequencer.protocol.secured_rollups.uploads import ProvenSegments, ValidityProof, make_upload_legs
 from sequencer.sdk import Account, Client
 from sequencer.sdk.builder import BundleBuilder
 from sequencer.sdk.errors import ClientError
@@ -129,7 +129,7 @@ async def test_Z9_new_prover_resumes_from_the_first_executor_that_has_the_balanc
     network: Network, tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(handlers, "MAX_BALANCES_PER_QUERY", 1)
-    monkeypatch.setattr("sequencer.node.prover.service.BALANCE_ATTEMPTS", 1)
+    monkeypatch.setattr("sequencer.node.extensions.validity_proofs.service.BALANCE_ATTEMPTS", 1)
     await network.node.pay(2)
     await network.prove(tmp_path / "first")
     await network.node.pay(3)
@@ -173,7 +173,7 @@ async def test_Z9_prover_whose_aggregate_is_overtaken_on_one_rollup_uploads_the_
 async def test_Z9_rollup_without_balances_does_not_hold_up_the_others(
     network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sequencer.node.prover.service.BALANCE_ATTEMPTS", 1)
+    monkeypatch.setattr("sequencer.node.extensions.validity_proofs.service.BALANCE_ATTEMPTS", 1)
     await network.node.pay(1)
     await network.prove(tmp_path)
     await network.node.pay(1)
@@ -186,7 +186,7 @@ async def test_Z9_rollup_without_balances_does_not_hold_up_the_others(
 async def test_Z9_prover_whose_upload_fails_needs_no_executor_to_repeat_it(
     network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sequencer.node.prover.service.BALANCE_ATTEMPTS", 1)
+    monkeypatch.setattr("sequencer.node.extensions.validity_proofs.service.BALANCE_ATTEMPTS", 1)
     service = network.make_service(tmp_path, [])
     await network.node.pay(1)
     await service.prove_committed()

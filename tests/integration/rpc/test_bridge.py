@@ -7,7 +7,7 @@ import trio
 
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Entry, Freeze, encode_inbox_item
+from sequencer.protocol.items.extensions.inbox import AcceptedCheckpoint, Deposit, Entry, Freeze, encode_inbox_item
 from sequencer.protocol.items.item import check_item
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError

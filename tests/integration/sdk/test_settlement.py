@@ -34,7 +34,7 @@ from sequencer.protocol.errors import SequencerError, VerificationError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import sign_digest
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.protocol.items.inbox import (
+from sequencer.protocol.items.extensions.inbox import (
     MAX_FORCED_GAS,
     MAX_FORCED_ITEM_BYTES,
     WEI_PER_GWEI,

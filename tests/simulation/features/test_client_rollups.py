@@ -8,7 +8,7 @@ from msgspec import structs
 from sequencer.api import execution
 from sequencer.api.execution import ExecutionBlock, ExecutionHead
 from sequencer.protocol.host.execution_api import CommitBlock, ExecutionCall
-from sequencer.replica.attestation.execution_session import ExecutionSession
+from sequencer.replica.extensions.execution_session import ExecutionSession
 from sequencer.testing.ledger import Ledger
 from sequencer.testing.simulation.executors.ledger import SimulatedLedger
 from sequencer.testing.simulation.options import SimulationOptions

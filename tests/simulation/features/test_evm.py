@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from sequencer.protocol.items.courier import make_advance
+from sequencer.protocol.items.extensions.courier import make_advance
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.scheduler import SECOND
@@ -51,7 +51,10 @@ def test_I15_seed_with_evm_rollups_repeats_its_trace() -> None:
 @pytest.mark.release
 @needs_engine
 def test_A57_checker_reports_a_courier_that_advances_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.node.executor.geth.contents.make_advance", lambda to, wei: make_advance(to, 2 * wei))
+    monkeypatch.setattr(
+        "sequencer.node.extensions.execution_clients.geth.contents.make_advance",
+        lambda to, wei: make_advance(to, 2 * wei),
+    )
     results = (
         run_seed(seed, SimulationOptions(faults=(), geth="always", init_economics="always")) for seed in range(10)
     )

@@ -13,12 +13,12 @@ from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.items.bundle import Leg
-from sequencer.protocol.items.inbox import Entry
+from sequencer.protocol.items.extensions.inbox import Entry
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.results.claims import ClaimKind
 from sequencer.protocol.state.solvency_proof import EpochClaims, iterate_payable
 from sequencer.testing.devnet.accounts import make_evm_state
-from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.extensions.ethereum.execution import run_to_end
 from tests.support.core.evm import CHAIN_A
 from tests.support.core.execution import make_child, sign_certificate, verify_token
 from tests.support.core.external_rollups import EXTERNAL_GENESIS, ExternalHarness

@@ -9,14 +9,14 @@ from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.protocol.ethereum.revert import decode_revert_reason
 from sequencer.protocol.ethereum.state import read_head, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
-from sequencer.protocol.items.evm_bundle import encode_evm_item
+from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, bind_and_sign
-from sequencer.vm.evm.engine import Engine
-from sequencer.vm.evm.execution import Environment
+from sequencer.vm.extensions.ethereum.engine import Engine
+from sequencer.vm.extensions.ethereum.execution import Environment
 from tests.support.core.contracts import COMMITTED
 from tests.support.core.evm import FOREVER, EvmHarness
 

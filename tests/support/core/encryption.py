@@ -10,7 +10,7 @@ from sequencer.execution.engine.decryption import DecryptionRound
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.pvss import Recipients, derive_public_key
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
+from sequencer.protocol.items.extensions.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.share_allocation import allocate_shares

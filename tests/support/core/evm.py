@@ -15,7 +15,7 @@ from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import EvmAccount, list_account_entries, read_account, read_storage
 from sequencer.protocol.ethereum.transaction import SET_CODE, Transaction, get_address, sign_transaction
-from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, hash_conditions
+from sequencer.protocol.items.extensions.evm_bundle import EvmCondition, encode_evm_item, hash_conditions
 from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.devnet.accounts import make_evm_state

@@ -13,8 +13,8 @@ from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import Decision
-from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.replica.replica import Replica
 from sequencer.replica.sync.servers import make_blocks_response
 from tests.support.core.committee import VERIFY, at

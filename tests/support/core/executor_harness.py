@@ -23,9 +23,9 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.protocol.version import PROTOCOL_VERSION
-from sequencer.replica.attestation.attester import Attester
-from sequencer.replica.attestation.identity import RollupNodeIdentity
-from sequencer.replica.attestation.verdict_pool import VerdictPool
+from sequencer.replica.executors.attester import Attester
+from sequencer.replica.executors.identity import RollupNodeIdentity
+from sequencer.replica.executors.verdict_pool import VerdictPool
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from tests.support.core.executors import make_child
 

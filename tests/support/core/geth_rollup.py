@@ -18,14 +18,14 @@ from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
 from sequencer.protocol.items.attestation import Attestation, BundleVerdict, RootAttestation, VerdictList
 from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.extensions.wrapper import compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation.attester import Attester
-from sequencer.replica.attestation.identity import RollupNodeIdentity
+from sequencer.replica.executors.attester import Attester
+from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.testing.devnet.accounts import make_evm_state
-from sequencer.vm.client.blocks import Cursor, read_cursor
+from sequencer.vm.extensions.execution_clients.blocks import Cursor, read_cursor
 from tests.support.core import executors
 from tests.support.core.committee import make_payer
 from tests.support.core.evm import ALICE, BOB, CAROL, FOREVER, sign

@@ -11,7 +11,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.inbox import Deposit, Entry, InboxRange, encode_inbox_item
+from sequencer.protocol.items.extensions.inbox import Deposit, Entry, InboxRange, encode_inbox_item
 from tests.support.core.execution import sign_token
 
 L1_KEYS = [bytes([index + 1]) * 32 for index in range(4)]

@@ -13,7 +13,7 @@ from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.protocol.host.effects import RespondToSubmission, SubmissionResult
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.evm_bundle import EvmBundle, GasDemand
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, GasDemand
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import Parameters

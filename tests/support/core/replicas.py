@@ -33,7 +33,7 @@ from sequencer.protocol.host.recovery import RecordKind, RecoveredState, VoteRec
 from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.private_keys import PrivateKeys

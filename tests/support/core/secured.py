@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.startup import restore_engine, start_engine
-from sequencer.execution.staking.ledger import read_stake
+from sequencer.execution.extensions.staking.ledger import read_stake
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.crypto.signatures import Signer
@@ -26,10 +26,16 @@ from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult
 from sequencer.protocol.primitives import Address, RollupId
-from sequencer.protocol.security.records import Progress, StepStatus, read_progress, read_segment, read_step_status
-from sequencer.protocol.security.uploads import Challenge, UploadContent, make_upload_legs
+from sequencer.protocol.secured_rollups.records import (
+    Progress,
+    StepStatus,
+    read_progress,
+    read_segment,
+    read_step_status,
+)
+from sequencer.protocol.secured_rollups.uploads import Challenge, UploadContent, make_upload_legs
 from sequencer.testing.simulation.checkers.execution.log import list_deliveries
-from sequencer.vm.steps import StepVM
+from sequencer.vm.extensions.secured_rollups import StepVM
 from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, make_genesis, make_payer
 from tests.support.core.executors import (
     ALPHA,

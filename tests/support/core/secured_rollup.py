@@ -18,16 +18,16 @@ from sequencer.protocol.ethereum.state import list_account_entries, read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ENABLED_KEY
 from sequencer.protocol.items.bundle import Bundle, Leg
-from sequencer.protocol.items.steps import Step
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, make_plain_leg
+from sequencer.protocol.items.extensions.steps import Step
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS, make_plain_leg
 from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.sdk.abi import encode_call
 from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.definition import VMDefinition
-from sequencer.vm.evm.vm import seal_genesis
+from sequencer.vm.extensions.ethereum.vm import seal_genesis
+from sequencer.vm.extensions.secured_rollups import AppliedStep, StepVM
 from sequencer.vm.registry import BUILTIN_VMS, make_vm_factory
-from sequencer.vm.steps import AppliedStep, StepVM
 from tests.support.core.executor_harness import make_genesis
 from tests.support.tools import NODE_MODULES
 

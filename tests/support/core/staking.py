@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 
 from sequencer.execution.engine.startup import start_engine
-from sequencer.execution.staking.ledger import Stake, read_stake
-from sequencer.execution.staking.service import Service, read_service
+from sequencer.execution.extensions.staking.ledger import Stake, read_stake
+from sequencer.execution.extensions.staking.service import Service, read_service
 from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.chain.evidence import SIGNATURE_KINDS, EvidenceKind
 from sequencer.protocol.chain.genesis import Genesis, GenesisValidator
@@ -17,9 +17,9 @@ from sequencer.protocol.chain.staking import Registration, make_registration
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.accusation import Accusation, ConsensusOffence, Offence, SignedHash
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.extensions.accusation import Accusation, ConsensusOffence, Offence, SignedHash
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address

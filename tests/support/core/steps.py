@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from sequencer.protocol.items.steps import Applied, Step, StepResult, Void
+from sequencer.protocol.items.extensions.steps import Applied, Step, StepResult, Void
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.execution import run_to_end
-from sequencer.vm.steps import AppliedStep, make_witness, replay_step
+from sequencer.vm.extensions.ethereum.execution import run_to_end
+from sequencer.vm.extensions.secured_rollups import AppliedStep, make_witness, replay_step
 from tests.support.core.secured_rollup import SecuredEvm, SecuredRollup
 
 

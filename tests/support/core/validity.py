@@ -5,18 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.execution.engine.secured_queries import find_final_state
-from sequencer.node.prover.folding import Folded, SavedFold, fold_unproven_steps, make_ledger
+from sequencer.node.extensions.validity_proofs.folding import Folded, SavedFold, fold_unproven_steps, make_ledger
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, Security
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Address, RollupId
-from sequencer.protocol.security.payments import UnprovenSteps, read_unproven_steps
-from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
-from sequencer.protocol.validity.ledger import ValidityLedger
+from sequencer.protocol.secured_rollups.payments import UnprovenSteps, read_unproven_steps
+from sequencer.protocol.secured_rollups.uploads import ValidityProof, make_upload_legs
+from sequencer.protocol.validity_proofs.ledger import ValidityLedger
 from sequencer.testing.simulated_proofs import SimulatedCircuits
 from sequencer.testing.simulation.checkers.execution.log import list_deliveries
-from sequencer.vm.steps.payments import count_balances, iterate_balances
+from sequencer.vm.extensions.secured_rollups.payments import count_balances, iterate_balances
 from tests.support.core.execution import ALICE, CAROL, make_leg
 from tests.support.core.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, Item
 

@@ -7,7 +7,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation.attestation_exchange import AttestationExchange
+from sequencer.replica.executors.attestation_exchange import AttestationExchange
 from tests.support.core.committee import VERIFY
 
 

@@ -9,7 +9,7 @@ from msgspec import structs
 
 from sequencer.api.encoding import from_json
 from sequencer.api.results.status import RollupStatus, StateUsage, UpgradeStatus
-from sequencer.api.security import WindowClockInfo
+from sequencer.api.secured_rollups import WindowClockInfo
 from sequencer.cli.commands.query import describe_rollup, describe_status, describe_window_clock
 from tests.support.rpc_backend import InMemoryBackend
 

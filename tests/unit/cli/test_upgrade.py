@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.node.upgrade.plan_file import PlanFile
+from sequencer.node.extensions.upgrades.plan_file import PlanFile
 from tests.support.cli import JsonCli
 
 FIRST = "0x" + "01" * 32

@@ -18,7 +18,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.signatures import sign_digest
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.inbox import Deposit, Entry, ForcedItem
+from sequencer.protocol.items.extensions.inbox import Deposit, Entry, ForcedItem
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import Call

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.execution.committees import record_epoch_end
 from sequencer.execution.engine import epoch_end
-from sequencer.execution.staking.committees import record_epoch_end
 from sequencer.protocol.chain.block import BlockHeader, Proposal
 from sequencer.protocol.chain.l1 import L1Config, L1Vote
 from sequencer.protocol.chain.vote import Vote, VoteKind

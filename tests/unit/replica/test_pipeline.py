@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sequencer.ordering.lanes.spam import ItemClass
 from sequencer.protocol.items.bundle import Operation
-from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
+from sequencer.protocol.items.extensions.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
 from sequencer.protocol.items.item import check_item
 from sequencer.replica.pipeline import classify_items
 from tests.support.core.encryption import DecryptingHarness, add_encryption_keys

@@ -12,7 +12,7 @@ from sequencer.protocol.chain.batch import encode_payload
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY
-from sequencer.protocol.items.inbox import Deposit, ForcedItem
+from sequencer.protocol.items.extensions.inbox import Deposit, ForcedItem
 from sequencer.protocol.items.outcome import ItemResult, OutcomeLeaf, Status
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import recover

@@ -18,7 +18,12 @@ from sequencer.protocol.host.effects import (
     SubmissionStatus,
 )
 from sequencer.protocol.host.events import ItemsGossiped, ItemsSubmitted
-from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, check_evm_item, encode_evm_item
+from sequencer.protocol.items.extensions.evm_bundle import (
+    EvmCondition,
+    EvmConditionKind,
+    check_evm_item,
+    encode_evm_item,
+)
 from sequencer.protocol.items.outcome import Reason
 from tests.support.core.committee import make_genesis
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, KEYS, make_evm_genesis

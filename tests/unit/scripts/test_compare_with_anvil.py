@@ -34,6 +34,6 @@ def test_A33_random_programs_agree_with_anvil_and_use_every_feature() -> None:
 
 
 def test_engine_that_loses_its_changes_differs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.vm.evm.engine._apply_change", lambda *_: None)
+    monkeypatch.setattr("sequencer.vm.extensions.ethereum.engine._apply_change", lambda *_: None)
     differences, _ = compare(range(20))
     assert differences

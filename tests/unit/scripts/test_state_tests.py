@@ -62,5 +62,5 @@ def test_upstream_file_passes_and_fails_on_a_faulty_vm(
     (tmp_path / "test.json").write_text(json.dumps({"name": upstream}))
     monkeypatch.setattr("sys.argv", ["state_tests.py", str(tmp_path)])
     assert main() == 0
-    monkeypatch.setattr("sequencer.vm.evm.engine._apply_change", lambda *_: None)
+    monkeypatch.setattr("sequencer.vm.extensions.ethereum.engine._apply_change", lambda *_: None)
     assert main() == 1

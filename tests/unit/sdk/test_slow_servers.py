@@ -13,7 +13,7 @@ import pytest
 import trio
 from trio.testing import MockClock, memory_stream_pair
 
-from sequencer.node.executor.geth.connection import BLOCK_TIMEOUT_SECONDS, Geth
+from sequencer.node.extensions.execution_clients.geth.connection import BLOCK_TIMEOUT_SECONDS, Geth
 from sequencer.sdk.bridge.l1 import MAX_TIMEOUT_SECONDS, L1Client
 from sequencer.sdk.bridge.scanner import MAX_LOG_BLOCKS, InboxScanner
 from sequencer.sdk.errors import UnreachableError

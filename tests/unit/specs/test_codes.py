@@ -6,8 +6,8 @@ import ast
 import re
 
 from sequencer.api.errors import ErrorCode
+from sequencer.protocol.items.extensions.wrapper import INVALID_WRAPPER
 from sequencer.protocol.items.outcome import Reason
-from sequencer.protocol.items.wrapper import INVALID_WRAPPER
 from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.repository import ROOT, get_sources
 from tests.unit.specs.markdown import (
@@ -60,8 +60,8 @@ def test_revert_codes_in_the_documents_match_the_code() -> None:
 def test_failure_codes_of_ethereum_transactions_match_the_code() -> None:
     names = (
         "execution/atomicity/evm_bundles.py",
-        "vm/evm/mailbox.py",
-        "vm/evm/legs.py",
+        "vm/extensions/ethereum/mailbox.py",
+        "vm/extensions/ethereum/legs.py",
         "protocol/ethereum/admission.py",
     )
     raised = {code for name in names for code in re.findall(r'"([A-Z_]{4,})"', (ROOT / "sequencer" / name).read_text())}

@@ -15,10 +15,11 @@ from sequencer.protocol.chain import batch, block, commitment, epoch_change, evi
 from sequencer.protocol.crypto.hashing import Tag
 from sequencer.protocol.host import peer_messages
 from sequencer.protocol.host.recovery import RecordKind
-from sequencer.protocol.items import attestation, bundle, inbox, outcome, steps, transfer
+from sequencer.protocol.items import attestation, bundle, outcome, transfer
+from sequencer.protocol.items.extensions import inbox, steps
 from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.security import uploads
+from sequencer.protocol.secured_rollups import uploads
 from sequencer.protocol.signing import SignatureKind
 from sequencer_spec.generators.requirements import SPECS, list_documents
 from tests.support.core.committee import at

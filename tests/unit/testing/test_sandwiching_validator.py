@@ -15,7 +15,7 @@ from sequencer.protocol.host.events import Event, ItemsSubmitted, MessageReceive
 from sequencer.protocol.host.peer_messages import DecryptionShares
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.encrypted_bundle import compute_label
+from sequencer.protocol.items.extensions.encrypted_bundle import compute_label
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Instant

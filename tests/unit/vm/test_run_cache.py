@@ -11,9 +11,9 @@ import pytest
 
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.replica.attestation.speculation import Speculation
+from sequencer.replica.executors.speculation import Speculation
 from sequencer.vm import run_cache
-from sequencer.vm.evm.external import ExternalEvmVM
+from sequencer.vm.extensions.ethereum.external import ExternalEvmVM
 from sequencer.vm.interface import BlockContext
 from sequencer.vm.versioned_journal import VersionedJournal
 from tests.support.init_network import HONEST, InitNetwork

@@ -3,7 +3,7 @@ pragma solidity ^0.8.24;
 
 import {IMailbox} from "./IMailbox.sol";
 
-/// @notice The contract side of sequencer/vm/evm/mailbox.py.
+/// @notice The contract side of sequencer/vm/extensions/ethereum/mailbox.py.
 /// @dev The node reads this contract's logs after each leg, and fills its transient storage before the next one.
 /// Slot `key` holds the payload's length plus one, and the following slots hold the payload. Slot 0 is set unless this
 /// is the last leg. A copy of this code at another address, or a delegatecall to it, has neither effect.

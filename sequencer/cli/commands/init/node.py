@@ -16,7 +16,7 @@ from sequencer.cli.keyring import resolve_address
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
-    from sequencer.execution.continuation.export import VerifiedExport
+    from sequencer.execution.upgrades.export import VerifiedExport
 
 
 def init_keys(
@@ -75,7 +75,7 @@ def _create_home(
     """Create the home of a full node, which may execute an external rollup, or of a candidate with an `address`."""
     import secrets
 
-    from sequencer.execution.continuation.genesis import verify_continuation
+    from sequencer.execution.upgrades.genesis import verify_continuation
     from sequencer.node.genesis.files import choose_listen_address
     from sequencer.node.genesis.network import make_full_node_keys, make_validator_keys
     from sequencer.node.home.config import NodeConfig

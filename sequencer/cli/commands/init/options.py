@@ -14,7 +14,7 @@ from sequencer.cli.common import CommandError, reject_options
 from sequencer.cli.keyring import resolve_address
 
 if TYPE_CHECKING:
-    from sequencer.execution.continuation.export import VerifiedExport
+    from sequencer.execution.upgrades.export import VerifiedExport
 
 
 class StateOptions(NamedTuple):

@@ -27,7 +27,7 @@ from sequencer.cli.keyring import resolve_allocation
 from sequencer.cli.sending.evm import parse_key
 from sequencer.cli.testing.devnet.options import ChainOptions, DevnetOptions, NetworkOptions, NodeOptions
 from sequencer.cli.testing.devnet.processes import prepare_to_fork
-from sequencer.node.signals import StopFlag
+from sequencer.node.lifecycle.signals import StopFlag
 from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MAX_CODE_LIMIT
 from sequencer.protocol.ethereum.transaction import MAX_CODE_BYTES
 

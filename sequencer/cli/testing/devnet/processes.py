@@ -13,7 +13,7 @@ from p2p.lazy_imports import defer_imports
 from sequencer.cli.commands.node import permanent_allocations, run_node
 from sequencer.cli.common import run_guarded
 from sequencer.cli.output import prepare_standard_streams
-from sequencer.node.signals import StopFlag, defer_signals
+from sequencer.node.lifecycle.signals import StopFlag, defer_signals
 
 if TYPE_CHECKING:
     from sequencer.node.home.home import Home

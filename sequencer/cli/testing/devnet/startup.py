@@ -17,14 +17,14 @@ from sequencer.cli.testing.devnet.config import choose_config, make_run_options
 from sequencer.cli.testing.devnet.options import DevnetOptions
 from sequencer.cli.testing.devnet.processes import spawn_process, start_processes
 from sequencer.cli.testing.reporters import JsonReporter, TextReporter
-from sequencer.node.executor.runner import check_client
+from sequencer.node.extensions.execution_clients.runner import check_client
 from sequencer.node.genesis.files import prepare_directory
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.node.genesis.overrides import describe_ignored_fields
 from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.node.genesis.settlement import check_settlement
 from sequencer.node.home.home import Home
-from sequencer.node.signals import StopFlag, run_until_signal
+from sequencer.node.lifecycle.signals import StopFlag, run_until_signal
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.native import require_engine
 from sequencer.testing.devnet.directory import create, is_devnet, resume

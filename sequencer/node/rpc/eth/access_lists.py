@@ -11,7 +11,7 @@ from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.objects import Json, format_access_list
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.ethereum.transaction import AccessList, Transaction
-from sequencer.vm.evm.execution import PRECOMPILES, Tracer
+from sequencer.vm.extensions.ethereum.execution import PRECOMPILES, Tracer
 
 MAX_ROUNDS = 8
 """The most runs of a call in the search for its access list.

@@ -9,11 +9,11 @@ from itertools import chain
 import trio
 
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
-from sequencer.execution.development.settings import read_settings
 from sequencer.execution.engine.executed_state import ExecutedState
-from sequencer.node.fork.loader import RemoteUpstream
-from sequencer.node.health import HealthMonitor
+from sequencer.execution.extensions.development.settings import read_settings
+from sequencer.node.extensions.development.loader import RemoteUpstream
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
+from sequencer.node.monitoring.health import HealthMonitor
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.genesis_history import find_genesis
@@ -30,7 +30,7 @@ from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import HEAD_KEY, list_head_entries, make_account_key, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.evm_bundle import EvmBundle, make_evm_account
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, make_evm_account
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.replica import Replica

@@ -35,8 +35,8 @@ from sequencer.protocol.ethereum.transaction import (
 )
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.execution import REVERTED, Environment, Execution, Tracer
-from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.extensions.ethereum.execution import REVERTED, Environment, Execution, Tracer
+from sequencer.vm.extensions.ethereum.vm import EvmVM
 from sequencer.vm.interface import BlockContext
 
 CALL_STIPEND = 2_300

@@ -22,13 +22,13 @@ from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
 from sequencer.protocol.ethereum.chain_settings import ChainSettings, read_chain_settings
 from sequencer.protocol.ethereum.state import State, read_head
 from sequencer.protocol.ethereum.transaction import InvalidTransactionError
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.state_tree import StateTree, build_tree
-from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS, Engine
-from sequencer.vm.evm.upstream import ForkedJournal
-from sequencer.vm.evm.vm import EvmVM, seal_genesis
+from sequencer.vm.extensions.ethereum.engine import RESPONSIVE_WAIT_SECONDS, Engine
+from sequencer.vm.extensions.ethereum.upstream import ForkedJournal
+from sequencer.vm.extensions.ethereum.vm import EvmVM, seal_genesis
 
 SHARED_BLOCKS = 128
 """Clients share their reads of this many of a chain's newest blocks. A scan of older ones would displace those."""

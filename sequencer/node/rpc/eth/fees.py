@@ -13,7 +13,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import NoParams
-from sequencer.node.fork.provider import ProviderError
+from sequencer.node.extensions.development.provider import ProviderError
 from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block

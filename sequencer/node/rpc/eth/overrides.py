@@ -11,8 +11,8 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_NONCE
 from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.execution import Environment
-from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.extensions.ethereum.execution import Environment
+from sequencer.vm.extensions.ethereum.vm import EvmVM
 
 _PREFIX_LENGTH = len(layout.make_storage_prefix(bytes(ADDRESS_BYTES)))
 

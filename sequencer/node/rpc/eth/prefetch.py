@@ -10,15 +10,15 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from sequencer.api.errors import RpcError
-from sequencer.node.fork.loader import run_loading
-from sequencer.node.fork.provider import ProviderError
+from sequencer.node.extensions.development.loader import run_loading
+from sequencer.node.extensions.development.provider import ProviderError
 from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.simulation.embedded import run_on_copy
 from sequencer.protocol.ethereum.state import make_account_key, make_storage_key
-from sequencer.protocol.items.control import check_mined_item
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmConditionKind
+from sequencer.protocol.items.extensions.control import check_mined_item
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, EvmConditionKind
 
 _ACCOUNT_CONDITIONS = EvmConditionKind.BALANCE, EvmConditionKind.NONCE, EvmConditionKind.CODE_HASH
 

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from sequencer.api.results.status import StateUsage
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.state_quota import find_full_namespace, measure_growth, record_growth
-from sequencer.node.state_usage import explain_usage
+from sequencer.node.monitoring.state_usage import explain_usage
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.state.journal import Journal
-from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.extensions.ethereum.vm import EvmVM
 
 
 class SimulatedQuotas:

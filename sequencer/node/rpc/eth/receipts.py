@@ -26,7 +26,7 @@ from sequencer.node.rpc.request_slots import limit_wait
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.waiting import WaitPacer
-from sequencer.vm.evm.execution import Tracer
+from sequencer.vm.extensions.ethereum.execution import Tracer
 
 WAIT_SHARE = 0.8
 """The part of `max_request_seconds` for which a call may wait, so that its own error precedes that of the request."""

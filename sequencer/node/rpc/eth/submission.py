@@ -17,8 +17,8 @@ from sequencer.node.rpc.eth.chain import EthChain, make_error, refuse_invalid
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import parse_transaction
-from sequencer.protocol.items.control import MAX_MINED_ITEM_BYTES
-from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, make_chain_condition
+from sequencer.protocol.items.extensions.control import MAX_MINED_ITEM_BYTES
+from sequencer.protocol.items.extensions.evm_bundle import EvmCondition, encode_evm_item, make_chain_condition
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Digest

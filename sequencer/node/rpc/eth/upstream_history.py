@@ -16,7 +16,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.ethereum_traces import DebugBlockParams, ReplayBlockParams, TraceBlockParams
 from sequencer.api.methods import Method
 from sequencer.api.otterscan import BlockPageParams
-from sequencer.node.fork.loader import RemoteUpstream
+from sequencer.node.extensions.development.loader import RemoteUpstream
 from sequencer.node.rpc.dispatch import CallContext, Handler
 from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import EthChain

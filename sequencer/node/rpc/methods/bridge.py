@@ -12,7 +12,7 @@ from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.ethereum.state import make_storage_key
 from sequencer.protocol.ethereum.vault import VAULT_ADDRESS, compute_backing_slot
-from sequencer.protocol.items import inbox
+from sequencer.protocol.items.extensions import inbox
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.results.proofs import Receipt
 from sequencer.sdk.bridge.vault import find_escrow_chain

@@ -26,7 +26,7 @@ from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.leg_lines import describe_legs
 from sequencer.node.rpc.methods.bridge import get_finality
-from sequencer.node.rpc.methods.security import describe_steps
+from sequencer.node.rpc.methods.secured_rollups import describe_steps
 from sequencer.node.rpc.methods.transactions import make_failure_infos
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import UnknownEpochError

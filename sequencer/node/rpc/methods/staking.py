@@ -6,11 +6,11 @@ from sequencer.api import methods
 from sequencer.api.encoding import Amount
 from sequencer.api.methods import MAX_SLASHINGS_PER_QUERY, SlashingsParams, StakesParams
 from sequencer.api.results.validators import SlashingInfo, StakeInfo, StakesResponse
-from sequencer.execution.staking import ledger
-from sequencer.execution.staking.candidates import read_candidates
-from sequencer.execution.staking.committees import read_committee
-from sequencer.execution.staking.service import read_service
-from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
+from sequencer.execution.committees import read_committee
+from sequencer.execution.extensions.staking import ledger
+from sequencer.execution.extensions.staking.candidates import read_candidates
+from sequencer.execution.extensions.staking.service import read_service
+from sequencer.execution.extensions.staking.slashing import SLASHINGS_KEY, read_slashings
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, ReadState
 

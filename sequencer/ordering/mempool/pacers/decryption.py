@@ -12,7 +12,7 @@ from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.occupancy import Occupancy
 from sequencer.ordering.mempool.pacers.base import Pacer
 from sequencer.ordering.mempool.sequence_queue import Queues, extends_queue
-from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
+from sequencer.protocol.items.extensions.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import QueueKey
 

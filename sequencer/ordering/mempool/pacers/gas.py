@@ -24,7 +24,7 @@ from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.occupancy import Occupancy, compute_share
 from sequencer.ordering.mempool.pacers.base import Pacer
 from sequencer.ordering.mempool.sequence_queue import Queues, extends_queue
-from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId, GasDemand
+from sequencer.protocol.items.extensions.evm_bundle import ENCRYPTED_BUDGET, BudgetId, GasDemand
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.pricing import MIN_PRICE
 from sequencer.protocol.primitives import QueueKey

@@ -20,8 +20,8 @@ from msgspec.structs import replace
 
 from sequencer.api.encoding import encode_json
 from sequencer.api.execution import COMMIT, HEAD, MAX_CLOCK_SKEW_SECONDS, TRY, ExecutionHead, sign_token
-from sequencer.node.executor.client_process import SECRET_FILE
-from sequencer.node.executor.remote.connection import TIMEOUT_SECONDS
+from sequencer.node.extensions.execution_clients.client_process import SECRET_FILE
+from sequencer.node.extensions.execution_clients.remote.connection import TIMEOUT_SECONDS
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.conformance.client.samples import BINDING, Samples
 from sequencer.testing.conformance.client.session import JUNK, ClientTestSession, Instance, SampleBundle

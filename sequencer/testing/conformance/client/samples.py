@@ -10,8 +10,8 @@ from msgspec import Meta, Struct
 
 from sequencer.api.encoding import Hex, from_json
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.items.client_legs import make_binding
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.items.extensions.client_legs import make_binding
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 
 BINDING = make_binding(bytes(32))
 """The memo of the samples, which is `sequencer:` and 64 zeros."""

@@ -15,10 +15,10 @@ import trio
 from msgspec.structs import asdict, replace
 
 from sequencer.api.execution import ExecutionBlock, ExecutionBundle, ExecutionFailure, ExecutionHead, ExecutionLeg
-from sequencer.node.executor.adapter import clean_message
-from sequencer.node.executor.client_process import LOG_FILE, PID_FILE
-from sequencer.node.executor.remote.connection import RemoteClient
-from sequencer.node.executor.remote.process import RemoteProcess
+from sequencer.node.extensions.execution_clients.adapter import clean_message
+from sequencer.node.extensions.execution_clients.client_process import LOG_FILE, PID_FILE
+from sequencer.node.extensions.execution_clients.remote.connection import RemoteClient
+from sequencer.node.extensions.execution_clients.remote.process import RemoteProcess
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.testing.conformance.client.samples import BINDING, Samples
 from sequencer.testing.conformance.results import CaseFailed

@@ -12,7 +12,7 @@ from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.deferred_checks import DeferredChecks
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
 from sequencer.protocol.items.fees import compute_step_fee, list_usage
 from sequencer.protocol.items.inbox_checks import check_forced_item
 from sequencer.protocol.items.item import CheckedItem, check_item, compute_item_id, get_item_kind

@@ -24,20 +24,20 @@ from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
 from sequencer.protocol.ethereum.binding import compute_binding
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host.peer_messages import StreamKind, decode_message, encode_message, get_message_epoch
-from sequencer.protocol.items.accusation import Offence
 from sequencer.protocol.items.attestation import Attestation, ExecutorVote
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, hash_conditions
-from sequencer.protocol.items.inbox import InboxBody, InboxRange, cut_ranges
+from sequencer.protocol.items.extensions.accusation import Offence
+from sequencer.protocol.items.extensions.evm_bundle import EvmCondition, EvmConditionKind, hash_conditions
+from sequencer.protocol.items.extensions.inbox import InboxBody, InboxRange, cut_ranges
+from sequencer.protocol.items.extensions.steps import Step
 from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import OutcomeLeaf
-from sequencer.protocol.items.steps import Step
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.light.data import verify_data
 from sequencer.protocol.results.data_proof import DataProof
 from sequencer.protocol.results.proofs import ListProof
-from sequencer.protocol.security.uploads import UploadContent
+from sequencer.protocol.secured_rollups.uploads import UploadContent
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.protocol.state.tree_proof import TreeProof, prove

@@ -10,8 +10,8 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.sdk.abi import encode_call
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.vm.evm.engine import Engine
-from sequencer.vm.evm.execution import Environment, Execution, run_to_end
+from sequencer.vm.extensions.ethereum.engine import Engine
+from sequencer.vm.extensions.ethereum.execution import Environment, Execution, run_to_end
 
 GAS = 2**24
 INITIAL_WEI = 2**128

@@ -9,7 +9,7 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, TreeNode
 from sequencer.protocol.state.sum_tree import SumTree, compute_position
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.extensions.ethereum.execution import run_to_end
 
 
 class _Nodes(dict[tuple[bytes, bytes], bytes]):

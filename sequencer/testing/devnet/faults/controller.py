@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from sequencer.api.encoding import to_json
-from sequencer.node.executor.client_process import PID_FILE
-from sequencer.node.executor.runner import get_client_directory
+from sequencer.node.extensions.execution_clients.client_process import PID_FILE
+from sequencer.node.extensions.execution_clients.runner import get_client_directory
 from sequencer.node.home.home import Home, compute_peer_ids
 from sequencer.protocol.primitives import NAME_PATTERN
 from sequencer.testing.devnet.errors import DevnetError

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import NamedTuple
 
-from sequencer.node.executor.process import ChildProcess
+from sequencer.node.extensions.execution_clients.process import ChildProcess
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ports import HOST, find_free_addresses

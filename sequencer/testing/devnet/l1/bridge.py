@@ -25,7 +25,7 @@ from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.state import list_account_entries, sum_balances
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.ethereum.vault import VAULT_ADDRESS
-from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.protocol.primitives import RollupId
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client, L1Error

@@ -15,8 +15,8 @@ import trio
 from sequencer.api.encoding import to_json
 from sequencer.node.home.home import Home
 from sequencer.node.http.jsonrpc import Params
-from sequencer.node.logs import EVENT_LOG_FILE
-from sequencer.node.stop_record import STOP_FILE, StopCause
+from sequencer.node.lifecycle.stop_record import STOP_FILE, StopCause
+from sequencer.node.monitoring.logs import EVENT_LOG_FILE
 from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.transport import Endpoint
 from sequencer.testing.devnet.process import NodeHandle, read_log_tail

@@ -14,8 +14,8 @@ from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, encode_evm_item
-from sequencer.protocol.items.wrapper import make_plain_leg
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, EvmTerms, encode_evm_item
+from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
 from sequencer.sdk.evm import EvmClient, add_payer_marker, bind_and_sign

@@ -18,7 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from sequencer.node.logs import EVENT_LOG_FILE
+from sequencer.node.monitoring.logs import EVENT_LOG_FILE
 from sequencer.node.store.block_store import INDEX_FILE
 from sequencer.testing.devnet.node_output import LOG_FILE
 

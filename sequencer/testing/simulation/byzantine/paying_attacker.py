@@ -12,7 +12,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, AccessMode, Leg, Operation
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, compute_extra, make_legs
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS, compute_extra, make_legs
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.testing.simulation.checkers.execution.isolation import BYSTANDER
 from sequencer.testing.simulation.client import SimulatedClient

@@ -15,7 +15,7 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.pvss import SHARE_BYTES, Ciphertext
 from sequencer.protocol.host.effects import Effect, PublishItems, StoreExecution
 from sequencer.protocol.host.peer_messages import DecryptionShares, PeerMessage
-from sequencer.protocol.items.encrypted_bundle import compute_label, get_declared_gas
+from sequencer.protocol.items.extensions.encrypted_bundle import compute_label, get_declared_gas
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Epoch, Height
 from sequencer.protocol.results.executed import ExecutedBlock

@@ -11,8 +11,8 @@ from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import read_account, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address
 from sequencer.protocol.ethereum.vault import VAULT_ADDRESS
-from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId
-from sequencer.protocol.items.inbox import INBOX_COUNT_KEY
+from sequencer.protocol.items.extensions.evm_bundle import ENCRYPTED_BUDGET, BudgetId
+from sequencer.protocol.items.extensions.inbox import INBOX_COUNT_KEY
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock

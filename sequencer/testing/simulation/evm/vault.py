@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from sequencer.node.executor.geth.genesis import COURIER_BALANCE
+from sequencer.node.extensions.execution_clients.geth.genesis import COURIER_BALANCE
 from sequencer.protocol.chain.directory import FUNDED_WEI
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.mailbox import Message
@@ -18,8 +18,8 @@ from sequencer.protocol.ethereum.state import State, read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.ethereum.vault import VAULT_ADDRESS
 from sequencer.protocol.items.bundle import Leg
+from sequencer.protocol.items.extensions.wrapper import COURIER, compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import COURIER, compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory

@@ -22,7 +22,7 @@ from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg, read_wrapper
+from sequencer.protocol.items.extensions.wrapper import compute_extra, make_legs, make_plain_leg, read_wrapper
 from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory

@@ -8,8 +8,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from sequencer.protocol.primitives import RollupId
-from sequencer.replica.attestation.identity import RollupNodeIdentity
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.testing.byzantine.executors import ExecutorBehaviour
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP, REKEYED_ROLLUP
 from sequencer.testing.simulation.checkers.history import RunHistory

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sequencer.node.executor.geth.contents import GethAccount, GethReceipt, adjust_base_fee
-from sequencer.node.executor.geth.genesis import COURIER_BALANCE, get_block_gas_limit
+from sequencer.node.extensions.execution_clients.geth.contents import GethAccount, GethReceipt, adjust_base_fee
+from sequencer.node.extensions.execution_clients.geth.genesis import COURIER_BALANCE, get_block_gas_limit
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
@@ -18,14 +18,14 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import list_account_entries, read_account, read_code
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host import execution_api as api
-from sequencer.protocol.items.wrapper import COURIER
+from sequencer.protocol.items.extensions.wrapper import COURIER
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.testing.ethereum_client import EthereumClient
 from sequencer.testing.simulation.executors.execution_client import SimulatedExecutionClient
-from sequencer.vm.evm.engine import Engine
-from sequencer.vm.evm.execution import REVERTED, Environment, run_to_end
+from sequencer.vm.extensions.ethereum.engine import Engine
+from sequencer.vm.extensions.ethereum.execution import REVERTED, Environment, run_to_end
 
 
 class GethBlock(NamedTuple):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from sequencer.api.execution import ExecutionBlock, describe_block
-from sequencer.node.executor.remote.adapter import ClientBlockRecord, RemoteAdapter, read_trial
+from sequencer.node.extensions.execution_clients.remote.adapter import ClientBlockRecord, RemoteAdapter, read_trial
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.host.execution_api import RECENT_HASHES, ClientHead, CommitBlock, Trial, TryBlock

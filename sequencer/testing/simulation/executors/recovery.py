@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.client_legs import make_binding, make_client_leg
+from sequencer.protocol.items.extensions.client_legs import make_binding, make_client_leg
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.ledger import PAYMENT_GAS, make_payment

@@ -12,8 +12,8 @@ from sequencer.protocol.host.peer_messages import EvidenceMessage
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, VerdictList
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.signing import SignatureKind
-from sequencer.replica.attestation.early_votes import EARLY_HEIGHTS, MAX_EARLY_WEIGHT
 from sequencer.replica.certification import certifier
+from sequencer.replica.executors.early_votes import EARLY_HEIGHTS, MAX_EARLY_WEIGHT
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.floods.harness import FloodHarness
 

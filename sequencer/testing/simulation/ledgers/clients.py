@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.client_legs import make_binding, make_client_leg
+from sequencer.protocol.items.extensions.client_legs import make_binding, make_client_leg
 from sequencer.protocol.primitives import Address
 from sequencer.testing.ledger import INITIAL_BALANCE, PAYMENT_GAS, make_payment
 from sequencer.testing.simulation.client import SimulatedClient

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.items.client_legs import make_binding, make_client_leg
+from sequencer.protocol.items.extensions.client_legs import make_binding, make_client_leg
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench.failures import Failures

@@ -8,13 +8,13 @@ from dataclasses import replace
 from sequencer.execution.engine.secured_queries import make_security_context
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.host.effects import StoreExecution
+from sequencer.protocol.items.assets import ETHER
 from sequencer.protocol.items.attestation import Assertion, Attestation, BundleVerdict, Verdict
-from sequencer.protocol.items.inbox import ETHER
-from sequencer.protocol.items.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, Applied, StepResult, Void
+from sequencer.protocol.items.extensions.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, Applied, StepResult, Void
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
-from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE
+from sequencer.protocol.secured_rollups.window_clock import MAX_CHALLENGE_PRICE
 from sequencer.testing.byzantine.executors import ExecutorBehaviour, RewritingExecutor, VerdictForger, invert
 from sequencer.testing.byzantine.host import Effect
 from sequencer.testing.simulation.executors.behaviours import DeadExecutor

@@ -5,17 +5,17 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
+from sequencer.protocol.items.assets import ETHER
 from sequencer.protocol.items.attestation import Assertion
-from sequencer.protocol.items.inbox import ETHER
-from sequencer.protocol.items.steps import Applied, Step
+from sequencer.protocol.items.extensions.steps import Applied, Step
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
-from sequencer.protocol.security.uploads import Challenge
+from sequencer.protocol.secured_rollups.uploads import Challenge
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
 from sequencer.testing.simulation.vms import make_step_vm
-from sequencer.vm.steps import make_witness
-from sequencer_spec.execution.security.execution import list_executed, make_true_assertion
+from sequencer.vm.extensions.secured_rollups import make_witness
+from sequencer_spec.execution.secured_rollups.execution import list_executed, make_true_assertion
 
 
 def list_open_assertions(reference: ReferenceInterpreter, rollup: RollupId) -> list[Assertion]:

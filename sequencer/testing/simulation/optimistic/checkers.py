@@ -6,16 +6,16 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.execution.staking.ledger import read_stake
+from sequencer.execution.extensions.staking.ledger import read_stake
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
-from sequencer.protocol.items.assets import sum_assets
-from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
+from sequencer.protocol.items.assets import ETHER, sum_assets
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.extensions.steps import L1_DESTINATION
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.items.steps import L1_DESTINATION
 from sequencer.protocol.primitives import Address, StateValue
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.protocol.security.records import Progress, read_progress, read_segment
+from sequencer.protocol.secured_rollups.records import Progress, read_progress, read_segment
 from sequencer.testing.invariants import sum_fees
 from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory

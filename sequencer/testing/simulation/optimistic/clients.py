@@ -12,14 +12,14 @@ from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.bundle import BOND, UNBOND, UPLOAD, Argument, Leg, Operation, OutputReference
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.extensions.steps import MIN_WITHDRAWAL_GWEI
+from sequencer.protocol.items.extensions.wrapper import compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.items.fees import VERIFICATION_BYTES
-from sequencer.protocol.items.inbox import WEI_PER_GWEI
-from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
-from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.pricing import Resource, make_price_rule
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
-from sequencer.protocol.security.uploads import make_upload_legs
-from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE
+from sequencer.protocol.secured_rollups.uploads import make_upload_legs
+from sequencer.protocol.secured_rollups.window_clock import MAX_CHALLENGE_PRICE
 from sequencer.testing.simulation.client import STOP_US, SimulatedClient
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.executors.workload import make_marked_leg

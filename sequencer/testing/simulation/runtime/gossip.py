@@ -6,7 +6,7 @@ import random
 from collections.abc import Sequence
 
 from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped
-from sequencer.replica.attestation.verdict_lists import concerns_other_rollups
+from sequencer.replica.executors.verdict_lists import concerns_other_rollups
 from sequencer.testing.simulation.runtime.network import SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler

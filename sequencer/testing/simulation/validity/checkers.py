@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.execution.staking.ledger import read_stake
+from sequencer.execution.extensions.staking.ledger import read_stake
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
-from sequencer.protocol.security.payments import read_validity
-from sequencer.protocol.security.records import make_void_key, read_progress
+from sequencer.protocol.secured_rollups.payments import read_validity
+from sequencer.protocol.secured_rollups.records import make_void_key, read_progress
 from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import OwedProgress

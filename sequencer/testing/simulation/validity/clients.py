@@ -10,13 +10,13 @@ from dataclasses import replace
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.secured_queries import find_final_state
-from sequencer.node.prover.folding import Folded, SavedFold, fold_unproven_steps, make_ledger
+from sequencer.node.extensions.validity_proofs.folding import Folded, SavedFold, fold_unproven_steps, make_ledger
 from sequencer.protocol.items.bundle import Argument, HeightWindow, Leg, Operation, OutputReference
-from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
+from sequencer.protocol.items.extensions.steps import MIN_WITHDRAWAL_GWEI
 from sequencer.protocol.primitives import Address, RollupId
-from sequencer.protocol.security.payments import read_unproven_steps
-from sequencer.protocol.security.uploads import ValidityProof, make_announced_legs, make_upload_legs
-from sequencer.protocol.validity.poseidon import pack
+from sequencer.protocol.secured_rollups.payments import read_unproven_steps
+from sequencer.protocol.secured_rollups.uploads import ValidityProof, make_announced_legs, make_upload_legs
+from sequencer.protocol.validity_proofs.poseidon import pack
 from sequencer.testing.simulated_proofs import MARKER, SimulatedCircuits
 from sequencer.testing.simulation.client import SimulatedClient
 from sequencer.testing.simulation.executors.node import Executor
@@ -27,7 +27,7 @@ from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.senders import Draft, Senders
 from sequencer.testing.simulation.validity.allocation import FORGER, PROVERS, RHO, SEAT_COUNTS, SIGMA
 from sequencer.testing.simulation.workload import ASSETS
-from sequencer.vm.steps.payments import count_balances, iterate_balances
+from sequencer.vm.extensions.secured_rollups.payments import count_balances, iterate_balances
 
 NONCE_KEY = 13
 """The nonce key of this module's transactions, which no other simulated client uses."""

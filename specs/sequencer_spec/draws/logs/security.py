@@ -10,9 +10,9 @@ from sequencer_spec.draws.logs.executors import add_certificate
 from sequencer_spec.draws.logs.log import Log
 from sequencer_spec.draws.logs.network import ASSETS, USERS
 from sequencer_spec.encoding import encode
-from sequencer_spec.execution.security.execution import list_executed, make_true_assertion
-from sequencer_spec.execution.security.steps import run_step
-from sequencer_spec.execution.security.witness import PartialTree
+from sequencer_spec.execution.secured_rollups.execution import list_executed, make_true_assertion
+from sequencer_spec.execution.secured_rollups.steps import run_step
+from sequencer_spec.execution.secured_rollups.witness import PartialTree
 from sequencer_spec.generators.execution.scenario import op
 from sequencer_spec.generators.execution.validity import prove
 from sequencer_spec.hashing import Tag, hash_tagged

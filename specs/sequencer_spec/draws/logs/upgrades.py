@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer_spec.continuation.exports import VerifiedExport
-from sequencer_spec.continuation.genesis import name_predecessor, verify_genesis
 from sequencer_spec.draws.logs.log import Log
 from sequencer_spec.draws.logs.network import draw_allowed, draw_parameters, draw_validators
 from sequencer_spec.encoding import InvalidError
 from sequencer_spec.execution.upgrade import resume
 from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.upgrades.exports import VerifiedExport
+from sequencer_spec.upgrades.genesis import name_predecessor, verify_genesis
 
 
 def try_upgrade(log: Log) -> bool:

@@ -20,7 +20,7 @@ from sequencer_spec.generators.execution import (
     outcomes,
     plugins,
     prices,
-    security,
+    secured_rollups,
     staking,
     upgrades,
     validity,
@@ -91,7 +91,7 @@ HANDLERS = [
         "execution_security",
         f"Optimistic rollups.\n{_FORMAT}{EXECUTOR_DESCRIPTION}{CODE_DESCRIPTION}",
         run_blocks,
-        security.list_cases,
+        secured_rollups.list_cases,
     ),
     Handler(
         "execution_validity",

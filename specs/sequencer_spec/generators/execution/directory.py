@@ -9,7 +9,7 @@ from typing import Any
 from sequencer_spec.encoding import U32_MAX, encode
 from sequencer_spec.execution.claims import WITHDRAWALS_ENABLED_KEY
 from sequencer_spec.execution.executor import make_root_attestation
-from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.execution.secured_rollups.execution import make_true_assertion
 from sequencer_spec.generators.execution.client_legs import execute
 from sequencer_spec.generators.execution.network import (
     ALICE,

@@ -19,7 +19,7 @@ from sequencer_spec.generators.execution.network import (
     make_rollup,
 )
 from sequencer_spec.generators.execution.plugins import make_plugin_genesis
-from sequencer_spec.generators.execution.security.network import make_secured_genesis
+from sequencer_spec.generators.execution.secured_rollups.network import make_secured_genesis
 from sequencer_spec.generators.execution.validity import make_validity_genesis
 from sequencer_spec.generators.execution.wrappers import REMOTE
 from sequencer_spec.generators.inbox import add_l1

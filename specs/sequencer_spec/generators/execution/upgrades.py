@@ -5,18 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from sequencer_spec.continuation.exports import VerifiedExport
-from sequencer_spec.continuation.genesis import name_predecessor, verify_genesis
-from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.execution.secured_rollups.execution import make_true_assertion
 from sequencer_spec.generators.execution import directory, staking
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, GAMMA, change_rollup
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, put
-from sequencer_spec.generators.execution.security.network import SEND, make_secured_genesis
+from sequencer_spec.generators.execution.secured_rollups.network import SEND, make_secured_genesis
 from sequencer_spec.generators.execution.staking import accuse, equivocate
 from sequencer_spec.generators.execution.wrappers import ONE, REMOTE, encode_plain, make_ethereum_genesis, pay, publish
 from sequencer_spec.generators.samples import get_key
 from sequencer_spec.types.genesis import GenesisValidator
 from sequencer_spec.types.primitives import Address
+from sequencer_spec.upgrades.exports import VerifiedExport
+from sequencer_spec.upgrades.genesis import name_predecessor, verify_genesis
 
 UPGRADES = Suite()
 _STAKING: dict[str, Any] = {"make": staking.make_staking_genesis, "powers": (3, 1), "unbonding_ms": 1}

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.execution.secured_rollups.execution import make_true_assertion
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.generators.execution.network import (
     ALICE,
@@ -24,7 +24,7 @@ from sequencer_spec.generators.execution.network import (
     change_rollup,
 )
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, ref
-from sequencer_spec.generators.execution.security.network import FAULTY, make_secured_genesis, upload
+from sequencer_spec.generators.execution.secured_rollups.network import FAULTY, make_secured_genesis, upload
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill, list_executors
 from sequencer_spec.hashing import Tag, hash_tagged

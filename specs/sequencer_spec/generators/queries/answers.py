@@ -18,8 +18,8 @@ from sequencer_spec.execution.certificates import check_attestation, find_undeci
 from sequencer_spec.execution.commitment import list_execution_entries
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.development import list_mined_items
-from sequencer_spec.execution.security.bonds import is_bonded
-from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.execution.secured_rollups.bonds import is_bonded
+from sequencer_spec.execution.secured_rollups.execution import make_true_assertion
 from sequencer_spec.execution.state import ChainState, Decision
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples

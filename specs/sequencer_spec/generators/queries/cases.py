@@ -27,7 +27,7 @@ from sequencer_spec.generators.execution.network import (
     make_genesis,
 )
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
-from sequencer_spec.generators.execution.security.network import (
+from sequencer_spec.generators.execution.secured_rollups.network import (
     PAY,
     SEND,
     add_assertion,

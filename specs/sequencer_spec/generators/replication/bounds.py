@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer_spec.attestation.lists import INITIAL_ALLOWANCE
 from sequencer_spec.evidence import INVALID_OBJECT, InvalidBatch
+from sequencer_spec.executors.lists import INITIAL_ALLOWANCE
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.consensus.steps import make_first_hello

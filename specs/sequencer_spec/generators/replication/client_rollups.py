@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from sequencer_spec.attestation.client import FAILING_TRANSACTION
 from sequencer_spec.execution.executor import make_root_attestation
+from sequencer_spec.executors.client import FAILING_TRANSACTION
 from sequencer_spec.generators.execution.scenario import leg, op
 from sequencer_spec.generators.replication.rollups import OWN, RollupScenario
 from sequencer_spec.generators.replication.scenario import WRONG_DIGEST, Suite

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from sequencer_spec.attestation.attester import Seat
-from sequencer_spec.attestation.lists import ListId, group_undecided
-from sequencer_spec.attestation.prediction import predict_verdicts
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.access import read_access
+from sequencer_spec.executors.attester import Seat
+from sequencer_spec.executors.lists import ListId, group_undecided
+from sequencer_spec.executors.prediction import predict_verdicts
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.execution.scenario import READ, WRITE, leg, op
 from sequencer_spec.generators.replication.network import Network

@@ -9,9 +9,9 @@ from hashlib import sha256
 from typing import Any
 
 from sequencer_spec import peer_messages as messages
-from sequencer_spec.attestation.attester import Seat
 from sequencer_spec.encoding import decode, encode
 from sequencer_spec.evidence import SignedDigest, compute_evidence_id
+from sequencer_spec.executors.attester import Seat
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello, read_message
 from sequencer_spec.item_checks import check_item

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from sequencer_spec.attestation.watcher import ANNOUNCEMENT_MARGIN_MS, MAX_LAG_TO_WAIT, MIN_REMAINING_MS, RESEND_HEIGHTS
 from sequencer_spec.encoding import encode
-from sequencer_spec.execution.security.execution import make_true_assertion
-from sequencer_spec.execution.security.window_clock import MAX_CHALLENGE_PRICE
+from sequencer_spec.execution.secured_rollups.execution import make_true_assertion
+from sequencer_spec.execution.secured_rollups.window_clock import MAX_CHALLENGE_PRICE
+from sequencer_spec.executors.watcher import ANNOUNCEMENT_MARGIN_MS, MAX_LAG_TO_WAIT, MIN_REMAINING_MS, RESEND_HEIGHTS
 from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.scenario import leg, op, put
 from sequencer_spec.generators.obligations import containing

@@ -20,7 +20,7 @@ from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, read_account
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.bundle import Operation
-from sequencer.protocol.items.inbox import WEI_PER_GWEI, AcceptedCheckpoint, Deposit, Freeze
+from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI, AcceptedCheckpoint, Deposit, Freeze
 from sequencer.protocol.results.claims import ClaimKind
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.solvency_proof import iterate_payable
@@ -28,7 +28,7 @@ from sequencer.protocol.state.state_tree import StateTree
 from sequencer.protocol.state.sum_tree import HEAD_BYTES, SumTree, compute_position
 from sequencer.sdk.abi import encode_call
 from sequencer.testing.simulation.runtime.database import SimulatedDatabase
-from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.extensions.ethereum.execution import run_to_end
 from sequencer_spec import claims as spec
 from tests.support.core import evm
 from tests.support.core.claims import EVM, OTHER_PAYEE, PAYEE, RECOVERY, ClaimsHarness, list_payable

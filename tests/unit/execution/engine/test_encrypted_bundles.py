@@ -20,7 +20,7 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key, make_size_key
 from sequencer.protocol.items.bundle import DECRYPT, PAY, Bundle, BundleHeader, HeightWindow, Operation
-from sequencer.protocol.items.encrypted_bundle import (
+from sequencer.protocol.items.extensions.encrypted_bundle import (
     MAX_ENCRYPTED_PER_BLOCK,
     compute_label,
     compute_payer_marker,
@@ -28,7 +28,7 @@ from sequencer.protocol.items.encrypted_bundle import (
     pad,
     unpad,
 )
-from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS
+from sequencer.protocol.items.extensions.evm_bundle import PAYER_MARKER_ADDRESS
 from sequencer.protocol.items.inbox_checks import check_forced_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light.receipts import verify_receipt

@@ -18,8 +18,8 @@ from sequencer.node.rpc.eth.scheduling import MAX_EXECUTIONS, MAX_EXECUTIONS_PER
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS, Engine
-from sequencer.vm.evm.execution import Environment, Execution, Sliced
+from sequencer.vm.extensions.ethereum.engine import RESPONSIVE_WAIT_SECONDS, Engine
+from sequencer.vm.extensions.ethereum.execution import Environment, Execution, Sliced
 
 
 async def test_one_address_cannot_take_all_slots_and_all_addresses_share_a_limit(nursery: trio.Nursery) -> None:

@@ -11,7 +11,7 @@ import pytest
 from sequencer.node.genesis.rollups import DEFAULT_GAS_PER_SECOND
 from sequencer.node.rpc.eth.gateway.allowance import GasAllowance
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import MIN_PRICE, Resource, make_price_rule
 

@@ -14,7 +14,7 @@ from sequencer.node.rpc.eth.gateway import transactions
 from sequencer.node.rpc.eth.gateway.transactions import MAX_ATTEMPTS, SKIP_SECONDS, TransactionPool
 from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 from tests.support.geth_client import make_source
 
 RICH = EvmAccount(0, 10**18)

@@ -16,7 +16,7 @@ from sequencer.protocol.ethereum.transaction import Transaction, get_address, si
 from sequencer.protocol.items import bundle as bundles
 from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.bundle import Bundle, Condition, Leg, Operation, OutputReference
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, EvmTerms
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, EvmTerms
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.results.executed import Decision, RollupVerdict, VerdictSource
 from sequencer.sdk.builder import make_unique

@@ -11,8 +11,8 @@ from sequencer.ordering.mempool.queues import TransactionQueues
 from sequencer.ordering.mempool.tables import DropReason
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.items.client_item import ClientItem
-from sequencer.protocol.items.encrypted_bundle import compute_payer_marker, make_encrypted_bundle
-from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS
+from sequencer.protocol.items.extensions.encrypted_bundle import compute_payer_marker, make_encrypted_bundle
+from sequencer.protocol.items.extensions.evm_bundle import PAYER_MARKER_ADDRESS
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.plaintext_checks import check_plaintext
 from sequencer.protocol.primitives import Digest, Instant

@@ -14,7 +14,7 @@ from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.ordering.mempool.tables import DropReason
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import decode_transaction
-from sequencer.protocol.items.evm_bundle import EvmBundle, make_evm_account
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, make_evm_account
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.results.executed import ExecutedBlock

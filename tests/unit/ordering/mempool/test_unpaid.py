@@ -10,7 +10,7 @@ from sequencer.ordering.mempool import unpaid
 from sequencer.ordering.mempool.tables import DropReason
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Status
 from tests.support.core.committee import at
 from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, DAVE, ROLLUPS, encode_plain

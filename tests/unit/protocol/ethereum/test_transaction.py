@@ -26,7 +26,7 @@ from sequencer.protocol.ethereum.transaction import (
     decode_transaction,
     sign_transaction,
 )
-from sequencer.protocol.items.evm_bundle import (
+from sequencer.protocol.items.extensions.evm_bundle import (
     EvmBundle,
     EvmCondition,
     EvmConditionKind,

@@ -9,7 +9,7 @@ from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.light import EvidenceSummary, verify_file
 from tests.support.core.committee import VERIFY
 from tests.support.errors import raises
-from tests.unit.protocol.test_evidence import (
+from tests.unit.protocol.chain.test_evidence import (
     ALL_EVIDENCE,
     EVIDENCE_NAMES,
     VALIDATORS,

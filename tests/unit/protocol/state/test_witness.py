@@ -10,7 +10,7 @@ import pytest
 
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST, Tag
-from sequencer.protocol.items.steps import MAX_WITNESS_BYTES
+from sequencer.protocol.items.extensions.steps import MAX_WITNESS_BYTES
 from sequencer.protocol.state.state_tree import MAX_DEPTH, StateTree, build_tree, compute_key_path
 from sequencer.protocol.state.witness import (
     MAX_ENCODED_WITNESS_BYTES,

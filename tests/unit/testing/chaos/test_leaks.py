@@ -7,8 +7,8 @@ from unittest.mock import Mock
 import pytest
 from prometheus_client import generate_latest
 
+from sequencer.node.monitoring.queue_metrics import QueueCollector
 from sequencer.node.peers.event_queue import EventQueue
-from sequencer.node.queue_metrics import QueueCollector
 from sequencer.protocol.host.events import ItemsSubmitted
 from sequencer.testing import rpc
 from sequencer.testing.chaos.leaks import read_undrained_queues

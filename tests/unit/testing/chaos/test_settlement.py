@@ -12,7 +12,14 @@ from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.ethereum.state import EvmAccount, make_account_key, make_storage_key
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.assets import make_withdrawn_key
-from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, WEI_PER_GWEI, Deposit, Entry, Freeze, compute_entry_id
+from sequencer.protocol.items.extensions.inbox import (
+    INBOX_EVENT_TOPIC,
+    WEI_PER_GWEI,
+    Deposit,
+    Entry,
+    Freeze,
+    compute_entry_id,
+)
 from sequencer.testing.chaos import settlement
 from sequencer.testing.chaos.settlement import CHECKPOINT_TOPIC, PAYMENT_TOPIC, SettlementAudit
 from sequencer.testing.devnet.network import DevnetConfig, generate_network

@@ -7,15 +7,15 @@ import secrets
 import trio
 
 from sequencer.api.errors import explain_abort
-from sequencer.execution.development.controller import BUSY, NO_SNAPSHOT
+from sequencer.execution.extensions.development.controller import BUSY, NO_SNAPSHOT
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error
 from sequencer.protocol.ethereum.state import make_account_key
-from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.control import CONTROLLER, FRAGMENT_BYTES, MAX_FRAGMENTS, Control, Fragment
+from sequencer.protocol.items.extensions import control as controls
+from sequencer.protocol.items.extensions.control import CONTROLLER, FRAGMENT_BYTES, MAX_FRAGMENTS, Control, Fragment
 from sequencer.protocol.items.outcome import Reason, Status
 
 RETRY_SECONDS = 0.05

@@ -21,8 +21,8 @@ from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MAX_CODE_LI
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import State, make_account_key, read_account, read_head
 from sequencer.protocol.ethereum.transaction import MAX_NONCE
-from sequencer.protocol.items import control as controls
-from sequencer.protocol.items.control import (
+from sequencer.protocol.items.extensions import control as controls
+from sequencer.protocol.items.extensions.control import (
     BALANCE_BYTES,
     MAX_MINED_BLOCKS,
     MAX_SECONDS,
@@ -30,7 +30,7 @@ from sequencer.protocol.items.control import (
     Control,
     Trigger,
 )
-from sequencer.protocol.items.evm_bundle import make_evm_account
+from sequencer.protocol.items.extensions.evm_bundle import make_evm_account
 
 CLIENT_VERSION = f"anvil-compatible/sequencer/v{__version__}"
 """The result of `web3_clientVersion` on a rollup with test controls.

@@ -14,7 +14,7 @@ import trio
 
 from sequencer.api.errors import RpcError
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
-from sequencer.execution.development.settings import Settings, read_settings
+from sequencer.execution.extensions.development.settings import Settings, read_settings
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.development.control_sender import send_control
@@ -22,11 +22,11 @@ from sequencer.node.rpc.eth.development.waiting_list import WaitingList, compute
 from sequencer.node.rpc.eth.prefetch import prefetch
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.submission import Accepted
-from sequencer.protocol.items.control import Control, MineItems, Trigger, check_mined_item
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.control import Control, MineItems, Trigger, check_mined_item
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
-from sequencer.vm.evm.upstream import NotLoadedError
+from sequencer.vm.extensions.ethereum.upstream import NotLoadedError
 
 MAX_SEND_SECONDS = 10
 """After this time, a send returns its hash although the transaction is still pending, as on any network."""

@@ -7,7 +7,7 @@ from sequencer.node.rpc.eth.development.miner import Miner
 from sequencer.node.rpc.eth.pool import MempoolView
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.evm_bundle import make_evm_account
+from sequencer.protocol.items.extensions.evm_bundle import make_evm_account
 from sequencer.protocol.primitives import Digest
 
 

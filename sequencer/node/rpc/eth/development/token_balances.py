@@ -11,8 +11,8 @@ from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import make_storage_key
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.control import AccountEdit
-from sequencer.vm.evm.execution import Tracer
+from sequencer.protocol.items.extensions.control import AccountEdit
+from sequencer.vm.extensions.ethereum.execution import Tracer
 
 _BALANCE_OF = keccak(b"balanceOf(address)")[:4]
 _MAX_GAS = 1_000_000

@@ -7,13 +7,13 @@ from heapq import heappop, heappush
 from typing import NamedTuple
 
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
-from sequencer.execution.development.settings import read_settings
-from sequencer.execution.development.undo_log import UndoLog
+from sequencer.execution.extensions.development.settings import read_settings
+from sequencer.execution.extensions.development.undo_log import UndoLog
 from sequencer.ordering.mempool.evm_index import EvmIndex
 from sequencer.ordering.mempool.replacement import check_price_bump
 from sequencer.protocol.ethereum.state import read_account
-from sequencer.protocol.items.control import MAX_MINED_ITEMS
-from sequencer.protocol.items.evm_bundle import EvmBundle, split_evm_account
+from sequencer.protocol.items.extensions.control import MAX_MINED_ITEMS
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, split_evm_account
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Digest, Nonce
 

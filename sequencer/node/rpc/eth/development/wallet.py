@@ -21,7 +21,7 @@ from sequencer.protocol.ethereum import transaction as transactions
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import sign_digest
 from sequencer.protocol.ethereum.state import is_contract, read_account
-from sequencer.protocol.items.control import L1_REFUSAL
+from sequencer.protocol.items.extensions.control import L1_REFUSAL
 
 MAX_IMPERSONATED = 65_536
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from random import Random
 
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.pricing import MIN_PRICE, PriceRule
 
 TOLERANCE_DIVISOR = 2

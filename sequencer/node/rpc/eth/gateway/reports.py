@@ -15,11 +15,11 @@ from sequencer.node.rpc.eth.objects import Json
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
-from sequencer.protocol.items.wrapper import EthereumLeg, read_wrapper
+from sequencer.protocol.items.extensions.evm_bundle import compute_evm_bundle_id
+from sequencer.protocol.items.extensions.wrapper import EthereumLeg, read_wrapper
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Digest
-from sequencer.vm.evm.legs import read_custom_error
+from sequencer.vm.extensions.ethereum.legs import read_custom_error
 
 RECEIPT_SECONDS = 2.0
 """The least time that a report waits for the blocks of a committed wrapper, whose state the client may read next."""

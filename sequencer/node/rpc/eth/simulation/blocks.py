@@ -25,7 +25,7 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.transaction import Transaction, encode_unsigned
 from sequencer.protocol.ethereum.trie import compute_list_root
-from sequencer.vm.evm.execution import REVERTED, Environment, Execution, Tracer
+from sequencer.vm.extensions.ethereum.execution import REVERTED, Environment, Execution, Tracer
 
 ETHER_ADDRESS = b"\xee" * 20
 """The address from which `traceTransfers` reports transfers of ether as ERC-20 logs (ERC-7528)."""

@@ -15,7 +15,7 @@ from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.simulation.outcome import BundleSimulation
 from sequencer.node.rpc.eth.sources.local import describe_execution
 from sequencer.node.rpc.eth.submission import make_rejection_error
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.extensions.evm_bundle import EvmBundle
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
 

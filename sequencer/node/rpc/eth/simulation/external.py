@@ -25,8 +25,8 @@ from sequencer.protocol.ethereum.mailbox import Message, read_sent
 from sequencer.protocol.ethereum.transaction import (
     Transaction,
 )
-from sequencer.vm.evm.legs import make_failure
-from sequencer.vm.evm.mailbox import PERMIT, Mailbox
+from sequencer.vm.extensions.ethereum.legs import make_failure
+from sequencer.vm.extensions.ethereum.mailbox import PERMIT, Mailbox
 
 SourceFinder: TypeAlias = Callable[[int | None, str], ChainSource]
 """Returns the source for a chain id, or raises `DecodeError` at the given path."""

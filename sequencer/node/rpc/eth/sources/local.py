@@ -9,7 +9,7 @@ from msgspec import structs
 
 from sequencer.api import ethereum as api
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
-from sequencer.node.fork.loader import run_loading
+from sequencer.node.extensions.development.loader import run_loading
 from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.http.jsonrpc import SharedJson
 from sequencer.node.rpc.backend import RpcBackend
@@ -23,10 +23,10 @@ from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.primitives import Digest
-from sequencer.vm.evm.execution import REVERTED, Environment, Execution
-from sequencer.vm.evm.legs import check_sender, describe_output
-from sequencer.vm.evm.mailbox import Mailbox
-from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.extensions.ethereum.execution import REVERTED, Environment, Execution
+from sequencer.vm.extensions.ethereum.legs import check_sender, describe_output
+from sequencer.vm.extensions.ethereum.mailbox import Mailbox
+from sequencer.vm.extensions.ethereum.vm import EvmVM
 
 
 @lru_cache(maxsize=256)  # Headers have a fixed size.

@@ -16,7 +16,7 @@ from sequencer.node.rpc.eth.tracing.crossings import TracedCall
 from sequencer.node.rpc.eth.tracing.remote_state import format_prestate, format_state_diff
 from sequencer.protocol.ethereum.state import State, read_code
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.vm.evm.execution import PRECOMPILES, Execution, Tracer
+from sequencer.vm.extensions.ethereum.execution import PRECOMPILES, Execution, Tracer
 
 ALL_CHAINS = "allChains"
 """The setting of the `callTracer` that asks for the calls on all chains."""

@@ -22,7 +22,7 @@ from sequencer.node.rpc.eth.tracing.recorder import (
     split_object,
 )
 from sequencer.protocol.errors import DecodeError
-from sequencer.vm.evm.execution import Tracer
+from sequencer.vm.extensions.ethereum.execution import Tracer
 
 TRACERS = ("callTracer", "prestateTracer", "flatCallTracer", "4byteTracer", "noopTracer")
 """The tracers that clients may name. The engine has further tracers, but cannot bound the size of what they record."""

@@ -17,7 +17,7 @@ from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
 from sequencer.node.rpc.eth.tracing.recorder import Recorder, TransactionTrace, encode
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
-from sequencer.vm.evm.execution import Tracer
+from sequencer.vm.extensions.ethereum.execution import Tracer
 
 API_LEVEL = 8
 SELECTOR_BYTES = 4

@@ -34,7 +34,7 @@ from sequencer.protocol.ethereum.transaction import (
     recover_sender,
 )
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
-from sequencer.vm.evm.execution import Execution, Tracer
+from sequencer.vm.extensions.ethereum.execution import Execution, Tracer
 
 MAX_FILTER_BLOCKS = 256
 NO_VM_TRACE = "a vmTrace cannot represent a cross-chain call; list the opcodes with a debug_trace method instead"

@@ -29,8 +29,8 @@ from sequencer.protocol.ethereum.block_inputs import BlockInputs, Linkage
 from sequencer.protocol.ethereum.cross_chain import SystemTransaction
 from sequencer.protocol.ethereum.state import State, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.vm.evm.execution import Environment, Execution, Tracer
-from sequencer.vm.evm.replay import HeightReplay, ReplayedChain
+from sequencer.vm.extensions.ethereum.execution import Environment, Execution, Tracer
+from sequencer.vm.extensions.ethereum.replay import HeightReplay, ReplayedChain
 from sequencer.vm.interface import BlockContext
 
 UNDONE = "bundle aborted"

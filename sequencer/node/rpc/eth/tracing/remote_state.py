@@ -9,7 +9,7 @@ import msgspec
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum.state import EMPTY_ACCOUNT, EvmAccount
-from sequencer.vm.evm.execution import AccessedAccount
+from sequencer.vm.extensions.ethereum.execution import AccessedAccount
 
 CodeReader: TypeAlias = Callable[[bytes], bytes]
 """Returns the code that has a hash."""

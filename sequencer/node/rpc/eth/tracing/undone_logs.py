@@ -15,7 +15,7 @@ from msgspec import Raw, Struct
 from sequencer.api.encoding import to_hex
 from sequencer.node.rpc.eth.tracing import crossings
 from sequencer.node.rpc.eth.tracing.chain_view import ALL_CHAINS, OPENING_OPCODES
-from sequencer.vm.evm.execution import Tracer
+from sequencer.vm.extensions.ethereum.execution import Tracer
 
 OPCODE_TRACER = Tracer(is_parity=False, options='{"enableMemory":true,"disableStorage":true}', max_bytes=64 << 20)
 

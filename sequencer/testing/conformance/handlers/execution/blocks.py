@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from sequencer.api.encoding import read_hex, state_value_to_json, to_hex
+from sequencer.execution.committees import read_epoch_start
 from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.startup import restore_engine, start_engine
-from sequencer.execution.staking.committees import read_epoch_start
 from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, compute_flags
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode

@@ -8,12 +8,12 @@ from typing import Any
 from msgspec import msgpack
 
 from sequencer.api.encoding import to_hex
-from sequencer.execution.continuation.export import Export, verify_export
-from sequencer.execution.continuation.genesis import continue_genesis, verify_continuation
 from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.snapshot import iterate_omitted_states
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.execution.engine.startup import restore_engine
+from sequencer.execution.upgrades.export import Export, verify_export
+from sequencer.execution.upgrades.genesis import continue_genesis, verify_continuation
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.chain.genesis import Genesis

@@ -14,7 +14,7 @@ from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.cross_chain import compute_alias
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.assets import make_size_key
-from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET
+from sequencer.protocol.items.extensions.evm_bundle import ENCRYPTED_BUDGET
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.testing.conformance.handlers.execution.blocks import finish_block

@@ -15,8 +15,8 @@ from sequencer.protocol.items.attestation import HeartbeatAttestation
 from sequencer.protocol.primitives import RollupId
 from sequencer.testing.conformance.handlers.execution.blocks import CaseChain, run_until
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.vm.evm.execution import run_to_end
-from sequencer.vm.steps import StepVM, replay_step
+from sequencer.vm.extensions.ethereum.execution import run_to_end
+from sequencer.vm.extensions.secured_rollups import StepVM, replay_step
 
 
 def _run_queries(given: Json) -> Json:

@@ -7,15 +7,15 @@ from hashlib import sha256
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode, encode
-from sequencer.protocol.items.steps import Step
+from sequencer.protocol.items.extensions.steps import Step
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.protocol.state.witness import PartialTree
 from sequencer.testing.conformance.probe_vm import PROBE
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.extensions.ethereum.execution import run_to_end
+from sequencer.vm.extensions.secured_rollups import StepVM, replay_step
 from sequencer.vm.interface import LegFailure
 from sequencer.vm.registry import BUILTIN_VMS, make_vm_factory
-from sequencer.vm.steps import StepVM, replay_step
 
 
 def _replay(given: Json) -> Json:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from sequencer.api.encoding import to_hex
-from sequencer.protocol.validity.ledger import ValidityLedger
-from sequencer.protocol.validity.state import list_genesis_balances, make_domain
-from sequencer.protocol.validity.step import NOBODY, Payment, hash_balance_key
+from sequencer.protocol.validity_proofs.ledger import ValidityLedger
+from sequencer.protocol.validity_proofs.state import list_genesis_balances, make_domain
+from sequencer.protocol.validity_proofs.step import NOBODY, Payment, hash_balance_key
 from sequencer.testing.conformance.handlers.execution.blocks import run_blocks
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.testing.simulated_proofs import accept_simulated_proofs

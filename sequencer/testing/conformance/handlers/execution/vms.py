@@ -7,8 +7,14 @@ from functools import partial
 from sequencer.api.encoding import to_hex
 from sequencer.api.execution import describe_block
 from sequencer.execution.engine.genesis_state import make_genesis_states
-from sequencer.node.executor.geth.contents import BlockContents, GethAccount, GethReceipt, find_failed_bundle, judge
-from sequencer.node.executor.remote.adapter import ClientBlockRecord
+from sequencer.node.extensions.execution_clients.geth.contents import (
+    BlockContents,
+    GethAccount,
+    GethReceipt,
+    find_failed_bundle,
+    judge,
+)
+from sequencer.node.extensions.execution_clients.remote.adapter import ClientBlockRecord
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.rollup_state import StateOffer, StateRequirement
 from sequencer.protocol.codec import decode, encode
@@ -19,10 +25,10 @@ from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.state import read_bytes, read_head_hash
 from sequencer.protocol.host.execution_api import ClientBlock
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.wrapper import read_wrapper
+from sequencer.protocol.items.extensions.wrapper import read_wrapper
 from sequencer.testing.conformance.vectors import Json, from_hex
-from sequencer.vm.evm.factory import make_rollup_factory
-from sequencer.vm.evm.upstream import NotLoadedError, Upstream
+from sequencer.vm.extensions.ethereum.factory import make_rollup_factory
+from sequencer.vm.extensions.ethereum.upstream import NotLoadedError, Upstream
 
 
 def _fill_geth_block(given: Json) -> Json:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import sha256
 
 from sequencer.api.execution import ExecutionBundle, ExecutionFailure, describe_block
-from sequencer.node.executor.geth.contents import GethAccount, GethReceipt
-from sequencer.node.executor.remote.adapter import ClientBlockRecord, RemoteAdapter, read_trial
+from sequencer.node.extensions.execution_clients.geth.contents import GethAccount, GethReceipt
+from sequencer.node.extensions.execution_clients.remote.adapter import ClientBlockRecord, RemoteAdapter, read_trial
 from sequencer.protocol.chain.genesis import Genesis, ItemRules
 from sequencer.protocol.chain.kinds import CLIENT_VM
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST

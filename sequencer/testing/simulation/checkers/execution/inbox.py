@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.items.assets import ETHER
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.inbox import ETHER, Deposit, EntryKind, ForcedItem, compute_entry_id, decode_entry
+from sequencer.protocol.items.extensions.inbox import Deposit, EntryKind, ForcedItem, compute_entry_id, decode_entry
 from sequencer.protocol.items.inbox_checks import CertifiedRange
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import ItemResult, Status

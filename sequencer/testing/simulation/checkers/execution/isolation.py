@@ -16,7 +16,7 @@ from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height, RollupId, Signature
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation.verdict_lists import ListId, get_list_id
+from sequencer.replica.executors.verdict_lists import ListId, get_list_id
 from sequencer.testing.simulation.checkers.execution.log import LogObserver
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import OwedProgress

@@ -11,7 +11,7 @@ from msgspec import Meta
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.protocol.items.inbox import Deposit, ListedEntry
+from sequencer.protocol.items.extensions.inbox import Deposit, ListedEntry
 from sequencer.protocol.items.inbox_checks import CertifiedRange
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.transfer import DELIVER_KIND, Transfer

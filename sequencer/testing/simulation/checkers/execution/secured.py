@@ -8,8 +8,8 @@ from collections.abc import Callable, Container, Mapping, Sequence
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.assets import TRANSFER_PREFIX, make_withdrawn_key
+from sequencer.protocol.items.extensions.steps import L1_DESTINATION
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.items.steps import L1_DESTINATION
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import ExecutedBlock

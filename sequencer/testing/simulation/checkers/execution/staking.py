@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from itertools import pairwise
 
-from sequencer.execution.staking.election import MIN_COMMITTEE_SIZE
+from sequencer.execution.extensions.staking.election import MIN_COMMITTEE_SIZE
 from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.primitives import Address, Epoch
 from sequencer.protocol.results.executed import ExecutedBlock

@@ -15,8 +15,8 @@ from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json, to_hex
 from sequencer.api.errors import ErrorCode, RevertError, RpcError, SimulationCode
 from sequencer.api.ethereum_traces import CallTraceOptions, DebugCallParams, TraceOptions
-from sequencer.node.executor.geth.checkpoints import Json
-from sequencer.node.executor.geth.connection import format_call, format_header
+from sequencer.node.extensions.execution_clients.geth.checkpoints import Json
+from sequencer.node.extensions.execution_clients.geth.connection import format_call, format_header
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.access_lists import MAX_ROUNDS, UNSTABLE_ERROR, extend_list
 from sequencer.node.rpc.eth.calls import check_chain_id, read_call, search_gas
@@ -30,8 +30,8 @@ from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.transaction import Transaction, check_initcode, check_transaction
-from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
-from sequencer.vm.evm.execution import PRECOMPILES
+from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
+from sequencer.vm.extensions.ethereum.execution import PRECOMPILES
 
 _ACCESSES = TraceOptions("prestateTracer", {"disableCode": True})
 _TOP_CALL = {"tracer": "callTracer", "tracerConfig": {"onlyTopCall": True}, "timeout": TIMEOUT}

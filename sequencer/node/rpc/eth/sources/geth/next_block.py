@@ -16,10 +16,10 @@ from msgspec import Struct
 
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
-from sequencer.node.executor.geth.adapter import GethAdapter
-from sequencer.node.executor.geth.checkpoints import Json
-from sequencer.node.executor.geth.contents import BlockContents
-from sequencer.node.executor.geth.open_block import GethOpenBlock
+from sequencer.node.extensions.execution_clients.geth.adapter import GethAdapter
+from sequencer.node.extensions.execution_clients.geth.checkpoints import Json
+from sequencer.node.extensions.execution_clients.geth.contents import BlockContents
+from sequencer.node.extensions.execution_clients.geth.open_block import GethOpenBlock
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.chain import make_error
 from sequencer.node.rpc.eth.sources.geth.port import GethPort, convert_errors
@@ -29,7 +29,7 @@ from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.client import blocks
+from sequencer.vm.extensions.execution_clients import blocks
 
 
 class SimulatedCallError(Struct):

@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 import trio
 
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.node.executor.geth.connection import Geth
+from sequencer.node.extensions.execution_clients.geth.connection import Geth
 from sequencer.node.http.cpu_budget import get_client, hold_external_slot
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.client_reads import ClientReads

@@ -14,7 +14,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum_traces import DebugBlockParams, DebugCallParams, DebugTransactionParams
 from sequencer.api.methods import Method, NoParams
-from sequencer.node.executor.geth.adapter import GethAdapter
+from sequencer.node.extensions.execution_clients.geth.adapter import GethAdapter
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.client_reads import ClientReads
@@ -37,11 +37,11 @@ from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.vault import VAULT_ADDRESS, can_advance, read_advance
-from sequencer.protocol.items.courier import ADVANCE_GAS
-from sequencer.protocol.items.wrapper import COURIER, MAX_WRAPPER_GAS
+from sequencer.protocol.items.extensions.courier import ADVANCE_GAS
+from sequencer.protocol.items.extensions.wrapper import COURIER, MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.abi import encode_call
-from sequencer.vm.evm.legs import describe_output
+from sequencer.vm.extensions.ethereum.legs import describe_output
 
 _STATE_METHODS = (
     "eth_getBalance",

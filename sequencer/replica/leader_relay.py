@@ -1,0 +1,121 @@
+"""Put the relayed items that this validator holds into the block that it is about to propose (A14h, B4, K3).
+
+For example, the verdicts on a bundle reach all validators during view 8. The leader of view 9 closes a batch with their
+certificates, and proposes a block that orders it. The leader of view 10 has not executed that block yet. It finds the
+certificates in the batches of its chain, and leaves them out. Had the first leader omitted them, it would add them.
+
+Nothing is remembered between proposals, so a restart, a new epoch or an abandoned block needs no special treatment.
+
+While links are missing, a validator also adds the L1's entries without leading, as the leaders can lack their votes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple, Protocol, TypeAlias
+
+from sequencer.execution.engine.executed_state import ExecutedState
+from sequencer.ordering.lanes.lanes import Lanes
+from sequencer.protocol.chain.batch import Batch, decode_payload
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.items.attestation import ExecutorCertificate
+from sequencer.protocol.items.extensions.accusation import Accusation
+from sequencer.protocol.items.inbox_checks import CertifiedRange
+from sequencer.protocol.primitives import Cut, Instant, ValidatorIndex
+from sequencer.replica.item_checks import ItemChecks
+
+RelayedItem: TypeAlias = ExecutorCertificate | Accusation | CertifiedRange
+
+
+class MissingItem(NamedTuple):
+    """A relayed item that would take effect if the next block ordered it."""
+
+    item: bytes
+    needs_block: bool = True
+    """False if the item can wait for a block that is proposed for another reason."""
+
+
+class ItemSource(Protocol):
+    """A component that builds relayed items."""
+
+    @property
+    def may_have_items(self) -> bool:
+        """Whether `list_missing` can return anything. This is much cheaper than calling it."""
+
+    def list_missing(self, carried: Sequence[RelayedItem]) -> list[MissingItem]:
+        """Return the items that the log would still lack after the `carried` ones, the most important first.
+
+        The carried items have passed only the stateless checks. One that execution would refuse must not count, or a
+        faulty validator could suppress an item for ever by putting a useless copy into each of its batches.
+        """
+
+
+class LeaderRelay:
+    """Adds the items of its sources to this validator's lane during one epoch. Implements `RelayedItems`."""
+
+    def __init__(
+        self,
+        sources: Sequence[ItemSource],
+        state: ExecutedState,
+        lanes: Lanes,
+        checks: ItemChecks,
+        own_index: ValidatorIndex | None,
+    ) -> None:
+        """Prepare to relay the items of `sources`. The earlier ones take precedence if a batch cannot hold all."""
+        self._sources = sources
+        self._state = state
+        self._lanes = lanes
+        self._checks = checks
+        self._own_index = own_index
+
+    @property
+    def may_have_items(self) -> bool:
+        """Whether any source may have an item to add."""
+        return any(source.may_have_items for source in self._sources)
+
+    def needs_block(self, cut: Cut) -> bool:
+        """Return whether the chain up to `cut` lacks an item that is worth a block, and a batch can take it now."""
+        is_needed = any(missing.needs_block for missing in self._list_missing(self._sources, cut))
+        return is_needed and self._lanes.can_close_batch
+
+    def add_to_lane(self, cut: Cut, now: Instant) -> bool:
+        """Put the items that the chain up to `cut` lacks into the lane. Return whether that has created a batch."""
+        items = [missing.item for missing in self._list_missing(self._sources, cut)]
+        return self._lanes.add_relayed(items, now)
+
+    def add_without_leading(self, source: ItemSource, head: BlockHeader, now: Instant) -> None:
+        """Put the items of one source that the chain up to `head` lacks into the lane, for any leader to order.
+
+        Nothing is added once the epoch has closed, or while earlier relayed items wait for room in the lane.
+        """
+        own_lane = self._lanes.own
+        if head.is_closing or own_lane is None or own_lane.relayed_bytes:
+            return
+        items = [missing.item for missing in self._list_missing([source], head.cut)]
+        self._lanes.add_relayed(items, now)
+
+    def _list_missing(self, sources: Sequence[ItemSource], cut: Cut) -> list[MissingItem]:
+        sources = [source for source in sources if source.may_have_items]
+        if not sources:
+            return []
+        carried: list[RelayedItem] = []
+        unchecked: set[bytes] = set()
+        for batch in self._list_unexecuted_batches(cut):
+            results = self._checks.get_batch(batch)
+            if results is None:
+                unchecked.update(decode_payload(batch.payload))
+                continue
+            for _, checked in results:
+                if not isinstance(checked, RelayedItem):
+                    break  # A correct validator puts these items first.
+                carried.append(checked)
+        found = [missing for source in sources for missing in source.list_missing(carried)]
+        return [missing for missing in found if missing.item not in unchecked]
+
+    def _list_unexecuted_batches(self, cut: Cut) -> Iterator[Batch]:
+        """Yield the held batches between the executed block and `cut`, and all later ones of this validator's lane."""
+        executed = self._state.header.get_base(len(cut))
+        for lane, tip in enumerate(cut):
+            if lane == self._own_index and self._lanes.own is not None:
+                tip = self._lanes.own.top
+            yield from self._lanes.get_chain(lane, tip, executed.cut[lane].position) or ()
