@@ -47,7 +47,6 @@ class WindowClock(WireStruct, frozen=True):
     def advance(self, elapsed_ms: int, upload_price: int, parameters: Parameters) -> WindowClock:
         """Return the clock of the next block. `upload_price` is the price at the end of this one, in billionths."""
         step_ms = min(elapsed_ms, max(MAX_STEP_MS, 2 * parameters.idle_ms))
-        # mutant: window_ignores_price
         if upload_price > MAX_CHALLENGE_PRICE * MIN_PRICE:
             cooldown_ms = COOLDOWN_MS
         else:

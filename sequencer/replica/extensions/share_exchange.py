@@ -127,7 +127,6 @@ class ShareExchange:
             return self.waiting_since_ms is None or bool(self.effects)
         if height <= self._executed or peer in self._early.get(height, ()):
             return False
-        # mutant: early_shares_unbounded
         if self._early_counts[peer] == MAX_EARLY_MESSAGES or self._early_bytes[peer] + size > MAX_EARLY_BYTES:
             self.counters.decryption_shares_dropped += 1
             return False
@@ -164,7 +163,6 @@ class ShareExchange:
     def send_recent(self, peer: ValidatorId) -> None:
         """Send this validator's latest shares to a member that may have missed them (F5)."""
         for message in self._released:
-            # mutant: shares_not_resent
             self.effects.append(Send(peer, message))
 
     def _is_current(self, height: Height) -> bool:

@@ -218,7 +218,6 @@ def record_directory(
         entry, _ = _read_entry(system.get, amended_genesis, rollup, closing.epoch + 1)
         seats.complete_transfers(system, entry.rollup, closing)
         entry, has_started = _read_entry(system.get, amended_genesis, rollup, closing.epoch + 1)
-        # mutant: rollup_starts_with_vacant_seat
         is_staffed = all(executor.public_key != NO_KEY for executor in entry.rollup.executors)
         if has_started and entry != find_entry(amended_genesis, rollup):
             changed[rollup] = entry

@@ -68,7 +68,6 @@ def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequ
     end_root = assertion.get_root(len(assertion.results))
     for step, result in zip(context.get_segment(assertion.segment).steps, assertion.results, strict=True):
         if _has_effect(result):
-            # mutant: void_slashed_at_assertion
             system.set(make_effect_key(rollup, step), encode(result))
     end_ms = context.window_time_ms + context.parameters.challenge_ms
     record = AssertionRecord(assertion.digest, context.block.height, end_ms, end_root, tuple(accounts))
@@ -82,7 +81,6 @@ def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
     system = context.system
     rollup = context.rollup.id
     progress = context.progress
-    # mutant: later_assertions_kept
     for number in range(false.segment, progress.asserted):
         system.set(make_assertion_key(rollup, number), None)
         for step in context.get_segment(number).steps:

@@ -19,7 +19,6 @@ from sequencer.vm.extensions.secured_rollups import StepVM, replay_step
 def find_target(context: RollupContext, challenge: Challenge) -> AssertionRecord | None:
     """Return the record of the challenged assertion, or None if it is final, dropped or unknown."""
     record = read_assertion(context.system.get, context.rollup.id, challenge.assertion.segment)
-    # mutant: challenged_assertion_unchecked
     return record if record is not None and record.digest == challenge.assertion.digest else None
 
 
@@ -32,12 +31,10 @@ def decide_challenge(context: RollupContext, challenge: Challenge, challenger: A
     digests = challenge.step_digests
     index = challenge.index
     is_segment = reduce(extend_chain, digests, ZERO_DIGEST) == context.get_segment(assertion.segment).chain
-    # mutant: challenged_step_unchecked
     if not is_segment or digests[index : index + 1] != (challenge.step.digest,):
         return False
     # The signers have also signed the root before the step, so they are guilty even if that root is false.
     result = yield from replay_step(vm, assertion.get_root(index), challenge.witness, challenge.step)
-    # mutant: incomplete_witness_accepted
     if result is None or result == assertion.results[index]:
         return False
     record = find_target(context, challenge)

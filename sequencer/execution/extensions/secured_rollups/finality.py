@@ -62,7 +62,6 @@ def _release(context: RollupContext, transfer: Transfer, sender: StateValue | No
     if transfer.amount > system.get_amount(reserve_key):
         return
     if transfer.destination != L1_DESTINATION:
-        # mutant: false_transfer_repeats_id
         if encode_sender(transfer.bundle_id, transfer.destination) == sender:
             queues.push(system, transfer)
     elif transfer.asset == ETHER and transfer.amount >= MIN_WITHDRAWAL_GWEI and any(payee := transfer.to[-20:]):

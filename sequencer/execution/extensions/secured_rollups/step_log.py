@@ -78,7 +78,6 @@ class StepLog:
             else:  # Any earlier assertion on this segment or a later one has been dropped.
                 self.unchecked_end = min(self.unchecked_end, assertion.segment)
             if own is not None and own.start_root == assertion.start_root and own != assertion:
-                # mutant: watcher_overlooks_fraud
                 self.fraud = assertion
             else:
                 self.discard(assertion.segment + 1)

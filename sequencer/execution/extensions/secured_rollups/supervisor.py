@@ -225,7 +225,6 @@ class Supervisor:
         vm = self._vm_factories[context.rollup.id](StateTree())
         assert isinstance(vm, StepVM)
         is_fraud = yield from challenges.decide_challenge(context, challenge, account, vm)
-        # mutant: failed_challenge_refunded
         self._uploads.settle(account, is_refunded=is_fraud)
         if is_fraud and context.progress.queued_challenges:
             yield from self._cancel_stale_challenges(context)

@@ -70,7 +70,6 @@ def _make_payment(number: int, step: Step, rollup: RollupId, make_vm: VMFactory)
     vm = make_vm(build_tree([] if payer is None else [(payer, AMOUNT_LIMIT - 1)]))
     assert isinstance(vm, StepVM)
     result = vm.apply(step).result
-    # mutant: impossible_payment_runs
     if isinstance(result, Void):
         return Payment(number, UNFUNDED, NOBODY, 1), result
     if isinstance(amount, OutputReference):
@@ -109,7 +108,6 @@ def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProo
         if (after := _advance(contexts[rollup.rollup], before, rollup)) is None:
             return False
         proven = _read_earlier_state(contexts[rollup.rollup], rollup) or before.proven.compute_digest(before.domain)
-        # mutant: fold_from_genesis_refused
         first = before.genesis_digest if rollup.first_segment == 0 else proven
         records.append(after)
         transitions.append(Transition(first, after.proven.compute_digest(before.domain)))

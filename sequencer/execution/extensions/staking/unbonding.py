@@ -103,7 +103,6 @@ def release_stakes(
         system.set(key, None)
         stake = read_stake(system.get, account)
         is_due = is_liability_over(system.get, stake, rules)
-        # mutant: liable_bond_released
         has_open_steps = is_due and _has_open_steps(system.get, account, block, rules, liabilities)
         if stake.is_slashed or (is_due and not has_open_steps):
             liabilities.pop(account, None)

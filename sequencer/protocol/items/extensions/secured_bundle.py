@@ -107,7 +107,6 @@ def check_secured_legs(bundle: Bundle, wrapper: Wrapper | None, rules: ItemRules
         if leg.rollup not in secured:
             continue
         path = f"item.body.legs[{index}]"
-        # mutant: secured_burn_accepted
         if any(operation.name == BURN for operation in leg.operations):
             return Rejection(Reason.NOT_FINAL, f"{path}.operations", f"must not burn on a secured rollup; {remedy}")
         if bundle.has_references and any(at == index for names in bundle.inputs.values() for at, _ in names):

@@ -202,11 +202,9 @@ def _select_transactions(bundle: Bundle, rules: ItemRules) -> Iterator[Transacti
         except InvalidTransactionError:
             continue
         # Nothing else keeps the leg of a bundle from running alone.
-        # mutant: opaque_entry_unchecked
         if check_transaction_rules(transaction, leg.rollup, is_plain=True, rules=rules, marker=marker):
             continue
         extra_gas = transaction.gas - compute_entry_gas(entry)
-        # mutant: declared_gas_exceeded
         if extra_gas > spare_gas:
             continue
         spare_gas -= extra_gas

@@ -1,6 +1,7 @@
 """Mutation tests for the vectors and the simulator's checkers.
 
-A mutant is the product with one deliberate bug. `catalogue` lists the mutants, and `edits` applies them in memory.
+A mutant is the product with one deliberate bug. `catalogue` lists the mutants, `edits.toml` has the old and the new
+text of each, and `edits` applies that change in memory.
 
 A vector catches a mutant if the default run of conformance, which ignores free choices, passes the unmodified product
 and fails the mutant. `vectors.toml` names such a vector for each mutant whose bug vectors can observe.

@@ -199,7 +199,6 @@ class EvmVM(JournalVM):
     def charge(self, transaction: Transaction, gas: int) -> None:
         """Consume the nonce of a transaction that has no other effect, and make its sender pay for `gas` (A32)."""
         price = transaction.get_gas_price(self.base_fee)
-        # mutant: evm_abort_burns_no_fee
         for address, nonces, wei in (
             (transaction.sender, 1, -gas * price),
             (self.settings.coinbase, 0, gas * max(0, price - self.base_fee)),
