@@ -1,6 +1,6 @@
 """Catch up with the chain from untrusted peers, and serve peers that are catching up (R2).
 
-* `block_sync` downloads and verifies finalized blocks.
+* `block_sync` downloads finalized blocks, and `block_verifier` proves that they are final.
 * `backward_sync` handles a range whose only finalization is too far ahead for one response.
 * `source_selection` finds the peer that supplies blocks first.
 * `state_sync` selects a snapshot when blocks are pruned or too many, and `snapshot_download` fetches it.

@@ -1,6 +1,6 @@
 """Verify a long range of blocks backwards from the single finalization at its end (R2d).
 
-If finalize votes are delayed, one certificate can finalize more blocks than fit in a sync response. `BlockSync` then
+If finalize votes are delayed, one certificate can finalize more blocks than fit in a sync response. The node then
 follows parent digests down from the certified block and stores one proven digest per response. After reaching its own
 head, it downloads the range upwards and checks each response against the stored digest.
 

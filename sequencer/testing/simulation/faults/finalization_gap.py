@@ -16,14 +16,14 @@ from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.host.effects import Effect
 from sequencer.protocol.host.events import Event, MessageReceived
 from sequencer.protocol.host.peer_messages import PeerMessage, SyncResponse
-from sequencer.replica.sync import backward_sync, block_sync, servers
+from sequencer.replica.sync import backward_sync, block_sync, block_verifier, servers
 from sequencer.testing.simulation.checkers import amplification
 from sequencer.testing.simulation.runtime.network import LOST, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 
 _LIMITS = (
-    ("MAX_SYNC_BLOCKS", 2, (block_sync, servers, amplification)),
+    ("MAX_SYNC_BLOCKS", 2, (block_sync, block_verifier, servers, amplification)),
     ("MAX_SYNC_HEADERS", 2, (backward_sync, servers, interface)),
 )
 GAP_US = 12 * SECOND

@@ -80,7 +80,7 @@ def test_R2d_long_range_is_synced_in_about_two_requests_per_range(is_continuous:
 def test_A13e_end_of_a_long_range_is_known_before_its_first_block() -> None:
     sync = make_sync()
     assert run_sync(sync, 1) == []
-    assert sync.proven_height == RUN_BLOCKS
+    assert sync.block_verifier.proven_height == RUN_BLOCKS
 
 
 def test_R2d_forged_finalization_on_an_already_proven_block_is_rejected() -> None:
@@ -159,7 +159,7 @@ def test_I11_sync_completes_within_the_limit_on_proven_digests(monkeypatch: pyte
     sizes = []
 
     def measure(response: SyncResponse) -> SyncResponse:
-        sizes.append(sync.backward_sync.size)
+        sizes.append(sync.block_verifier.backward_sync.size)
         return response
 
     assert run_sync(sync, 30, measure) == RUN
