@@ -284,6 +284,17 @@ def test_passing_report_has_one_line_for_all_unsupported_handlers_and_the_totals
     ]
 
 
+@pytest.mark.parametrize("selection", [["--handler", "a"], ["--rule", "V1"], ["--case", "V1"]])
+def test_filtered_run_prints_only_its_totals(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], selection: list[str]
+) -> None:
+    write_vectors(tmp_path, "a", {"V1": 1})
+    write_vectors(tmp_path, "b", {"V2": 2})
+    command = make_adapter("say(output=r['input'])")
+    assert main(["conformance", "--vectors", str(tmp_path), "--command", command, *selection]) == 0
+    assert capsys.readouterr().out.splitlines() == ["1 passed, 0 failed, 0 skipped"]
+
+
 @pytest.mark.parametrize(
     ("expected", "actual", "path"),
     [

@@ -350,6 +350,8 @@ def conformance(
     if as_json:
         print_json(report.summarize(outcomes, scopes))
     else:
-        print_line("\n".join(report.format_text(outcomes, scopes)))
+        # Under a filter, the lines of the scopes would only list what the user has left out.
+        is_filtered = bool(handler or rule or case)
+        print_line("\n".join(report.format_text(outcomes, {} if is_filtered else scopes)))
     if not report.is_success(outcomes):
         raise Exit(ExitCode.CHECK_FAILED)
