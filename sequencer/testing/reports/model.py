@@ -21,6 +21,8 @@ class Finding(NamedTuple):
     place: str
     """A phrase such as "on val2 at height 7"."""
     detail: str
+    is_exception: bool = False
+    """Whether it repeats the exception of the user's scenario, which Python or pytest prints anyway."""
 
     def __str__(self) -> str:
         return f"{' '.join(filter(None, (self.rule, 'failed', self.place)))}: {self.detail.removesuffix('.')}."
@@ -126,10 +128,11 @@ class Report:
             self.messages = diagnosis.messages
 
     def summarize(self) -> str:
-        """Return a few sentences for a terminal, with one finding for each rule."""
+        """Return a few sentences for a terminal, with one finding for each violated rule."""
         first: dict[str, Finding] = {}
         for finding in self.findings:
-            first.setdefault(finding.rule, finding)
+            if not finding.is_exception:
+                first.setdefault(finding.rule, finding)
         lines = list(map(str, first.values()))[:MAX_FINDINGS_PRINTED]
         if self.diagnosis is not None:
             lines.append(str(self.diagnosis))

@@ -30,6 +30,21 @@ from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.release
 
+FAILING_TEST = """
+import pytest
+from sequencer.testing import Devnet
+
+ARGUMENTS = {"validators": 1, "rollups": "alpha", "time": "virtual", "seed": 1}
+
+@pytest.mark.devnet(**ARGUMENTS)
+def test_fails(devnet):
+    assert not devnet.validators, f"the price is {6 * 7}"
+
+if __name__ == "__main__":
+    with Devnet(**ARGUMENTS) as devnet:
+        test_fails(devnet)
+"""
+
 
 @pytest.fixture(autouse=True)
 def failures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
@@ -66,6 +81,15 @@ def test_fixture_keeps_the_devnet_of_a_failed_test_and_of_no_other(tmp_path: Pat
     assert "1 failed, 1 passed" in output
     assert f"The full report is {kept}/report.html" in output
     assert "Failed: &lt;b&gt;" in (kept / "report.html").read_text()
+
+
+@pytest.mark.parametrize("arguments", [["-m", "pytest", "-q", "--no-header", "-rN"], ["test_user.py"]])
+def test_failed_assertion_is_printed_once(tmp_path: Path, arguments: list[str]) -> None:
+    (tmp_path / "test_user.py").write_text(FAILING_TEST)
+    result = run_python(tmp_path, *arguments)
+    output = result.stdout + result.stderr
+    assert "The full report is" in output
+    assert output.count("the price is 42") == 1
 
 
 @pytest.mark.guide("fault-injection", "Simulate, replay and shrink")
