@@ -65,6 +65,36 @@ def test_status_of_a_stalled_follower_begins_with_the_missing_quorum_of_the_vali
     assert "no_quorum on val2, val3" in run_cli(devnet, "status").stdout.splitlines()[0]
 
 
+def read_health(devnet: Devnet) -> str:
+    """Return the value in the first line of `sequencer status`."""
+    first_line = run_cli(devnet, "status").stdout.splitlines()[0]
+    return first_line.removeprefix("health").strip()
+
+
+def has_problem(devnet: Devnet, node: str, problem: str) -> bool:
+    return problem in devnet.call(node, "seq_status")["problems"]
+
+
+def test_status_begins_with_the_stall_of_a_partitioned_network_until_it_is_healed(devnet: Devnet) -> None:
+    for _ in range(2):
+        devnet.partition(["val0", "val1"], ["val2", "val3"])
+        wait_until(
+            lambda: all(has_problem(devnet, name, "no_quorum") for name in devnet.validators),
+            WAIT_SECONDS,
+            "the validators to notice",
+        )
+        assert read_health(devnet).startswith(("no quorum", "stalled"))
+        wait_until(lambda: read_health(devnet).startswith("stalled at height"), WAIT_SECONDS, "the stall")
+        devnet.heal()
+        wait_until(lambda: read_health(devnet) == "ok", WAIT_SECONDS, "the recovery")
+
+
+def test_status_does_not_take_one_stalled_validator_for_a_stalled_network(devnet: Devnet) -> None:
+    devnet.partition(["val0"])
+    wait_until(lambda: has_problem(devnet, "val0", "stalled"), WAIT_SECONDS, "val0 to stall")
+    assert read_health(devnet).startswith("ok on this node, but")
+
+
 @pytest.mark.parametrize("fault", ["kill", "pause", "partition"])
 def test_commands_work_without_the_first_validator(devnet: Devnet, fault: str) -> None:
     getattr(devnet, fault)("val0")

@@ -44,18 +44,17 @@ def test_summary_shows_only_the_facts_that_apply(changes: dict[str, Any], expect
     assert {fact for fact in facts if fact in summary} == expected
 
 
-async def test_status_of_many_rollups_begins_with_health_fits_a_screen_and_shows_the_suspended_one() -> None:
+async def test_status_of_many_rollups_fits_a_screen_and_shows_the_suspended_one() -> None:
     gamma = from_json(ROLLUP, RollupStatus)
     rollups = [structs.replace(gamma, name=f"r{index}", is_suspended=index == 99) for index in range(100)]
     status = structs.replace(await InMemoryBackend().get_status(), problems={}, warnings={}, rollups=tuple(rollups))
     fields = describe_status(status, clock=None)
-    assert next(iter(fields.items())) == ("health", "ok")
-    assert len(fields) < 24
+    assert len(fields) < 23
     assert {"rollup r99", "more rollups"} <= fields.keys()
     assert not any(value is None or isinstance(value, dict) for value in fields.values())
 
 
-async def test_problems_follow_the_health_and_the_fields_in_the_guides_appear_once_they_apply() -> None:
+async def test_problems_come_first_and_the_fields_in_the_guides_appear_once_they_apply() -> None:
     named: dict[str, Any] = {
         "alarm": "a fork",
         "observer_reason": "a lost vote log",
@@ -76,7 +75,7 @@ async def test_problems_follow_the_health_and_the_fields_in_the_guides_appear_on
         **named,
     )
     fields = describe_status(status, clock=None)
-    assert list(fields)[:3] == ["health", "problem stalled", "warning state_full:gamma"]
+    assert list(fields)[:2] == ["problem stalled", "warning state_full:gamma"]
     assert {*named, "epoch", "genesis_hash"} <= fields.keys()
     assert "plan_id 0xabcd" in str(fields["upgrade"])
     assert "1.5 KiB of 1 GiB" in str(fields["rollup gamma"])
