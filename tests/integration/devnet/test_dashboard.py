@@ -16,7 +16,7 @@ import pytest
 import trio
 from eth_abi.abi import encode
 
-from sequencer.testing import Devnet
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.chaos.checker import Checker
 
 pytest.importorskip("playwright", reason="needs `uv sync --group browser`")
@@ -73,6 +73,11 @@ def page(browser: Browser) -> Iterator[Page]:
 def search(page: Page, query: str) -> None:
     page.get_by_role("searchbox").fill(query)
     page.get_by_role("button", name="Search").click()
+
+
+def count_copies(devnet: Devnet) -> int:
+    """Return how often a validator has put a gossiped transaction into its lane."""
+    return sum(devnet.call(name, "seq_status")["gossip"]["included"] for name in devnet.validators)
 
 
 async def send_reverting_bundle(url: str, message: str) -> SignedItem:
@@ -371,12 +376,46 @@ def test_partition_is_named_once_and_stalls_the_chain_until_it_is_healed(network
         expect(page.locator("#problems li")).to_have_count(0)
         expect(page.locator("#symptoms")).to_be_hidden()
         assert page.locator("main").inner_text().count("partition") == 1
-        assert page.locator(".banner").evaluate("banner => banner.scrollHeight <= banner.clientHeight")
+        assert page.locator("#health .banner").evaluate("banner => banner.scrollHeight <= banner.clientHeight")
         assert page.evaluate("document.documentElement.scrollWidth") == width
     page.get_by_text("What the nodes report").click()
     expect(page.locator("#symptoms")).to_be_visible()
     page.get_by_role("button", name="Heal").click()
     expect(page.locator("#health")).to_contain_text("Live")
+
+
+@pytest.mark.release
+def test_bundle_waits_below_the_buttons_during_a_partition_and_then_appears_once(page: Page) -> None:
+    page.set_viewport_size({"width": 1366, "height": 768})
+    bundles = page.locator("#blocks .bundle")
+    with Devnet(rollups="alpha,beta,gamma:transfer:executors=1") as devnet:
+        page.goto(devnet.ready["dashboard"])
+        for sent in (1, 2):
+            page.get_by_role("button", name="Partition").click()
+            expect(page.locator("#health")).to_contain_text("A block needs")
+            earlier_copies = count_copies(devnet)
+            stalled_height = devnet.call("val0", "seq_status")["height"]
+            page.get_by_role("button", name="That commits").click()
+            expect(page.locator("#blocks .bundle.waiting")).to_have_count(1)
+            page.reload()
+            expect(page.locator("#blocks-note")).to_contain_text("1 bundle waits")
+            expect(page.locator("#controls + section:has(#blocks)")).to_be_in_viewport(ratio=1)
+            wait_until(lambda: count_copies(devnet) > earlier_copies + 1, 45, "a second copy")  # noqa: B023
+
+            page.get_by_role("button", name="Heal").click()
+            expect(page.locator("#blocks .bundle.committed")).to_have_count(sent)
+            expect(page.locator("#health")).to_have_text("LiveBlocks are being finalized and certified.")
+            expect(bundles).to_have_count(sent)
+            expect(page.locator("#transactions tbody tr")).to_have_count(sent)
+
+        blocks = devnet.call("val0", "seq_getBlocks", **{"from": stalled_height})["blocks"]
+        height = next(
+            block["height"] for block in blocks for result in block["results"] if result["reason"] == "SEQUENCE_USED"
+        )
+        search(page, str(height))
+        expect(page.locator("#details .status", has_text="duplicate").first).to_be_visible()
+        expect(page.locator("#details")).not_to_contain_text("inadmissible")
+        page.goto("about:blank")
 
 
 @pytest.mark.release

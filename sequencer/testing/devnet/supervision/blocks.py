@@ -7,6 +7,7 @@ output rate, so that neither a busy nor an idle network floods the terminal.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import islice
 
@@ -16,9 +17,9 @@ from sequencer.api.errors import explain_abort
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.attestation import AttestationKind
 from sequencer.protocol.items.item import ItemKind
-from sequencer.protocol.items.leaves import get_envelope_kind
+from sequencer.protocol.items.leaves import decode_leg_leaf, get_envelope_kind
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.devnet.supervision.transactions import describe_transactions
 
@@ -38,11 +39,16 @@ class BlockSummary(msgspec.Struct, frozen=True, tag=True):
 
     height: int
     items_by_rollup: tuple[tuple[str, int], ...]
+    """The number of legs that each rollup has in the items that this block admitted."""
     committed: int
     """Bundles and message deliveries committed in this block, including those ordered earlier."""
     aborted: int
     inadmissible: int
-    """Bundles and message deliveries that were ordered but failed the admission checks."""
+    """Bundles and message deliveries that were ordered but failed the admission checks.
+
+    Most are further copies of a bundle, of which only one is admitted (A6). The log omits them, so that it shows each
+    bundle once.
+    """
     pending: int
     """Bundles ordered in this block that await an external rollup's verdict."""
     certificates: int
@@ -56,8 +62,8 @@ class BlockSummary(msgspec.Struct, frozen=True, tag=True):
 
     @property
     def is_empty(self) -> bool:
-        """Whether the block has no activity apart from executor certificates."""
-        return not self.transactions and self.committed + self.aborted + self.inadmissible + self.pending == 0
+        """Whether the block has no activity apart from executor certificates and inadmissible items."""
+        return not self.transactions and self.committed + self.aborted + self.pending == 0
 
     def to_json(self) -> dict[str, object]:
         """Return the `block` event of `devnet --json`."""
@@ -88,6 +94,8 @@ def summarize_block(genesis: Genesis, block: ExecutedBlock) -> BlockSummary:
             certificates += result.status is Status.COMMIT
         else:
             statuses[result.status] += 1
+    if statuses[Status.INADMISSIBLE]:
+        leaves = _select_admitted_legs(block, leaves)
     bundles = islice((decision for decision in block.decisions if len(decision.verdicts) > 1), MAX_BUNDLES_DESCRIBED)
     return BlockSummary(
         height=block.header.height,
@@ -101,6 +109,19 @@ def summarize_block(genesis: Genesis, block: ExecutedBlock) -> BlockSummary:
         transactions=tuple(describe_transactions(genesis, block)) if genesis.is_development else (),
         genesis_hash=genesis.hash,
     )
+
+
+def _select_admitted_legs(
+    block: ExecutedBlock, leaves: Mapping[RollupId, tuple[bytes, ...]]
+) -> dict[RollupId, tuple[bytes, ...]]:
+    """Return each rollup's leaves without those of inadmissible items, and omit a rollup that has no others."""
+    admitted = {result.item_id for result in block.results if result.status is not Status.INADMISSIBLE}
+    selected = {}
+    for rollup, legs in leaves.items():
+        distinct = dict.fromkeys(legs)  # The copies of a bundle have the same leaves.
+        if kept := tuple(leaf for leaf in distinct if decode_leg_leaf(leaf).bundle_id in admitted):
+            selected[rollup] = kept
+    return selected
 
 
 def _describe_bundle(genesis: Genesis, decision: Decision) -> str:
@@ -122,7 +143,6 @@ def format_block(timestamp: str, summary: BlockSummary) -> str:
         for count, label in (
             (summary.committed, "committed"),
             (summary.aborted, "aborted"),
-            (summary.inadmissible, "inadmissible"),
             (summary.pending, "pending"),
         )
         if count

@@ -18,6 +18,7 @@ from sequencer.api import methods
 from sequencer.api.contracts.abis import list_project_signatures
 from sequencer.api.encoding import StrictStruct, from_json
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.results.submissions import BundleStatus
 from sequencer.api.results.traces import GossipObservation
 from sequencer.api.results.validators import ValidatorsResponse
 from sequencer.node.home.home import Home
@@ -31,6 +32,7 @@ from sequencer.node.rpc.dashboard import (
     make_signatures_file,
 )
 from sequencer.protocol.errors import DecodeError, SequencerError
+from sequencer.protocol.primitives import Digest
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
@@ -153,12 +155,13 @@ class Dashboard:
         raise RpcError(ErrorCode.METHOD_NOT_FOUND, "method: the control server lacks it; call a node instead")
 
     async def _describe_cluster(self) -> dict[str, Any]:
-        """Extend the result of `fault_list` by a `summary` of the faults.
+        """Extend the result of `fault_list` by a `summary` of the faults, and by the `waiting_samples`.
 
         Each node gets the symptoms that are `explained` by them, and its `status` if it answers.
         """
         cluster = self._list_faults()
         heights = dict[int, int]()
+        waiting_ids = set[Digest]()
 
         async def ask(index: int, node: dict[str, Any]) -> None:
             with suppress(SequencerError), trio.move_on_after(STATUS_SECONDS):
@@ -167,6 +170,7 @@ class Dashboard:
                     if not node["is_user_node"]:
                         heights[index] = node["status"].height
                         await self._update_committee(endpoint, node["status"].epoch)
+                        waiting_ids.update(await self._check_samples(endpoint))
 
         async with trio.open_nursery() as nursery:
             for index, node in enumerate(cluster["nodes"]):
@@ -178,7 +182,23 @@ class Dashboard:
             self._preferred = min(index for index, height in heights.items() if height == highest)
         self._previous_height = highest
         self._explain_faults(cluster)
+        cluster["waiting_samples"] = [
+            {"id": sample_id, "rollups": rollups}
+            for sample_id, rollups in self._samples.unordered.items()
+            if sample_id in waiting_ids
+        ]
         return cluster
+
+    async def _check_samples(self, endpoint: Endpoint) -> list[Digest]:
+        """Forget the samples that a node has seen in a block, and return the ids of those in its mempool."""
+        waiting_ids = []
+        for sample_id in list(self._samples.unordered):
+            trace = await endpoint.request(methods.GET_BUNDLE_RECEIPT, methods.IdParams(sample_id))
+            if trace.ordered_at is not None:
+                self._samples.unordered.pop(sample_id, None)
+            elif trace.status is BundleStatus.PENDING:
+                waiting_ids.append(sample_id)
+        return waiting_ids
 
     async def _update_committee(self, endpoint: Endpoint, epoch: int) -> None:
         if self._committee is None or self._committee.epoch < epoch:

@@ -17,6 +17,8 @@ from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender, T
 
 _NONCE_KEY = 1
 """The hot account's nonce key for samples. No other tool uses it, so a sample does not disturb a run."""
+MAX_UNORDERED_SAMPLES = 8
+"""How many of the latest samples the dashboard can show as waiting."""
 
 
 def _is_embedded(group: Sequence[Rollup]) -> bool:
@@ -29,6 +31,8 @@ class SampleSender:
     def __init__(self, genesis: Genesis) -> None:
         self._genesis = genesis
         self._counts = Counter[bool]()
+        self.unordered: dict[Digest, list[str]] = {}
+        """The rollup names of the latest samples by id, oldest first. The caller removes the ordered ones."""
 
     async def send(self, urls: Sequence[str], should_commit: bool) -> Digest:
         """Submit a bundle without waiting for its outcome, and return its id.
@@ -61,4 +65,7 @@ class SampleSender:
                 await client.send(item)
             else:
                 await evm.submit(SignedItem(transactions, NO_EXPIRY))
-            return item.id
+        self.unordered[item.id] = [rollup.name for rollup in rollups]
+        if len(self.unordered) > MAX_UNORDERED_SAMPLES:
+            del self.unordered[next(iter(self.unordered))]
+        return item.id

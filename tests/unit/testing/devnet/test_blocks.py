@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from sequencer.protocol.items.item import ItemKind
-from sequencer.protocol.items.leaves import encode_envelope_leaf
+from sequencer.protocol.items.leaves import encode_envelope_leaf, encode_leg_leaf
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.results.executed import Decision, NamespaceList, RollupVerdict
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -33,7 +35,9 @@ def summarize(
     )
     kinds = [ItemKind.BUNDLE] * len(results) + [ItemKind.VERDICTS] * certificates
     leaves = {0: tuple(encode_envelope_leaf(kind, bytes(32)) for kind in kinds)}
-    leaves |= {rollup: tuple(b"" for key, _, _ in results if rollup in legs[key]) for rollup in (1, 2, 3)}
+    for rollup in (1, 2, 3):
+        keys = [key for key, _, _ in results if rollup in legs[key]]
+        leaves[rollup] = tuple(encode_leg_leaf(bytes([key] * 32), 0, 1, bytes(32)) for key in keys)
     items = enumerate(results + [(100, Status.COMMIT, "")] * certificates)
     block = replace(
         make_executed(ChainBuilder().grow(7)[-1]),
@@ -57,8 +61,15 @@ def test_aborted_bundle_is_shown_with_its_rollups_and_reason() -> None:
     )
     line = format_block(TIMESTAMP, summary)
     assert "#7" in line
-    assert "alpha:3  beta:1   1 committed, 1 aborted, 1 inadmissible" in line
+    assert "alpha:2  beta:1   1 committed, 1 aborted   " in line
     assert line.endswith("bundle 0x02020202 alpha+beta aborted: beta refused the bundle: the condition is false.")
+
+
+@pytest.mark.parametrize("reason", ["SEQUENCE_USED", "SEQUENCE_GAP", "GAS_FULL"])
+def test_copy_before_or_after_the_block_that_admits_a_bundle_is_not_logged(reason: str) -> None:
+    summary = summarize([(1, Status.INADMISSIBLE, reason)], {1: [1, 2]})
+    assert BlockLog().on_block(summary, 0.0, TIMESTAMP) == []
+    assert summary.items_by_rollup == ()
 
 
 def test_bundle_decided_in_a_later_block_is_shown_with_its_rollups() -> None:

@@ -18,26 +18,33 @@ const HISTORY_SECONDS = 60;
 const LATENCY_SAMPLES = 30;
 const OUTCOMES = { COMMIT: "committed", ABORT: "aborted" };
 
-/** Returns a block's transactions in order, each with the names of its rollups, and the leg count of each rollup. */
-export function readTransactions(block) {
-  const rollupsById = new Map();
+/** Returns the id of the item that a leg leaf belongs to. A leaf is a MessagePack array: 0x94, 0xc4, 0x20, the id, and more. */
+const readItemId = (leaf) => `0x${leaf.slice(8, 72)}`;
+
+/** Returns the number of legs that these transactions of a block have on each rollup. The legs of copies count once. */
+function countLegs(block, transactions) {
+  const ids = new Set(transactions.map(({ id }) => id));
   const legCounts = new Map();
   for (const { id, rollup, leaves } of block.rollups) {
-    if (id === 0 || !leaves.length) continue;
-    legCounts.set(rollup, leaves.length);
-    for (const leaf of leaves) {
-      // A leg leaf is a MessagePack array that starts with the item's id: 0x94, 0xc4, 0x20, and 32 bytes.
-      const itemId = `0x${leaf.slice(8, 72)}`;
-      rollupsById.set(itemId, (rollupsById.get(itemId) ?? new Set()).add(rollup));
-    }
+    const legs = new Set(leaves.filter((leaf) => ids.has(readItemId(leaf))));
+    if (id !== 0 && legs.size) legCounts.set(rollup, legs.size);
+  }
+  return legCounts;
+}
+
+/** Returns a block's transactions in order, each with the names of its rollups. */
+export function readTransactions(block) {
+  const rollupsById = new Map();
+  for (const { id, rollup, leaves } of block.rollups) {
+    if (id === 0) continue;
+    for (const itemId of leaves.map(readItemId)) rollupsById.set(itemId, (rollupsById.get(itemId) ?? new Set()).add(rollup));
   }
   const decided = new Map(block.outcomes.map(({ id, outcome, reason }) => [id, { status: OUTCOMES[outcome], reason }]));
-  const transactions = block.results
+  return block.results
     .filter(({ id }) => rollupsById.has(id) || decided.has(id)) // This omits the executors' certificates.
     // A result tells how an item was admitted. The same block can go on to decide a pending one.
     .map((result) => ({ ...result, ...(result.status === "pending" && decided.get(result.id)) }))
     .map((result) => ({ ...result, height: block.height, isDecrypted: result.index < block.plaintext_count, rollups: [...(rollupsById.get(result.id) ?? [])] }));
-  return { transactions, legCounts };
 }
 
 function pushBounded(list, entry, limit) {
@@ -67,7 +74,7 @@ export class Chain {
   views = [];
   /** The latest blocks, as {height, epoch, view}. */
   blocks = [];
-  /** The latest blocks that have transactions, as {height, count, legCounts, transactions}. */
+  /** The latest blocks that have admitted transactions, as {height, count, legCounts, transactions}. */
   activeBlocks = [];
   /** The heights of the latest blocks by their hashes and commitments. The API cannot find a block by its hash. */
   heightsByDigest = new Map();
@@ -138,6 +145,14 @@ export class Chain {
     return this.abortReasons.has(kind) || this.abortReasons.size < MAX_REASONS ? kind : "Other reasons";
   }
 
+  /** Returns the devnet's sample bundles that a node holds, but that are in no block so far, as {id, rollups}. */
+  listWaiting() {
+    const samples = this.cluster?.waiting_samples ?? [];
+    // The list can be a second older than the blocks.
+    const ordered = this.activeBlocks.flatMap((block) => block.transactions);
+    return samples.filter(({ id }) => !ordered.some((transaction) => transaction.id === id));
+  }
+
   rememberDigests({ height, digest, commitment }) {
     this.heightsByDigest.set(digest, height).set(commitment.digest, height);
     while (this.heightsByDigest.size > MAX_DIGESTS) this.heightsByDigest.delete(this.heightsByDigest.keys().next().value);
@@ -153,7 +168,8 @@ export class Chain {
   }
 
   async #add(block) {
-    const { transactions, legCounts } = readTransactions(block);
+    // The log can have many copies of a bundle, but at most one is admitted (A6).
+    const transactions = readTransactions(block).filter(({ status }) => status !== "inadmissible");
     const onChains = transactions.filter((transaction) => ranOnChains(this.status, transaction));
     const isReverted = onChains.length > 0 && (await isDiscarded(this.status, onChains[0]));
     const { height, epoch, view } = block;
@@ -169,6 +185,7 @@ export class Chain {
     // Of a large block, keep the aborts and the bundles that span rollups.
     const rank = ({ status, rollups }) => 2 * (status === "aborted") + (rollups.length > 1);
     const kept = transactions.sort((a, b) => rank(b) - rank(a)).slice(0, MAX_TRANSACTIONS_PER_BLOCK);
+    const legCounts = countLegs(block, transactions);
     pushBounded(this.activeBlocks, { height, count: transactions.length, legCounts, transactions: kept }, MAX_ACTIVE_BLOCKS);
     if (!onChains.length) return;
     const aborts = new Map();

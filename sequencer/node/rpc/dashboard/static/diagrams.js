@@ -9,6 +9,7 @@ const ROLLUP_HEIGHT = 38;
 const BLOCK_WIDTH = 62;
 const GAP_WIDTH = 32;
 const BUNDLES_PER_BLOCK = 3;
+const BUNDLE_SPACING = 16;
 const VOTE_SIZE = 15;
 export const SHOWN_VIEWS = 16;
 /** A validator can cast two kinds of vote in a view. The later one in this list determines the colour. */
@@ -17,8 +18,11 @@ const VOTE_KINDS = ["notarize", "finalize", "nullify"];
 const truncate = (name) => (name.length > 10 ? `${name.slice(0, 9)}…` : name);
 const label = (y, name) => svg("text", { class: "label", x: 0, y }, truncate(name), svg("title", {}, name));
 
-/** Draws a row per rollup and a column per block, newest on the right. A run of empty blocks takes one column. */
-export function drawBlocks(chain, width) {
+/**
+ * Draws a row per rollup and a column per block, newest on the right. A run of empty blocks takes one column.
+ * The bundles that are `waiting` for a block follow in a last column.
+ */
+export function drawBlocks(chain, waiting, width) {
   const { rollups } = chain.status;
   const rows = new Map(rollups.map(({ name }, row) => [name, AXIS_HEIGHT + (row + 0.5) * ROLLUP_HEIGHT]));
   const parts = rollups.map(({ name, kind, evm_chain_id: chainId }) => {
@@ -31,6 +35,11 @@ export function drawBlocks(chain, width) {
   });
   const columns = [];
   let [right, next] = [width, chain.height + 1];
+  if (waiting.length) {
+    const columnWidth = Math.max(BLOCK_WIDTH, BUNDLE_SPACING * waiting.length);
+    right -= columnWidth;
+    columns.push(drawWaiting(waiting, right + columnWidth / 2, rows));
+  }
   for (const block of chain.activeBlocks.toReversed()) {
     const empty = next - block.height - 1;
     if (right - BLOCK_WIDTH - (empty && GAP_WIDTH) < LABEL_WIDTH) break;
@@ -59,10 +68,18 @@ function drawBlock({ height, count, legCounts, transactions }, x, rows) {
     ];
   });
   const bundles = shown.map((transaction, index) => {
-    const offset = isCrowded ? 12 * index - 19 : 16 * (index - (shown.length - 1) / 2);
+    const offset = isCrowded ? 12 * index - 19 : BUNDLE_SPACING * (index - (shown.length - 1) / 2);
     return drawBundle(transaction, x + offset, transaction.rollups.map((rollup) => rows.get(rollup)));
   });
   return svg("g", {}, svg("a", { href: searchUrl(height) }, svg("text", { x, y: 11 }, height), boxes), bundles);
+}
+
+function drawWaiting(waiting, x, rows) {
+  const bundles = waiting.map(({ id, rollups }, index) => {
+    const offset = BUNDLE_SPACING * (index - (waiting.length - 1) / 2);
+    return drawBundle({ id, status: "waiting", reason: "" }, x + offset, rollups.map((rollup) => rows.get(rollup)));
+  });
+  return svg("g", {}, svg("text", { class: "waiting", x, y: 11 }, "waiting"), bundles);
 }
 
 function drawBundle({ id, status, reason, failedChain }, x, ys) {

@@ -6,7 +6,7 @@ import { call } from "./rpc.js";
 /** Returns whether a transaction of a block ran only on embedded EVM rollups. `status` is a result of seq_status. */
 export function ranOnChains(status, transaction) {
   const names = listChains(status).map(({ name }) => name);
-  return transaction.status !== "inadmissible" && transaction.rollups.length > 0 && transaction.rollups.every((name) => names.includes(name));
+  return !["inadmissible", "duplicate"].includes(transaction.status) && transaction.rollups.length > 0 && transaction.rollups.every((name) => names.includes(name));
 }
 
 /** Returns whether evm_revert or a reset has discarded such a transaction. It may since have run again at another height. */

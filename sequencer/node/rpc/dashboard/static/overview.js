@@ -18,12 +18,19 @@ export function renderOverview(chain, error) {
   render("node", `${network} · ${name} (${describeRole({ role, status: chain.status })}${chain.status.archive_first_height === null ? "" : ", archive"})`);
   render("figures", makeFigures(chain));
   renderEndpoints(chain);
-  render("blocks", drawBlocks(chain, widthOf("blocks")));
-  renderCard("quotas", true, listQuotas(chain.status.state));
+  const waiting = chain.listWaiting();
+  render("blocks", drawBlocks(chain, waiting, widthOf("blocks")));
+  render("blocks-note", explainBlocks(waiting.length));
   const recent = chain.activeBlocks.flatMap((block) => block.transactions).slice(-RECENT_TRANSACTIONS).reverse();
   renderCard("transactions", recent.length, listTransactions(recent));
   const reasons = [...chain.abortReasons].sort((a, b) => b[1] - a[1]).slice(0, TOP_REASONS);
   renderCard("aborts", reasons.length, reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × ${reason}`)));
+}
+
+function explainBlocks(waitingCount) {
+  if (!waitingCount) return "Each column is a block, and a line joins the legs of a bundle. “+3” stands for three empty blocks.";
+  const text = waitingCount === 1 ? "1 bundle waits for the validators to order it." : `${waitingCount} bundles wait for the validators to order them.`;
+  return html("span", { class: "waiting" }, text);
 }
 
 function renderEndpoints({ status, nodeUrl }) {
@@ -46,12 +53,6 @@ export function listTransactions(transactions) {
       [statusLabel(status), reason && reasonLabel(status, reason, failedChain)],
     ]),
   );
-}
-
-function listQuotas(state) {
-  const kib = (bytes) => `${formatNumber(Math.ceil(bytes / 1024))} KiB`;
-  const rows = Object.entries(state).filter(([, { quota }]) => quota > 0);
-  return table(["Namespace", "Size", "Quota", "Used"], rows.map(([name, { size, quota }]) => [name, kib(size), kib(quota), `${Math.floor((100 * size) / quota)} %`]));
 }
 
 function makeFigures({ status, committee, throughput, latencies, advancedAt }) {

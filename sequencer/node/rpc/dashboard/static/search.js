@@ -131,10 +131,14 @@ async function describeBlock(chain, height) {
   const isKnown = committee?.validators_hash === block.commitment.validators_hash;
   const getName = (index) => (isKnown ? committee.validators[index].name : `validator ${index}`);
   const leader = isKnown && getName(committee.leader_schedule[block.view % committee.leader_schedule.length]);
-  const { transactions } = readTransactions(block);
+  const transactions = readTransactions(block);
   for (const pending of transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter(({ status }) => status === "pending")) {
     const { status, reason } = await call("seq_getBundleReceipt", { id: pending.id }); // A later block may have decided it.
     Object.assign(pending, { status, reason });
+  }
+  for (const refused of transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter(({ status }) => status === "inadmissible")) {
+    const { status } = await call("seq_getBundleReceipt", { id: refused.id }); // It describes the admitted copy, if there is one.
+    if (["pending", "committed", "aborted"].includes(status)) Object.assign(refused, { status: "duplicate", reason: "" });
   }
   const nodeStatus = await call("seq_status");
   const onChains = transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter((transaction) => ranOnChains(nodeStatus, transaction));
