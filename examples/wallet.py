@@ -216,7 +216,7 @@ def announce(addresses: dict[str, str], is_json: bool) -> None:
         return
     for name, address in addresses.items():
         print(f"{name:<10}{address}")
-    print("Open the page in a browser that has a wallet. Press Ctrl-C to stop.", flush=True)
+    print("Open the page in a browser. Press Ctrl-C to stop.", flush=True)
 
 
 def main(is_json: bool = False, uses_geth: bool = False) -> int:

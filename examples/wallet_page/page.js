@@ -1,6 +1,9 @@
 // Swaps GOLD on one external rollup for SILVER on another, with one signature from a browser wallet.
 import { Client, WalletBundles } from "sequencer-client";
 import { createPublicClient, createWalletClient, custom, formatEther, maxUint256, parseAbi, parseEther } from "viem";
+import { generatePrivateKey, privateKeyToAccount } from "viem/accounts";
+
+const THROWAWAY_KEY_ITEM = "throwaway-key";
 
 const abi = parseAbi([
   "function balanceOf(address owner) view returns (uint256)",
@@ -88,23 +91,38 @@ async function approve(account, amount) {
   const owner = wallet.account.address;
   const allowance = await east.readContract({ address: gold, abi, functionName: "allowance", args: [owner, account] });
   if (allowance >= amount) return;
-  show("Before your first swap, add the chain east and approve GOLD in your wallet.");
   const { chain } = east;
-  await wallet.addChain({ chain });
-  await wallet.switchChain(chain);
+  if (wallet.account.type === "local") {
+    show("Before your first swap, the page approves GOLD.");
+  } else {
+    show("Before your first swap, add the chain east and approve GOLD in your wallet.");
+    await wallet.addChain({ chain });
+    await wallet.switchChain(chain);
+  }
   const hash = await wallet.writeContract({ chain, address: gold, abi, functionName: "approve", args: [account, maxUint256] });
   await east.waitForTransactionReceipt({ hash });
 }
 
 async function connect() {
-  if (!window.ethereum) throw new Error("This page needs a browser wallet, such as MetaMask.");
   const [account] = await window.ethereum.request({ method: "eth_requestAccounts" });
   window.ethereum.on("accountsChanged", () => location.reload());
   wallet = createWalletClient({ account, transport: custom(window.ethereum) });
+  await showAccount(`You are connected as ${account}.`);
+}
+
+/** Signs with a key in the browser's storage, which is safe enough only for test tokens. */
+async function useThrowawayKey() {
+  const key = localStorage.getItem(THROWAWAY_KEY_ITEM) ?? generatePrivateKey();
+  localStorage.setItem(THROWAWAY_KEY_ITEM, key);
+  wallet = createWalletClient({ account: privateKeyToAccount(key), transport: custom(east) });
+  await showAccount(`You are using a throwaway key for ${wallet.account.address}. Keep only test tokens there.`);
+}
+
+async function showAccount(greeting) {
   await showBalances();
-  document.querySelector("#connect").hidden = true;
+  document.querySelector("#wallets").hidden = true;
   document.querySelector("#connected").hidden = false;
-  show(`You are connected as ${account}.`);
+  show(greeting);
 }
 
 async function fund() {
@@ -171,6 +189,8 @@ async function run(action) {
 }
 
 document.querySelector("#connect").addEventListener("click", () => run(connect));
+document.querySelector("#connect").hidden = !window.ethereum;
+document.querySelector("#throwaway").addEventListener("click", () => run(useThrowawayKey));
 document.querySelector("#fund").addEventListener("click", () => run(fund));
 document.querySelector("form").addEventListener("submit", (event) => {
   event.preventDefault();

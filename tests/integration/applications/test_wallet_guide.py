@@ -190,6 +190,18 @@ def test_page_swaps_with_one_signature_at_most_once_and_never_at_an_impossible_p
 
         wallet.is_refusing = True
         click("Swap", "User rejected")
+
+        page = browser.new_page(viewport={"width": 640, "height": 500})  # This browser has no wallet.
+        page.goto(example["page"])
+        expect(page.get_by_role("button", name="Connect wallet")).to_be_hidden()
+        click("Use a throwaway key", "throwaway key")
+        click("Get test tokens", "have arrived")
+        for gold in ("90", "80"):
+            page.get_by_label("Minimum SILVER").fill("15")
+            click("Swap", "committed on both chains")
+            page.reload()
+            click("Use a throwaway key", "throwaway key")
+            assert page.locator("td").first.inner_text() == gold
     terminal.stop(example)
 
 
