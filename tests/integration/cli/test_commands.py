@@ -470,3 +470,8 @@ async def test_load_rejects_endpoints_of_different_networks(shell: Shell, nurser
     assert command.status == 2
     assert f"127.0.0.1:{port}" in command.err
     assert other.amended_genesis.network_id.hex() in command.err
+
+
+def test_page_on_concepts_shows_the_swap_of_the_quick_start() -> None:
+    swap = read_document("docs/examples/bundles/swap.json")
+    assert read_fenced(read_document("docs/concepts.md"), "json") == [swap]

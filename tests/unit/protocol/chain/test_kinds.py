@@ -182,7 +182,8 @@ def test_documentation_shows_the_table() -> None:
     ]
     header, *lines = (f"| {' | '.join(row)} |" for row in rows)
     table = "\n".join([header, "|" + "---|" * len(rows[0]), *lines])
-    assert f"\n{table}\n\n" in (ROOT / "docs/concepts.md").read_text(), f"replace the table of kinds with:\n{table}"
+    guide = (ROOT / "docs/guides/external-executors.md").read_text()
+    assert f"\n{table}\n\n" in guide, f"replace the table of kinds with:\n{table}"
 
 
 @pytest.mark.parametrize("command", ["devnet", "init"])
