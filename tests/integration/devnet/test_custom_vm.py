@@ -36,7 +36,29 @@ def devnet(directory: Path) -> Iterator[DevnetProcess]:
 
 
 def test_guide_shows_the_example_verbatim() -> None:
-    assert (EXAMPLE / "counter_vm.py").read_text() in (ROOT / "docs/guides/custom-vm.md").read_text()
+    guide = (ROOT / "docs/guides/custom-vm.md").read_text()
+    for name in ("counter_vm.py", "purchase.json"):
+        assert (EXAMPLE / name).read_text() in guide
+
+
+@pytest.mark.release
+def test_buyer_in_the_guide_pays_whichever_part_of_the_purchase_he_leaves_out(
+    devnet: DevnetProcess, directory: Path
+) -> None:
+    def send(*legs: object) -> str:
+        draft = directory / "purchase.json"
+        draft.write_text(json.dumps({"payer": "bob", "legs": legs}))
+        return devnet.run("bundle", "send", str(draft), "--json").stdout
+
+    burn, purchase = json.loads((EXAMPLE / "purchase.json").read_text())["legs"]
+    _, increment = purchase["operations"]
+    balance = devnet.run_json("account", "balance", "bob", "--rollup", "mine", "--asset", "gold")["mine/gold"]
+    spend_all = {"name": "transfer", "arguments": ["gold", {"account": "alice"}, int(balance)]}
+    assert "committed" in send(purchase | {"operations": [spend_all]})
+
+    assert "UNBALANCED" in send(purchase)
+    assert "INSUFFICIENT" in send(purchase | {"operations": [increment]})
+    assert "committed" in send(burn, purchase)
 
 
 @pytest.mark.release
@@ -84,7 +106,8 @@ def test_plugin_state_from_the_guide_survives_a_crash_and_a_clean_restart(
     terminal.run("bundle simulate")
     terminal.run("bundle send")
     assert "limit reached" in terminal.run("bundle send", code=1)["reason"]
-    assert terminal.follow()["value"] == "700"
+    assert terminal.follow(before="purchase.json")["value"] == "700"
+    terminal.run("purchase.json")
     terminal.enter("sequencer fault kill val0")
     terminal.stop(first)
 

@@ -9,10 +9,13 @@ import socket
 import subprocess
 import sys
 import threading
+import traceback
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, closing
 from itertools import islice
+from pathlib import Path
+from textwrap import indent
 from typing import assert_type
 
 import pytest
@@ -42,7 +45,7 @@ from sequencer.sdk.evm import Call, SyncEvmClient
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import InstantNode
 from tests.support.devnet import start_devnet
-from tests.unit.specs.markdown import read_document, read_fenced
+from tests.support.guides import read_blocks
 
 GUIDE_URL = "http://127.0.0.1:8600"
 
@@ -67,10 +70,36 @@ def run_script(source: str) -> str:
     return result.stdout
 
 
-@pytest.mark.parametrize("marker", ["asyncio.run", "SyncClient"])
-def test_example_in_the_guide_funds_a_new_key_and_commits(url: str, marker: str) -> None:
-    (source,) = (each for each in read_fenced(read_document("docs/guides/bundles.md"), "python") if marker in each)
-    assert run_script(source.replace(GUIDE_URL, url)).startswith("COMMIT at height")
+def read_example(section: str, url: str) -> str:
+    """Return the program in a section of the guide to bundles, changed to call the node at `url`."""
+    (source,) = read_blocks("bundles", section, "python")
+    return source.replace(GUIDE_URL, url)
+
+
+@pytest.mark.parametrize("section", ["The Python SDK", "Without an event loop"])
+def test_example_in_the_guide_funds_a_new_key_and_commits(url: str, section: str) -> None:
+    assert run_script(read_example(section, url)).startswith("COMMIT at height")
+
+
+def test_simulation_in_the_guide_predicts_a_commit(url: str) -> None:
+    simulation = indent(read_example("Simulating", url), "    ")
+    source = read_example("Without an event loop", url).replace("\nprint(", f"\n{simulation}\nprint(")
+    assert run_script(source).splitlines()[0] == "commit"
+
+
+def test_signature_of_the_seller_in_the_guide_is_void_without_the_payment(url: str) -> None:
+    section = "A leg cannot require another leg"
+    (output,) = read_blocks("bundles", section, "text")
+    assert run_script(read_example(section, url)).splitlines() == output.splitlines()
+
+
+def test_traceback_of_a_wrong_blocking_call_has_no_frame_of_the_event_loop(url: str) -> None:
+    with SyncClient(url) as client:
+        account, builder = client.run(fund_new_account)
+        with pytest.raises(TypeError, match="simulate") as raised:
+            client.simulate(builder, account)  # type: ignore[arg-type, call-arg]
+    files = {Path(frame.filename).name for frame in traceback.extract_tb(raised.tb)}
+    assert files == {Path(__file__).name, "blocking.py"}
 
 
 def test_concurrent_sends_from_one_account_commit_under_asyncio(url: str) -> None:
