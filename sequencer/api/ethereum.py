@@ -525,7 +525,7 @@ class LegCall(StrictStruct, frozen=True):
 
 MAX_SIMULATED_BUNDLES = 16
 LegCalls: TypeAlias = Annotated[tuple[LegCall, ...], Meta(min_length=1, max_length=MAX_LEGS)]
-"""The legs that a bundle has on one external rollup, up to the one whose result is wanted (A39)."""
+"""The legs that a bundle has on one external rollup, up to the one whose result is wanted (A39e)."""
 
 
 class LegCallsParams(StrictStruct, frozen=True):

@@ -249,7 +249,7 @@ def _is_mixed(bundle: Bundle, genesis: Genesis) -> bool:
 
 
 def check_mined_item(item: bytes, genesis: Genesis) -> CheckedItem | None:
-    """Return a checked item that a test control mines, or None if it is left out of the block (A44)."""
+    """Return a checked item that a test control mines, or None if it is left out of the block (A44e)."""
     try:
         check(read_item_kind(item) == EvmBundle.KIND, Reason.UNKNOWN_KIND)
         return _check_by_kind(decode_value(item), genesis, payer_marker=None)
@@ -284,7 +284,7 @@ def _check_plaintext_bundle(plaintext: Bundle, encrypted: Bundle, genesis: Genes
     check(plaintext.sequence == encrypted.sequence, Reason.BAD_BINDING)
     check(sum(leg.declared_gas for leg in plaintext.legs) <= get_declared_gas(encrypted), Reason.OVERSIZE)
 
-    # An invalid wrapper has no transactions (A36).
+    # An invalid wrapper has no transactions (A36g).
     if _is_wrapper(plaintext) and not judge_entries(plaintext, genesis):
         for wrapped in wrappers.list_transactions(plaintext, genesis):
             check(wrapped.transaction.payer_markers, Reason.BAD_BINDING)
@@ -504,13 +504,13 @@ def _check_part(bundle: Bundle, genesis: Genesis) -> None:
 
 
 def _check_control(bundle: Bundle, genesis: Genesis) -> None:
-    """Check that a test control is a well-formed system item that suits the network (A44)."""
+    """Check that a test control is a well-formed system item that suits the network (A44b)."""
     _check_system_item(bundle)
     check_control_rules(read_control(bundle), genesis)
 
 
 def check_control_rules(control: Control | Fragment, genesis: Genesis) -> None:
-    """Check that a test control suits the network: its L1, its EVM rollups and its limit on gas (A44)."""
+    """Check that a test control suits the network: its L1, its EVM rollups and its limit on gas (A44b)."""
     if isinstance(control, TakeSnapshot | RestoreSnapshot | EditAccounts | Reset):
         check(genesis.l1 is None, Reason.UNKNOWN_KIND)
     if isinstance(control, EditAccounts | EditChain):
@@ -578,7 +578,7 @@ def _flows_back(bundle: Bundle, rollup: RollupId) -> bool:
 
 
 def _check_wrapper(bundle: Bundle, genesis: Genesis) -> None:
-    """Apply the stateless checks of a wrapper, which depend on whether it is plain and whether it is opaque (A36)."""
+    """Apply the stateless checks of a wrapper, which depend on whether it is plain and whether it is opaque (A36b)."""
     embedded = {rollup.id for rollup in genesis.rollups if rollup.is_embedded_evm}
     check(not embedded.issuperset(bundle.rollups), Reason.UNKNOWN_ROLLUP)
     check(sum(leg.gas for leg in bundle.legs) <= wrappers.MAX_WRAPPER_GAS, Reason.OVERSIZE)
@@ -593,7 +593,7 @@ def _check_wrapper(bundle: Bundle, genesis: Genesis) -> None:
 
 
 def _check_plain_wrapper(bundle: Bundle, genesis: Genesis, is_opaque: bool) -> None:
-    """Check that a plain wrapper is one unconditional leg of its payer that declares enough gas (A36, step 4)."""
+    """Check that a plain wrapper is one unconditional leg of its payer that declares enough gas (A36b, step 4)."""
     leg = bundle.legs[0]
     if is_opaque:
         check(leg.gas >= sum(wrappers.compute_entry_gas(entry) for entry in leg.entries), Reason.MALFORMED)
@@ -607,7 +607,7 @@ def _check_plain_wrapper(bundle: Bundle, genesis: Genesis, is_opaque: bool) -> N
 
 
 def _check_opaque_legs(bundle: Bundle) -> None:
-    """Check the Ethereum legs of an opaque wrapper that is not plain, without decoding their entries (A36, step 5)."""
+    """Check the Ethereum legs of an opaque wrapper that is not plain, without decoding their entries (A36b, step 5)."""
     legs = [leg for leg in bundle.legs if leg.gas > 0]
     message_count = sum(len(leg.entries) - 1 for leg in legs)
     check(message_count <= MAX_MESSAGES, Reason.MALFORMED)
@@ -618,7 +618,7 @@ def _check_opaque_legs(bundle: Bundle) -> None:
 
 
 def _check_ethereum_leg(bundle: Bundle, leg: Leg, is_external: bool) -> None:
-    """Check the signer, time window and access set of an Ethereum leg in a wrapper that is not plain (A36, step 5)."""
+    """Check the signer, time window and access set of an Ethereum leg in a wrapper that is not plain (A36b, step 5)."""
     # The window ends with the last millisecond of the second `valid_until`.
     window = TimeWindow(low_ms=0, high_ms=1_000 * wrappers.get_valid_until(bundle) + 999)
     expected_access = None if is_external else ()  # An embedded leg declares an empty access set.
@@ -628,7 +628,7 @@ def _check_ethereum_leg(bundle: Bundle, leg: Leg, is_external: bool) -> None:
 
 
 def judge_entries(bundle: Bundle, genesis: Genesis) -> FailureReason:
-    """Return the reason for the executors' NO on an invalid wrapper, or `NO_FAILURE` for any other (A36)."""
+    """Return the reason for the executors' NO on an invalid wrapper, or `NO_FAILURE` for any other (A36g)."""
     if wrappers.is_plain(bundle) or not wrappers.is_opaque(bundle, genesis):
         return NO_FAILURE
 
@@ -641,7 +641,7 @@ def judge_entries(bundle: Bundle, genesis: Genesis) -> FailureReason:
 
 
 def _check_entries(bundle: Bundle, genesis: Genesis) -> list[wrappers.WrappedTransaction]:
-    """Decode a wrapper's transactions, and return them unless one has a defect (A36, steps 2 and 3)."""
+    """Decode a wrapper's transactions, and return them unless one has a defect (A36b, steps 2 and 3)."""
     transactions = wrappers.list_transactions(bundle, genesis)
     for wrapped in transactions:
         reason = wrappers.find_defect(wrapped.transaction, genesis.get_rollup(wrapped.rollup), bundle, genesis)
@@ -651,7 +651,7 @@ def _check_entries(bundle: Bundle, genesis: Genesis) -> list[wrappers.WrappedTra
 
 
 def _check_bound_wrapper(bundle: Bundle, genesis: Genesis) -> None:
-    """Check the entries, the legs and the binding of a wrapper that is not plain (A36, steps 2, 3, 5 and 6)."""
+    """Check the entries, the legs and the binding of a wrapper that is not plain (A36b, steps 2, 3, 5 and 6)."""
     transactions = _check_entries(bundle, genesis)
     _check_declarations(bundle, transactions, genesis)
 
@@ -665,7 +665,7 @@ def _check_bound_wrapper(bundle: Bundle, genesis: Genesis) -> None:
 
 
 def _check_declarations(bundle: Bundle, transactions: Sequence[wrappers.WrappedTransaction], genesis: Genesis) -> None:
-    """Check that a wrapper's messages are distinct and reach a later leg, and its legs' declared gas (A36, step 5)."""
+    """Check that a wrapper's messages are distinct and reach a later leg, and its legs' declared gas (A36b, step 5)."""
     keys = []
     for wrapped in transactions:
         keys += [key for key, _ in wrapped.messages]
@@ -692,7 +692,7 @@ def _check_declarations(bundle: Bundle, transactions: Sequence[wrappers.WrappedT
 
 
 def _check_nonces(legs: Sequence[Transaction]) -> None:
-    """Check that the Ethereum nonces of each sender on each rollup are consecutive within a bundle (A29, A36)."""
+    """Check that the Ethereum nonces of each sender on each rollup are consecutive within a bundle (A29, A36b)."""
     next_nonces: dict[tuple[int | None, bytes], int] = {}
     for leg in legs:
         account = (leg.chain_id, leg.sender)

@@ -31,7 +31,7 @@ def _hash_subtree(entries: tuple[tuple[str, StateValue], ...], depth: int) -> Di
 
 
 def list_preimages(state: Mapping[str, StateValue], depth: int = 0) -> list[bytes]:
-    """Return the hash input of each node of a subtree, from its root on, as a step's witness holds them (W9)."""
+    """Return the hash input of each node of a subtree, from its root on, as a step's witness holds them (W9b)."""
     if not state:
         return []
     if _is_bucket(state, depth):

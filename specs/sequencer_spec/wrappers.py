@@ -65,12 +65,12 @@ def is_opaque(bundle: Bundle, genesis: Genesis) -> bool:
 
 
 def compute_entry_gas(entry: bytes) -> int:
-    """Return the least gas that an opaque wrapper declares for an entry (A36)."""
+    """Return the least gas that an opaque wrapper declares for an entry (A36b)."""
     return max(BASE_GAS, ENTRY_BYTE_GAS * len(entry))
 
 
 def find_defect(transaction: Transaction, rollup: Rollup, bundle: Bundle, genesis: Genesis) -> Reason | None:
-    """Return why a wrapper must not carry a transaction, given its chain, sender, fee and markers (A36, step 3).
+    """Return why a wrapper must not carry a transaction, given its chain, sender, fee and markers (A36b, step 3).
 
     Return None if it may carry the transaction.
     """
@@ -95,14 +95,14 @@ def find_defect(transaction: Transaction, rollup: Rollup, bundle: Bundle, genesi
 
 
 def _decode_entry(entry: bytes, rollup: Rollup) -> Transaction:
-    """Return the transaction in a wrapper's entry, or raise `DecodeError` if it is malformed (A36, step 2)."""
+    """Return the transaction in a wrapper's entry, or raise `DecodeError` if it is malformed (A36b, step 2)."""
     transaction = _decode_transaction(entry)
     require(transaction.type != SET_CODE_TYPE or rollup.vm == EVM_VM, "a geth rollup has no type 4", DecodeError)
     return transaction
 
 
 def _list_opaque_transactions(bundle: Bundle, genesis: Genesis) -> list[WrappedTransaction]:
-    """Return an opaque plain wrapper's transactions, skipping invalid entries and those above the spare gas (A36)."""
+    """Return an opaque plain wrapper's transactions, skipping invalid entries and those above the spare gas (A36f)."""
     (leg,) = bundle.legs
     rollup = genesis.get_rollup(leg.rollup)
     spare_gas = leg.gas - sum(map(compute_entry_gas, leg.entries))
@@ -147,12 +147,12 @@ def list_transactions(bundle: Bundle, genesis: Genesis) -> list[WrappedTransacti
 
 
 def compute_extra(legs: list[tuple[int, Leg]]) -> Digest:
-    """Return the `extra` by which a wrapper's binding covers its other legs, given with their indices (A36, step 6)."""
+    """Return the `extra` by which a wrapper's binding covers its other legs, with their indices (A36b, step 6)."""
     if not legs:
         return ZERO_DIGEST
     return hash_tagged(Tag.OTHER_LEGS, encode([(index, leg.digest) for index, leg in legs]))
 
 
 def compute_delivery_gas(message: Message) -> int:
-    """Return what an arriving message adds to the declared gas of a wrapper's leg on a geth rollup (A36, step 5)."""
+    """Return what an arriving message adds to the declared gas of a wrapper's leg on a geth rollup (A36b, step 5)."""
     return DELIVERY_GAS + DELIVERY_WORD_GAS * ceil(len(message.payload) / WORD_BYTES)

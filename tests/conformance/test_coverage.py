@@ -30,8 +30,8 @@ COMBINATIONS: dict[str, list[str]] = {
         *("B5.2", "B11.1", "B11.2", "B11.3", "S2b.1"),  # These concern the deposits and claims of EVM rollups.
     ],
     Extension.ETHEREUM: ["A57.3"],  # The courier pays the advance on a geth rollup.
-    Extension.DEVELOPMENT: ["A44.2"],  # A network with an L1 refuses some controls.
-    Extension.EXECUTION_CLIENTS: ["A38.7"],  # A geth rollup admits Ethereum transactions.
+    Extension.DEVELOPMENT: ["A44b.2"],  # A network with an L1 refuses some controls.
+    Extension.EXECUTION_CLIENTS: ["A38e.1"],  # A geth rollup admits Ethereum transactions.
     Extension.SECURED_ROLLUPS: [
         "W3.2",  # A wrapper carries Ethereum transactions.
         "W7.6",  # A withdrawal goes to the L1.

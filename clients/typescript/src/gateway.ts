@@ -1,4 +1,4 @@
-/** Hands a bundle to a gateway, and checks the wrapper in which the gateway has sent it (A39). */
+/** Hands a bundle to a gateway, and checks the wrapper in which the gateway has sent it (A39g). */
 import { keccak256, parseTransaction, toHex, type Hex } from "viem";
 import { bundleCodec, bundleId, legDigest } from "./bundle.js";
 import { deserialize } from "./codec.js";
@@ -65,7 +65,7 @@ export function identifyWrapper(genesis: Genesis, encoded: Hex, hash: Hex): Hex 
 /** Decodes a wrapper, and throws a VerificationError unless it carries a version of the bundle. */
 function openWrapper(encoded: Hex, sent: SignedLeg[], validUntil: bigint) {
   const wrapper = deserialize(bundleCodec, parseBytes(encoded, "wrapper"), "wrapper");
-  // Validators do not decode the transactions, so a hostile rollup could claim to have run those of another (A36).
+  // Validators do not decode the transactions, so a hostile rollup could claim to have run those of another (A36g).
   const hasRollups = wrapper.legs.length === sent.length && wrapper.legs.every((leg, i) => leg.rollup === sent[i]!.rollup);
   // Anyone can put a leg into a plain wrapper, which has no deadline and commits although executors skip that leg.
   const hasDeadline = wrapper.legs.every(({ conditions }) =>

@@ -123,7 +123,7 @@ class StatusResponse(Struct, frozen=True):
     """`fsync`, or `os` if flushing is left to the operating system."""
     gossip: GossipCounts
     revert_count: int = 0
-    """How often `evm_revert` or a reset has discarded EVM blocks, which only a development network allows (A44)."""
+    """How often `evm_revert` or a reset has discarded EVM blocks, which only a development network allows (A44d)."""
     upgrade: UpgradeStatus | None = None
     """None unless an upgrade is scheduled."""
     seat: int | None = None

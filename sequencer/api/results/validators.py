@@ -68,7 +68,7 @@ class StakeInfo(Struct, frozen=True):
     is_jailed: bool
     """Whether it is left out of elections until it sends `unjail` (K5)."""
     counted: Amount
-    """The part of its stake that gives it power in the next epoch (K1)."""
+    """The part of its stake that gives it power in the next epoch (K1d)."""
     power: int
     next_power: int
     """The power in the next epoch. A change of stake shows here only after the current epoch has ended (E1)."""

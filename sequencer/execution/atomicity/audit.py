@@ -26,7 +26,7 @@ from sequencer.vm.evaluation import RollupResult
 AUDITED_HEIGHTS = 1_024
 """The number of recent heights whose certified roots an executor can check."""
 MAX_KEPT_CERTIFICATES = 8_192
-"""The number of certificates that are kept as evidence until an execution client has built their blocks (A38)."""
+"""The number of certificates that are kept as evidence until an execution client has built their blocks (A38d)."""
 MAX_REPEATED_DISPUTES = 16
 """Beyond this number for one offence, a dispute is kept only if it names a new signer or freezes the rollup."""
 
@@ -114,7 +114,7 @@ class Auditor:
     def check_roots(self, roots: RootAttestation, certificate: ExecutorCertificate, has_client: bool = False) -> None:
         """Record a dispute if certified roots differ from this node's own.
 
-        If the rollup has an execution client, the receipt root is a block hash that the engine does not know (A38).
+        If the rollup has an execution client, the receipt root is a block hash that the engine does not know (A38c).
         """
         if has_client:
             self._keep(roots.receipt_root, certificate)

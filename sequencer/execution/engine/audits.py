@@ -16,7 +16,7 @@ class Audits:
     def __init__(self, records: Mapping[RollupId, AuditRecord]) -> None:
         self.auditors = {rollup: Auditor(record) for rollup, record in records.items()}
         self.contradicted: set[RollupId] = set()
-        """The rollups whose execution client contradicts a committed block (A38)."""
+        """The rollups whose execution client contradicts a committed block (A38d)."""
         self._client_disputes: list[Dispute] = []
 
     @property
@@ -26,7 +26,7 @@ class Audits:
         return (*audited, *self._client_disputes)
 
     def freeze(self, rollup: RollupId, subject: Digest, offence: str) -> None:
-        """Freeze a rollup whose execution client contradicts the YES on a bundle or a certified block hash (A38).
+        """Freeze a rollup whose execution client contradicts the YES on a bundle or a certified block hash (A38d).
 
         `subject` is that bundle's id or that hash. Snapshots omit the freeze, so the client is checked again after a
         restart.

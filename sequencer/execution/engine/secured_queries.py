@@ -34,7 +34,7 @@ def find_final_state(executed: ExecutedState, rollup: RollupId) -> StateTree | N
 
 
 def predict_void(executed: ExecutedState, rollup: RollupId, escape: Bundle) -> Sliced[LegFailure | None]:
-    """Return why an escape would be void as the next step of a rollup that this node executes (W9)."""
+    """Return why an escape would be void as the next step of a rollup that this node executes (W9f)."""
     state = executed.latest.get_state(rollup)
     vm = executed.config.vm_factories[rollup](state)
     assert isinstance(vm, StepVM)

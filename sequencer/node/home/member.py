@@ -72,7 +72,7 @@ class ExecutorMember(StrictStruct, frozen=True, tag="executor", tag_field="role"
     """The HOST:PORT on which it listens."""
     rollup: _Name
     account: Hex32
-    """The account from which it pays for its users' transactions if the rollup has an execution client (A39)."""
+    """The account from which it pays for its users' transactions if the rollup has an execution client (A39c)."""
     public_key: Hex32
     hosts: tuple[str]
     """The peer id of its only host."""

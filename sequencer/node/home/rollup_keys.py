@@ -26,7 +26,7 @@ class RollupKeys:
     """The private keys of a rollup node, as seeds of 32 bytes."""
 
     gateway: bytes
-    """The account that pays for its users' Ethereum transactions (A39)."""
+    """The account that pays for its users' Ethereum transactions (A39c)."""
     watcher: bytes
     """The account that pays for challenges (W13). It is separate because users can spend the gateway's funds."""
     executor_keys: tuple[bytes, ...] = ()

@@ -38,11 +38,11 @@ MAX_CHAIN_ID = 2**53 - 1
 """The highest chain id, which is the largest safe integer of JavaScript tools."""
 MIN_GAS_PER_SECOND = 4_000_000
 MAX_GAS_PER_SECOND = 50_000_000
-"""The range of a rollup's own gas rate. Two seconds of the lowest hold the largest wrapper (A36)."""
+"""The range of a rollup's own gas rate. Two seconds of the lowest hold the largest wrapper (A36b)."""
 MAX_GETH_GAS_PER_SECOND = 35_000_000
 """The highest gas rate of a geth rollup, which keeps its blocks below the 8 MiB of EIP-7934.
 
-A block holds two seconds of gas, and each byte of a transaction needs more than 9 gas (A38).
+A block holds two seconds of gas, and each byte of a transaction needs more than 9 gas (A38e).
 """
 
 
@@ -175,7 +175,7 @@ class Kind:
 
     @property
     def has_gas_rate(self) -> bool:
-        """Whether the rollup sets the gas that it admits per second (A36, W4)."""
+        """Whether the rollup sets the gas that it admits per second (A36c, W4)."""
         return self.is_external_ethereum or self.is_secured or self.is_client
 
     @property

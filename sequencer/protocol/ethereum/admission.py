@@ -1,6 +1,6 @@
 """Ethereum's checks of a transaction against its sender's account and its block, with geth's messages.
 
-Each check returns None if it passes. Callers combine them in the order that their own rule states (A31, A38, A47).
+Each check returns None if it passes. Callers combine them in the order that their own rule states (A31, A38e, A47).
 """
 
 from __future__ import annotations

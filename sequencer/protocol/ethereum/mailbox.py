@@ -1,4 +1,4 @@
-"""The messages that the `Mailbox` contract carries between the legs of a bundle, and its logs (A35, A36)."""
+"""The messages that the `Mailbox` contract carries between the legs of a bundle, and its logs (A35, A36e)."""
 
 from __future__ import annotations
 

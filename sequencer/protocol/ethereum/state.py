@@ -73,7 +73,7 @@ def is_head_key(key: str) -> bool:
 
 
 def is_well_formed(key: str, value: int | bytes) -> bool:
-    """Return whether a value has the layout that its key calls for. Only a challenger's state can lack it (W9)."""
+    """Return whether a value has the layout that its key calls for. Only a challenger's state can lack it (W9f)."""
     if not isinstance(value, bytes):
         return False
     if key.startswith("a/"):

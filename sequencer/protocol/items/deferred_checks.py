@@ -47,7 +47,7 @@ class DeferredChecks:
     def add(self, item: bytes, *, is_from_client: bool = False) -> None:
         """Decode an untrusted item and run the checks that precede its signatures or do not depend on them.
 
-        An item from one of this node's own clients is also rejected if it is an invalid wrapper (A36).
+        An item from one of this node's own clients is also rejected if it is an invalid wrapper (A36g).
         """
         start = len(self._signatures)
         count = self.signature_count

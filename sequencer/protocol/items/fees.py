@@ -96,7 +96,7 @@ def compute_prepaid_bytes(bundle: Bundle) -> int:
 def _count_paid_work(bundle: Bundle) -> int:
     """Return the work for which a bundle pays.
 
-    A plain wrapper pays only for checking its entries, because their senders pay the rollup for running them (A36).
+    A plain wrapper pays only for checking its entries, because their senders pay the rollup for running them (A36c).
     """
     if bundle.ethereum_gas and not get_valid_until(bundle):
         return 1 + bundle.legs[0].entry_gas // GAS_PER_WORK

@@ -32,7 +32,7 @@ class Challenge(WireStruct, frozen=True, tag=1, tag_field="kind"):
     """The position of `step` in the segment."""
     step: Step
     witness: Annotated[tuple[bytes, ...], Meta(max_length=MAX_ARRAY_LENGTH)]
-    """The nodes that the step loads from the state tree, under the root that the assertion has before it (W9)."""
+    """The nodes that the step loads from the state tree, under the root that the assertion has before it (W9b)."""
 
 
 class AccountAssertion(WireStruct, frozen=True, tag=2, tag_field="kind"):

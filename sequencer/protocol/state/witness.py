@@ -1,4 +1,4 @@
-"""Run a VM on the few nodes of a state tree that one step needs (W9).
+"""Run a VM on the few nodes of a state tree that one step needs (W9c).
 
 The preimages of those nodes are the step's *witness*. An executor loads them from its full tree, and a validator from
 untrusted evidence. Both check and count them with the same code, so they agree on whether a step is too large.

@@ -127,7 +127,7 @@ class Attester:
         """Set if an execution client runs the rollup."""
         self.watcher = Watcher(identity.rollup, identity.watcher) if supports.is_optimistic else None
         self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_AWAITED_ROOTS)
-        """Roots that lack the hash of the client's block with this number (A38)."""
+        """Roots that lack the hash of the client's block with this number (A38c)."""
         self._lists: dict[ListId, _OwnList] = {}
         self._list_ids: dict[Digest, ListId] = {}
         """The list of each bundle that has a verdict."""
@@ -318,7 +318,7 @@ class Attester:
         return height not in (None, previous)
 
     def _complete_roots(self, session: ExecutionSession) -> None:
-        """Add the client's block hash to the roots that were waiting for it, and queue the latest for signing (A38)."""
+        """Add the client's block hash to the roots that have waited for it, and queue the latest for signing (A38c)."""
         built_number = session.final_number or 0
         while self._awaited_roots:
             number, roots = self._awaited_roots[0]

@@ -21,7 +21,7 @@ REFRESH_SECONDS = 32
 def find_due_roots(executed: ExecutedState, rollup: RollupId) -> RootAttestation | None:
     """Return the roots to sign for the block that was just executed, or None if none are due.
 
-    The roots of a rollup with a client still lack the hash of its last sealed block (A38).
+    The roots of a rollup with a client still lack the hash of its last sealed block (A38c).
     """
     local = executed.latest.local_entries.get(rollup)
     if local is None or not _are_due(executed, local):

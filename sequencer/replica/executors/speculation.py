@@ -291,7 +291,7 @@ class Speculation:
             if participant.rollup not in state.vms:
                 continue
             if status is Status.COMMIT and participant.rollup == self._rollup and self._rollup not in prediction.runs:
-                continue  # Later bundles cannot run until this one's writes are known (A38).
+                continue  # Later bundles cannot run until this one's writes are known (A38b).
             assumption = _find_assumption(participant, prediction, state)
             if assumption is not None:
                 state.outcomes[entry.id, participant.rollup] = (entry.id, status, assumption)

@@ -40,7 +40,7 @@ def bind_and_sign(
 ) -> SignedItem:
     """Sign complete transactions as one bundle without a node. `keys` has the key of each transaction's `sender`.
 
-    `extra` is the result of `compute_extra` for a bundle that has other legs in place of conditions (A36).
+    `extra` is the result of `compute_extra` for a bundle that has other legs in place of conditions (A36b).
     """
     if not 0 < valid_until < 2**64:
         raise LocalError(f"valid_until: expected a positive timestamp in seconds, got {valid_until}")

@@ -194,7 +194,7 @@ class BundleReport(Struct, rename="camel"):
     legs: list[LegReport]
     reason: str | None = None
     wrapper: Hex | None = None
-    """The encoded wrapper, if there is one and it is decided (A39)."""
+    """The encoded wrapper, if there is one and it is decided (A39g)."""
 
     def to_outcome(self) -> Outcome:
         """Return the unverified outcome of a simulation."""

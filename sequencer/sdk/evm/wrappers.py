@@ -154,11 +154,11 @@ def open_wrapper(encoded: bytes, item: SignedItem, genesis: Genesis) -> Bundle:
     raws = [transaction.raw for transaction in item.transactions]
     if item.valid_until:
         is_carried = [leg.entries[0] if leg.gas else None for leg in wrapper.legs] == raws
-        # Anyone can put a leg into a plain wrapper, which commits although executors skip that leg (A36).
+        # Anyone can put a leg into a plain wrapper, which commits although executors skip that leg (A36f).
         is_carried = is_carried and get_valid_until(wrapper) == item.valid_until
     else:
         is_carried = bool(wrapper.legs[0].gas) and not wrapper.decide_within and raws[0] in wrapper.legs[0].entries
-    # Validators do not decode the transactions, so a hostile rollup could claim to have run those of another (A36).
+    # Validators do not decode the transactions, so a hostile rollup could claim to have run those of another (A36g).
     chain_ids = [genesis.item_rules.chain_ids.get(leg.rollup) for leg in wrapper.legs]
     if not is_carried or chain_ids != [transaction.chain_id for transaction in item.transactions]:
         raise VerificationError("wrapper: carries other transactions", check="receipt.legs")

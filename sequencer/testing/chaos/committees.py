@@ -1,4 +1,4 @@
-"""Compare the committees that the nodes report, and count how they change (E1, K1, K5)."""
+"""Compare the committees that the nodes report, and count how they change (E1, K1d, K5)."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ An action takes effect two epochs later, which should often be while faults are 
 """
 MAX_UNJAIL_DELAY_US = 8 * SECOND
 MIN_COMMITTEE_SIZE = 4
-"""Departures that would leave fewer validators wait (K1)."""
+"""Departures that would leave fewer validators wait (K1d)."""
 
 
 def make_hosts(scheme: SimulatedScheme, node: int) -> list[SimulatedSigner]:

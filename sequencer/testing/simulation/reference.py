@@ -67,7 +67,7 @@ PLUGIN_VM = "exchange"
 """A plug-in with the operations of `amm`, which is therefore its model in the specification."""
 
 Replay: TypeAlias = Callable[[Genesis, RollupId, Digest, Sequence[bytes], Step], StepResult | None]
-"""Returns the result of a rollup's step under a root, or None if the witness is invalid (W9)."""
+"""Returns the result of a rollup's step under a root, or None if the witness is invalid (W9b)."""
 
 
 @lru_cache(maxsize=1_024)

@@ -1,4 +1,4 @@
-"""What a bundle reserves, and what raised prices add to its fees (A34, A36, A54b, W4, Z8)."""
+"""What a bundle reserves, and what raised prices add to its fees (A34, A36c, A54b, W4, Z8)."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ def lacks_gas(state: ChainState, bundle: Bundle) -> bool:
 
 
 def count_gas(state: ChainState, bundle: Bundle) -> dict[RollupId, int]:
-    """Return the gas that the admission of a bundle takes from the budget of each rollup (A36, W4)."""
+    """Return the gas that the admission of a bundle takes from the budget of each rollup (A36c, W4)."""
     if bundle.is_encrypted:
         return {SYSTEM: get_declared_gas(bundle)} if get_declared_gas(bundle) > 0 else {}
 

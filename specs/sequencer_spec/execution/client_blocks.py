@@ -21,7 +21,7 @@ from sequencer_spec.types.primitives import Digest, Height
 
 
 class Cursor(NamedTuple):
-    """How far the rollup has come. Items and blocks are numbered from 1 (A38)."""
+    """How far the rollup has come. Items and blocks are numbered from 1 (A38c)."""
 
     last_item: U64 = 0
     last_taken: U64 = 0
@@ -54,7 +54,7 @@ class Item(NamedTuple):
 
 
 def _read(rollup: State, name: str, layout: type) -> Any:
-    """Decode the cursor, a block or an item under `client/`, or return None if it is absent (A38)."""
+    """Decode the cursor, a block or an item under `client/`, or return None if it is absent (A38c)."""
     value = rollup.get(f"client/{name}")
     return decode(value, layout) if isinstance(value, bytes) else None
 
@@ -140,7 +140,7 @@ def _is_decided(rollup: State, block: Block) -> bool:
 
 
 def forget_certified_blocks(rollup: State, roots: RootAttestation) -> None:
-    """Replace the blocks that were sealed by the height of the roots with the last one's number and hash (A38)."""
+    """Replace the blocks that were sealed by the height of the roots with the last one's number and hash (A38c)."""
     cursor = _read(rollup, "cursor", Cursor) or Cursor()
     for number in range(cursor.certified + 1, cursor.sealed + 1):
         block = _read(rollup, f"block/{number}", Block)

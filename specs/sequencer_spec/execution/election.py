@@ -1,4 +1,4 @@
-"""The steps of an election that turn stakes into voting powers (staking.md, K1)."""
+"""The steps of an election that turn stakes into voting powers (staking.md, K1d)."""
 
 from collections.abc import Collection, Mapping, Sequence
 from math import gcd
@@ -14,12 +14,12 @@ BATCH_OVERHEAD_BYTES = 1_024
 
 
 def get_min_size(genesis: Genesis) -> int:
-    """Return `min_size`, the number of full members below which departures and jailing wait (K1)."""
+    """Return `min_size`, the number of full members below which departures and jailing wait (K1d)."""
     return min(MIN_COMMITTEE_SIZE, genesis.founders.size)
 
 
 def get_max_size(genesis: Genesis) -> int:
-    """Return `max_size`, the most members that an election selects (K1)."""
+    """Return `max_size`, the most members that an election selects (K1d)."""
     batch_bytes = genesis.parameters.max_batch_bytes + BATCH_OVERHEAD_BYTES
     return min(MAX_COMMITTEE_SIZE, MAX_TOTAL_BATCH_BYTES // batch_bytes)
 
@@ -27,7 +27,7 @@ def get_max_size(genesis: Genesis) -> int:
 def list_waiting_changes(
     queue: Sequence[Address], at_risk: Mapping[Address, int], unobserved_stake: int, total: int
 ) -> list[Address]:
-    """Return the queued accounts whose change of keys waits, because too much stake is at risk (K1, step 4).
+    """Return the queued accounts whose change of keys waits, because too much stake is at risk (K1d, step 4).
 
     `unobserved_stake` is the stake at risk of the incumbents that are not observed, and `total` is all retained stake.
     """
@@ -42,7 +42,7 @@ def list_waiting_changes(
 
 
 def compute_budget(genesis: Genesis, retained: Mapping[Address, int], signing: Collection[Address]) -> int:
-    """Return an election's budget for unproven stake, given the retained stakes (K1, step 5)."""
+    """Return an election's budget for unproven stake, given the retained stakes (K1d, step 5)."""
     total = sum(retained.values())
     if total == 0:
         return genesis.parameters.stake_unit
@@ -57,7 +57,7 @@ def count_stakes(
     next_stakes: Mapping[Address, int],
     signing: Collection[Address],
 ) -> dict[Address, int]:
-    """Spend the budget for unproven stake, and return the counted stakes of the elected members (K1, steps 6 to 8).
+    """Spend the budget for unproven stake, and return the counted stakes of the elected members (K1d, steps 6 to 8).
 
     `bonded` covers the eligible accounts that are not jailed. `retained` has the retained stakes of steps 2 and 3, and
     `next_stakes` has the counted stakes of the incumbents in committee e + 1.
@@ -92,7 +92,7 @@ def count_stakes(
 
 
 def compute_power(genesis: Genesis, stake: int, counted: Collection[int]) -> int:
-    """Return the voting power of an elected member, given its counted stake and those of all members (K1, step 9)."""
+    """Return the voting power of an elected member, given its counted stake and those of all members (K1d, step 9)."""
     divisor = gcd(genesis.parameters.stake_unit, *counted)
     if max(counted) > U32_MAX * divisor:
         divisor = divide_rounding_up(max(counted), U32_MAX)

@@ -56,5 +56,5 @@ class Executor:
         if own is None:
             return False
         if self._state.list_rollups_with_clients([self._rollup]):
-            own = replace(own, receipt_root=certified.receipt_root)  # Only its client knows the hash (A38).
+            own = replace(own, receipt_root=certified.receipt_root)  # Only its client knows the hash (A38c).
         return own != certified

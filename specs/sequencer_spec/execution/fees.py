@@ -130,7 +130,7 @@ def measure_growth(before: State, after: State) -> int:
 
 
 def count_paid_work(bundle: Bundle) -> int:
-    """Return the work in a bundle's fee. A plain wrapper counts its entry gas instead of its declared gas (A36)."""
+    """Return the work in a bundle's fee. A plain wrapper counts its entry gas instead of its declared gas (A36c)."""
     leg = bundle.legs[0]
     if leg.gas > 0 and is_plain(bundle):
         entry_gas = sum(compute_entry_gas(entry) for entry in leg.entries)
@@ -139,7 +139,7 @@ def count_paid_work(bundle: Bundle) -> int:
 
 
 def count_work(bundle: Bundle | None) -> int:
-    """Return the work of a bundle, or that of a delivery if `bundle` is None (A3c, A36, H4)."""
+    """Return the work of a bundle, or that of a delivery if `bundle` is None (A3c, A36c, H4)."""
     if bundle is None:
         return 1
 

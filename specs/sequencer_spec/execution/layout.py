@@ -13,7 +13,7 @@ ADDRESS_BYTES = 32
 ETHEREUM_ADDRESS_BYTES = 20
 ETHEREUM_ADDRESS_LIMIT = 2**160
 ADDRESS_PADDING = bytes(ADDRESS_BYTES - ETHEREUM_ADDRESS_BYTES)
-"""What precedes an Ethereum address in the sender or the recipient of a transfer (B5, W9)."""
+"""What precedes an Ethereum address in the sender or the recipient of a transfer (B5, W9e)."""
 WORD_BYTES = 32
 SELECTOR_BYTES = 4
 
@@ -47,7 +47,7 @@ def get_ethereum_address(recipient: Address) -> bytes:
 
 
 def split_into_chunks(data: bytes, size: int = MAX_VALUE_BYTES) -> list[bytes]:
-    """Cut bytes into chunks, by default of the greatest size that a state value can have (A33, A38, A44, W6)."""
+    """Cut bytes into chunks, by default of the greatest size that a state value can have (A33, A38c, A44, W6)."""
     return [data[start : start + size] for start in range(0, len(data), size)]
 
 

@@ -28,7 +28,7 @@ class MeterConstants(NamedTuple):
 
 
 def get_budget_parameters(state: ChainState, namespace: RollupId) -> Parameters:
-    """Return the parameters that give a budget's rate and burst (A34, A36)."""
+    """Return the parameters that give a budget's rate and burst (A34, A36c)."""
     if namespace == SYSTEM:
         return state.parameters
     return get_gas_parameters(state.amended_genesis.get_rollup(namespace), state.amended_genesis)

@@ -47,7 +47,7 @@ def charge_skipped_views(services: Services, committee: Committee, parent_view: 
 
 
 def list_observed(committee: Committee, next_committee: Committee) -> list[Address]:
-    """Return the observed incumbents, which have the same consensus key in both committees (K1)."""
+    """Return the observed incumbents, which have the same consensus key in both committees (K1d)."""
     keys = [member.public_key for member in next_committee.validators]
     return [member.account for member in committee.validators if member.public_key in keys]
 

@@ -216,7 +216,7 @@ class Staking:
         return state
 
     def _update_candidates(self, applicants: Sequence[Address]) -> None:
-        """Keep the largest eligible stakes among the candidates and the applicants (K1)."""
+        """Keep the largest eligible stakes among the candidates and the applicants (K1c)."""
         bonded = {account: self.stakes.get(account, Stake()).bonded for account in (*self.candidates, *applicants)}
         unit = self.amended_genesis.parameters.stake_unit
         eligible = [account for account in bonded if account in self.validators and bonded[account] >= unit]
@@ -230,7 +230,7 @@ class Staking:
         block: BlockPosition,
         system: Mapping[str, StateValue],
     ) -> int:
-        """Run a staking operation that has passed the stateless checks, and return the stake that it burns (K1)."""
+        """Run a staking operation that has passed the stateless checks, and return the stake that it burns (K1b)."""
         match operation.name, operation.arguments:
             case "bond", [int(amount)] if amount > 0:
                 self._bond(payer, amount, balances)
@@ -250,7 +250,7 @@ class Staking:
         return 0
 
     def _bond(self, account: Address, amount: int, balances: dict[Address, int]) -> None:
-        """Move an amount from an account's fee balance to its bonded stake (K1)."""
+        """Move an amount from an account's fee balance to its bonded stake (K1b)."""
         minimum = self.amended_genesis.parameters.stake_unit
         if self.amended_genesis.secured_rollups:  # Any account may need the bond of an executor (W5).
             minimum = min(minimum, self.amended_genesis.parameters.executor_bond)
@@ -373,7 +373,7 @@ class Staking:
         return has_elapsed and (is_anchored or self.amended_genesis.l1 is None or bool(system.get("bridge_frozen")))
 
     def elect(self, committee: Committee, next_committee: Committee, block: BlockPosition) -> Sequence[Validator]:
-        """Elect committee e + 2 in the closing block of epoch e, once `epoch` is e + 1 (K1, E1).
+        """Elect committee e + 2 in the closing block of epoch e, once `epoch` is e + 1 (K1d, E1).
 
         `committee` is committee e, and `next_committee` is committee e + 1.
         """
@@ -430,7 +430,7 @@ class Staking:
         return members
 
     def _find_competing_stakes(self, incumbents: Iterable[Address]) -> dict[Address, int]:
-        """Return the bonded stakes of the candidates and incumbents that compete in an election (K1, step 1)."""
+        """Return the bonded stakes of the candidates and incumbents that compete in an election (K1d, step 1)."""
         competing = {}
         for account in (*self.candidates, *incumbents):
             bonded = self.stakes[account].bonded
@@ -444,7 +444,7 @@ class Staking:
         return competing
 
     def _record_counted_stakes(self, counted: Mapping[Address, int]) -> None:
-        """Enter the counted stakes of the elected committee into the service records (K1, step 10)."""
+        """Enter the counted stakes of the elected committee into the service records (K1d, step 10)."""
         for account in counted:
             self.services.setdefault(account, Service())
 
@@ -462,7 +462,7 @@ class Staking:
             self.keys[key] = KeyRecord(record.account, first_epoch, end_epoch=self.epoch + FIXED_COMMITTEES)
 
     def _list_full_members(self, incumbents: Iterable[Address]) -> list[Address]:
-        """Return the full members, which are the incumbents that count towards the committee's minimum size (K1)."""
+        """Return the full members, which are the incumbents that count towards the committee's minimum size (K1d)."""
         full_members = []
         for account in incumbents:
             service = self.services[account]
@@ -472,7 +472,7 @@ class Staking:
         return full_members
 
     def _retain(self, incumbents: Collection[Address], bonded: Mapping[Address, int]) -> dict[Address, int]:
-        """Return the retained stakes, and keep the accounts whose departure waits liable (K1, steps 2 and 3)."""
+        """Return the retained stakes, and keep the accounts whose departure waits liable (K1d, steps 2 and 3)."""
         retained = {}
         for account in incumbents:
             if account in bonded:
@@ -492,7 +492,7 @@ class Staking:
     def _defer_key_changes(
         self, incumbents: Mapping[Address, Validator], retained: Mapping[Address, int], observed: Collection[Address]
     ) -> dict[Address, Validator]:
-        """Return the old registrations of the incumbents whose change of keys waits (K1, step 4)."""
+        """Return the old registrations of the incumbents whose change of keys waits (K1d, step 4)."""
         queue = []
         for account, listed in incumbents.items():
             if account in retained and self.validators[account].public_key != listed.public_key:

@@ -20,7 +20,7 @@ def collect_verdicts(state: ChainState, entry: LogEntry) -> None:
     rollups = [rollup for rollup in entry.rollups if entry.has_resolved_ancestors(rollup)]
     is_plain_or_escape = entry.rollups[0] in state.rollups.external and not entry.needs_executors
     if entry.bundle is None or is_plain_or_escape:
-        # A delivery, a plain wrapper and an escape wait only for their ancestors (A19d, A36, W3).
+        # A delivery, a plain wrapper and an escape wait only for their ancestors (A19d, A36d, W3).
         entry.verdicts = dict.fromkeys(rollups, NO_FAILURE)
         return
 

@@ -96,7 +96,7 @@ class Attester:
         self._due: dict[int, Attestation] = {}
         """The latest unsigned attestation of each other kind."""
         self._roots: list[tuple[RootAttestation, int]] = []
-        """The unsigned roots, each with the number of blocks that were sealed by its height (A38)."""
+        """The unsigned roots, each with the number of blocks that were sealed by its height (A38c)."""
         self._first_assertion: Assertion | None = None
 
     def on_executed(self, state: ChainState, parent_ms: int) -> None:
@@ -155,7 +155,7 @@ class Attester:
         return has_started and not is_frozen and self.client.chain.is_open and not is_lagging
 
     def _complete_roots(self, state: ChainState) -> None:
-        """Make roots ready to sign once any client has built the block whose hash is their receipt root (A38)."""
+        """Make roots ready to sign once any client has built the block whose hash is their receipt root (A38c)."""
         hashes = self.client.chain.hashes
         while self._roots:
             roots, last_sealed = self._roots[0]

@@ -83,7 +83,7 @@ class Client:
         return True
 
     def build_blocks(self, state: ChainState) -> None:
-        """Have the client commit the sealed blocks, and audit them against verdicts and certified hashes (A38)."""
+        """Have the client commit the sealed blocks, and audit them against verdicts and certified hashes (A38d)."""
         chain = self.chain
         for block, bundles in self.sealed[chain.head :]:
             if not chain.is_responding or self.is_contradicted or chain.has_false_yes:
@@ -127,7 +127,7 @@ class Client:
     def simulate(
         self, state: ChainState, bundle_id: Digest, predicted: Mapping[Digest, Status]
     ) -> FailureReason | None:
-        """Find the verdict on a bundle in a trial of the open block, without the bundles predicted to abort (A38).
+        """Find the verdict on a bundle in a trial of the open block, without the bundles predicted to abort (A38b).
 
         Return the reason for a NO, `NO_FAILURE` for a YES, or None if the executor may not vote yet.
         """
@@ -148,7 +148,7 @@ class Client:
         return not any(key.startswith(("client/item/", "client/block/")) for key in state.base.get(self.rollup, ()))
 
     def _run(self, state: ChainState, bundle: Bundle, earlier: list[Transaction]) -> FailureReason:
-        """Run a bundle after the `earlier` transactions, and return why the client gives NO, if it does (A38)."""
+        """Run a bundle after the `earlier` transactions, and return why the client gives NO, if it does (A38b)."""
         if not self.chain.is_client_rollup:
             return self._run_wrapper(state, bundle, earlier)
 
@@ -159,7 +159,7 @@ class Client:
         return NO_FAILURE
 
     def _run_wrapper(self, state: ChainState, bundle: Bundle, earlier: list[Transaction]) -> FailureReason:
-        """Append a wrapper's admitted transactions to `earlier`, and return why the client gives NO, if it does (A38).
+        """Append a wrapper's admitted transactions to `earlier`, and return why the client gives NO, if it does (A38e).
 
         In this simple client, a transaction reverts if it repeats the calldata of an earlier one.
         """
@@ -193,6 +193,6 @@ class Client:
         return block, [self._bundles[item.id] for item in items if item and item.status is not Status.ABORT]
 
     def _read(self, state: ChainState, name: str, layout: type) -> Any:
-        """Decode the cursor, a block or an item under `client/`, or return None if it is absent (A38)."""
+        """Decode the cursor, a block or an item under `client/`, or return None if it is absent (A38c)."""
         value = state.base.get(self.rollup, {}).get(f"client/{name}")
         return decode(value, layout) if isinstance(value, bytes) else None

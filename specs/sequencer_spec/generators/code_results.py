@@ -17,7 +17,7 @@ CODE_DESCRIPTION = """
     and runs the code, whereas an implementation without an EVM may take it as given. It has the `status` (SUCCESS,
     REVERT or HALT), the `gas` that the code spends beyond the intrinsic gas, its `refund`, its `logs` (`address`,
     `topics`, `data`) and its `writes` (keys of A33, with 0x for a deletion) by chain id, and the keys other than the
-    recipient's code that it `reads` (W9). It covers neither the nonce, the authorizations, the value nor the fees.
+    recipient's code that it `reads` (W9c). It covers neither the nonce, the authorizations, the value nor the fees.
     """
 
 

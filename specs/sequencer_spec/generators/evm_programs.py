@@ -45,7 +45,7 @@ WITHDRAWAL_PROGRAM = bytes.fromhex(
     "34 5f 52"  # mstore(0, callvalue())
     f"5f 35 33 7f{WITHDRAWAL_TOPIC.hex()} 6020 5f a3"  # log3(0, 32, WITHDRAWAL_TOPIC, caller(), calldataload(0))
 )
-"""The code of `Withdrawals` on a secured rollup, where only the log matters (W9). Its calldata is the payee."""
+"""The code of `Withdrawals` on a secured rollup, where only the log matters (W9e). Its calldata is the payee."""
 
 # Gas, from Ethereum's fee schedule
 

@@ -19,7 +19,7 @@ CORE = "core"
 THIS_NODE = "node"
 _DIRECTORIES = (CORE, "extensions", THIS_NODE)
 
-_HEADING = re.compile(r"^#{1,3} (.+)$", re.MULTILINE)  # Deeper headings only divide a long rule.
+_HEADING = re.compile(r"^#{1,3} (.+)$", re.MULTILINE)
 _CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 _BLOCK_START = re.compile(r"\n\s*\n|\n\s*(?:[-*]|\d+\.) |\n(?=\|)")
 _SENTENCE_END = re.compile(r"(?<=\.) (?=[A-Z`*])")

@@ -136,7 +136,7 @@ def _list_result_cases() -> Iterator[Case]:
 
     pay = op("transfer", "usd", BOB, 5)
     yield case("A step of one empty leg keeps the root", rules="W9.1", legs=[_on_secured()])
-    yield case("A transfer gives the next root", rules="W9.1 W9.3", legs=[_on_secured(NonceIs(ALICE, 0), pay)])
+    yield case("A transfer gives the next root", rules="W9.1 W9c.1", legs=[_on_secured(NonceIs(ALICE, 0), pay)])
     yield case("A step has its own height", rules="W9.1", legs=[_on_secured(HeightWindow(5, 5), pay)])
     yield case("Legs on other rollups do not run", rules="W9.1", legs=[leg(ALPHA, op("nothing")), _on_secured(pay)])
     yield case(
@@ -146,7 +146,7 @@ def _list_result_cases() -> Iterator[Case]:
     )
     yield case(
         "A failed leg makes the whole step void",
-        rules="W9.6",
+        rules="W9f.1",
         # The first leg leaves Alice 95 usd.
         legs=[_on_secured(pay), _on_secured(op("transfer", "usd", BOB, 96))],
         expect="INSUFFICIENT@legs[1]",
@@ -154,37 +154,37 @@ def _list_result_cases() -> Iterator[Case]:
 
     send = op("send", ALPHA, "usd", BOB, 5)
     withdraw = op("withdraw", _PAYEE, 10**6)
-    yield case("A send is a transfer", rules="W9.3 W9.5", legs=[_on_secured(pay, send)])
-    yield case("A withdrawal is a transfer", rules="W9.5", legs=[_on_secured(pay, withdraw)], genesis=_WITH_L1)
+    yield case("A send is a transfer", rules="W9c.1 W9e.1", legs=[_on_secured(pay, send)])
+    yield case("A withdrawal is a transfer", rules="W9e.1", legs=[_on_secured(pay, withdraw)], genesis=_WITH_L1)
     yield case(
         "A second send makes the step void",
-        rules="W9.6",
+        rules="W9f.1",
         legs=[_on_secured(send, send)],
         expect="TOO_MANY_TRANSFERS@legs[0]",
     )
     yield case(
         "A send in each of two legs makes the step void",
-        rules="W9.6",
+        rules="W9f.1",
         legs=[_on_secured(send), _on_secured(send)],
         expect="TOO_MANY_TRANSFERS@legs[1]",
     )
     yield case(
         "A second withdrawal to the same payee makes the step void",
-        rules="W9.6",
+        rules="W9f.1",
         legs=[_on_secured(withdraw, withdraw)],
         genesis=_WITH_L1,
         expect="TOO_MANY_TRANSFERS@legs[0]",
     )
     yield case(
         "A transfer in a second leg makes the step void",
-        rules="W9.6",
+        rules="W9f.1",
         legs=[_on_secured(send), _on_secured(withdraw)],
         genesis=_WITH_L1,
         expect="TOO_MANY_TRANSFERS@legs[1]",
     )
     yield case(
         "A small withdrawal makes the step void",
-        rules="W9.6",
+        rules="W9f.1",
         legs=[_on_secured(op("withdraw", _PAYEE, 10**6 - 1))],
         genesis=_WITH_L1,
         expect="BELOW_MINIMUM@legs[0]",
@@ -197,13 +197,13 @@ def _list_context_cases() -> Iterator[Case]:
     step = _make_step(_on_secured(op("withdraw", _PAYEE, 10**6)))
     yield case(
         "A withdrawal without an L1 makes the step void",
-        rules="W9.6",
+        rules="W9f.1",
         step=step,
         expect="NO_BRIDGE",
     )
     step = _make_step(leg(ALPHA), _on_secured(op("set", "kv/0", ref(0, "value"))))
     yield case("A reference gets the step's input", rules="W9.1", step=replace(step, inputs=((0, "value", 9),)))
-    yield case("A reference without an input makes the step void", rules="W9.6", step=step, expect="NO_OUTPUT")
+    yield case("A reference without an input makes the step void", rules="W9f.1", step=step, expect="NO_OUTPUT")
 
     delivery = Step(bundle=None, transfer=replace(samples.TRANSFER, destination=EXTERNAL))
     case = partial(_make_case, rules="W9.1", step=delivery)
@@ -225,7 +225,7 @@ def _list_update_cases() -> Iterator[Case]:
     deletion = _make_step(_on_secured(op("delete", deleted)))
 
     def case(name: str, *, keys: list[str], step: Step = deletion) -> Case:
-        return _make_case(name, rules="W9.3", step=step, witness=list_preimages(dict.fromkeys(keys, 1)))
+        return _make_case(name, rules="W9c.1", step=step, witness=list_preimages(dict.fromkeys(keys, 1)))
 
     yield case("A ninth entry splits a bucket", keys=candidates[:8], step=_make_step(_on_secured(op("set", "kv/a", 1))))
     yield case("A deletion that collapses a branch loads all its children", keys=three_children)
@@ -246,7 +246,7 @@ def _list_update_cases() -> Iterator[Case]:
     witness = _make_witness(dict.fromkeys(three_children, 1), deletion)
     yield _make_case(
         "A witness without a sibling of a deletion is invalid",
-        rules="W9.2",
+        rules="W9b.1",
         step=deletion,
         witness=witness[:-1],
         expect="invalid",
@@ -257,7 +257,7 @@ def _list_witness_cases() -> Iterator[Case]:
     """Yield one step with witnesses that are reordered, incomplete, padded or malformed."""
     step = _make_step(_on_secured(op("read", "kv/0"), op("transfer", "usd", BOB, 5)))
     witness = _make_witness(_STATE, step)
-    case = partial(_make_case, rules="W9.2", step=step, witness=witness)
+    case = partial(_make_case, rules="W9b.1", step=step, witness=witness)
     yield case("The order of a witness does not matter", witness=[witness[0], *reversed(witness[1:])])
     for index in range(1, len(witness)):
         yield case(
@@ -318,10 +318,10 @@ def _list_limit_cases() -> Iterator[Case]:
     read_count = max(count for count in range(60, 90) if measure_load(count, extra_bytes=0) <= MAX_LOAD)
     extra_bytes = MAX_LOAD - measure_load(read_count, extra_bytes=0)
     step, witness = make(read_count, extra_bytes)
-    yield _make_case("A step may load exactly the limit", rules="W9.3 W9.4", step=step, witness=witness)
+    yield _make_case("A step may load exactly the limit", rules="W9c.1 W9c.2", step=step, witness=witness)
     step, witness = make(read_count, extra_bytes + 1)
     yield _make_case(
-        "One more byte makes it void", rules="W9.4 W9.6", step=step, witness=witness, expect="WITNESS_LIMIT@legs[1]"
+        "One more byte makes it void", rules="W9c.2 W9f.1", step=step, witness=witness, expect="WITNESS_LIMIT@legs[1]"
     )
 
 
@@ -383,20 +383,20 @@ def _list_evm_cases() -> Iterator[Case]:
 
 def _list_transaction_cases(evm: _SecuredEvm) -> Iterator[Case]:
     """Yield transfers and calls on a true state."""
-    yield evm.case("A transfer of ether loads its accounts and the head", rules="W9.1 W9.3", step=evm.transact())
+    yield evm.case("A transfer of ether loads its accounts and the head", rules="W9.1 W9c.1", step=evm.transact())
     step = evm.transact(max_fee=2 * GWEI, priority_fee=1)
     yield evm.case("The fee recipient gets the priority fee", rules="W9.1 A32.8", step=step)
     step = evm.transact(to=MARKER_CONTRACT, value=0, gas=60_000, data=samples.fill(1))
-    yield evm.case("A call loads the code and the storage slot", rules="W9.3", step=step)
+    yield evm.case("A call loads the code and the storage slot", rules="W9c.1", step=step)
     step = evm.transact(to=MARKER_CONTRACT, value=0, gas=60_000, data=samples.fill(1) + b"!")
     yield evm.case("A call that reverts gets its block", rules="W9.1", step=step)
 
-    void = partial(evm.case, rules="W9.6")
+    void = partial(evm.case, rules="W9f.1")
     yield void("A transaction with a wrong nonce is void", step=evm.transact(nonce=1), expect="INVALID_TRANSACTION")
     yield void("A transaction below the base fee is void", step=evm.transact(max_fee=1), expect="INVALID_TRANSACTION")
     yield evm.case(
         "A witness of a transaction without its last node is invalid",
-        rules="W9.2",
+        rules="W9b.1",
         step=evm.transact(),
         is_complete=False,
         expect="invalid",
@@ -406,7 +406,7 @@ def _list_transaction_cases(evm: _SecuredEvm) -> Iterator[Case]:
 def _list_false_state_cases(evm: _SecuredEvm) -> Iterator[Case]:
     """Yield transactions on states with a false account, block hash, code chunk or head."""
     transfer = evm.transact()
-    void = partial(evm.case, rules="W9.6", step=transfer, expect="VM_ERROR")
+    void = partial(evm.case, rules="W9f.1", step=transfer, expect="VM_ERROR")
     carol = samples.make_transaction("carol").sender
     yield void(
         "A transaction of an account with code is void",
@@ -446,28 +446,28 @@ def _list_false_state_cases(evm: _SecuredEvm) -> Iterator[Case]:
 def _list_bridge_cases(evm: _SecuredEvm) -> Iterator[Case]:
     """Yield a deposit, withdrawals, and logs that only resemble withdrawals."""
     deposit = replace(samples.TRANSFER, source=0, destination=REMOTE, asset="eth", to=_PAYEE_WORD)
-    yield evm.case("A deposit of ether seals a block", rules="W9.3 W14.3", step=Step(bundle=None, transfer=deposit))
-    yield evm.case("A logged withdrawal is a transfer", rules="W9.5", step=evm.withdraw())
+    yield evm.case("A deposit of ether seals a block", rules="W9c.1 W14.3", step=Step(bundle=None, transfer=deposit))
+    yield evm.case("A logged withdrawal is a transfer", rules="W9e.1", step=evm.withdraw())
 
-    void = partial(evm.case, rules="W9.6", expect="VM_ERROR")
+    void = partial(evm.case, rules="W9f.1", expect="VM_ERROR")
     yield void("A withdrawal of a fraction of a gwei is void", step=evm.withdraw(wei=10**6 * GWEI + 1))
     yield void("A small logged withdrawal is void", step=evm.withdraw(wei=GWEI), expect="BELOW_MINIMUM")
     yield void("A logged withdrawal to zero is void", step=evm.withdraw(payee=bytes(32)))
     yield void("A logged withdrawal to a word that is no address is void", step=evm.withdraw(payee=samples.fill(1)))
     imitation = evm.transact(to=MAILBOX_ADDRESS, data=WITHDRAWAL_TOPIC + bytes(32))
-    yield evm.case("Another contract's log is no withdrawal", rules="W9.5", step=imitation)
+    yield evm.case("Another contract's log is no withdrawal", rules="W9e.1", step=imitation)
 
     # A false state can give the contract any code. This one has the mailbox's, which logs two topics.
     logger = {f"a/{WITHDRAWALS_ADDRESS.hex()}": evm.state[f"a/{MAILBOX_ADDRESS.hex()}"]}
     yield evm.case(
         "A log of the withdrawal contract with another topic is ignored",
-        rules="W9.5",
+        rules="W9e.1",
         step=evm.transact(to=WITHDRAWALS_ADDRESS, data=bytes(96)),
         changes=logger,
     )
     yield void(
         "A log of the withdrawal contract with no payee is void",
-        rules="W9.5",
+        rules="W9e.1",
         step=evm.transact(to=WITHDRAWALS_ADDRESS, data=WITHDRAWAL_TOPIC + bytes(64)),
         changes=logger,
     )
@@ -488,7 +488,7 @@ def _list_false_contract_cases(evm: _SecuredEvm) -> Iterator[Case]:
         account = Account(1, 0, keccak(code)).to_bytes()
         return evm.case(
             f"A false withdrawal contract that logs {subject}",
-            rules="W9.5",
+            rules="W9e.1",
             step=evm.transact(to=WITHDRAWALS_ADDRESS, data=log.data),
             changes={f"a/{WITHDRAWALS_ADDRESS.hex()}": account, f"c/{keccak(code).hex()}/0": code},
             expect=expect,
@@ -511,7 +511,7 @@ def _list_plugin_cases() -> Iterator[Case]:
     def case(outcome: str, *, operation: Operation, expect: str = "", genesis: Genesis = with_l1) -> Case:
         return _make_case(
             f"A plug-in's own withdrawal {outcome}",
-            rules="W9.5",
+            rules="W9e.1",
             step=_make_step(_on_secured(op("read", "kv/0"), operation)),
             witness=list_preimages({funds: 10**7}),
             expect=expect,

@@ -29,7 +29,7 @@ class ChainSettings(NamedTuple):
 
 @dataclass(frozen=True)
 class TakeSnapshot:
-    """Record the states of all EVM rollups and the clock (A44)."""
+    """Record the states of all EVM rollups and the clock (A44d)."""
 
     KIND: ClassVar = 1
     id: U64
@@ -37,7 +37,7 @@ class TakeSnapshot:
 
 @dataclass(frozen=True)
 class RestoreSnapshot:
-    """Return to a snapshot, and discard it and all later ones (A44)."""
+    """Return to a snapshot, and discard it and all later ones (A44d)."""
 
     KIND: ClassVar = 2
     id: U64
@@ -65,7 +65,7 @@ class EditAccounts:
 
 @dataclass(frozen=True)
 class IncreaseTime:
-    """Move the clock forward (A44)."""
+    """Move the clock forward (A44g)."""
 
     KIND: ClassVar = 4
     duration: Seconds
@@ -73,7 +73,7 @@ class IncreaseTime:
 
 @dataclass(frozen=True)
 class SetTime:
-    """Set the clock (A44). If `is_exact`, it stops until a rollup seals a block."""
+    """Set the clock (A44g). If `is_exact`, it stops until a rollup seals a block."""
 
     KIND: ClassVar = 5
     timestamp: Seconds
@@ -82,7 +82,7 @@ class SetTime:
 
 @dataclass(frozen=True)
 class Mine:
-    """Seal empty blocks on every EVM rollup (A44)."""
+    """Seal empty blocks on every EVM rollup (A44e)."""
 
     KIND: ClassVar = 6
     count: Annotated[int, Range(1, 256)]
@@ -91,7 +91,7 @@ class Mine:
 
 @dataclass(frozen=True)
 class SetMining:
-    """Set the mining mode (A44). An interval of 0 turns mining at intervals off."""
+    """Set the mining mode (A44e). An interval of 0 turns mining at intervals off."""
 
     KIND: ClassVar = 7
     is_automatic: bool
@@ -99,7 +99,7 @@ class SetMining:
 
 
 class Trigger(IntEnum):
-    """The reason for mining, which determines the rollups that seal a block (A44)."""
+    """The reason for mining, which determines the rollups that seal a block (A44e)."""
 
     AUTOMATIC = 0
     MANUAL = 1
@@ -108,7 +108,7 @@ class Trigger(IntEnum):
 
 @dataclass(frozen=True)
 class MineItems:
-    """Run items of kind 7 as the last items of the block (A44)."""
+    """Run items of kind 7 as the last items of the block (A44e)."""
 
     KIND: ClassVar = 8
     items: Annotated[tuple[Annotated[bytes, Range(0, 2**20)], ...], Range(0, 16_384)]
@@ -117,7 +117,7 @@ class MineItems:
 
 @dataclass(frozen=True)
 class SetStep:
-    """Make the clock advance by a step for each block (A44). None lets it run again."""
+    """Make the clock advance by a step for each block (A44g). None lets it run again."""
 
     KIND: ClassVar = 9
     step: Seconds | None
@@ -136,14 +136,14 @@ class EditChain:
 
 @dataclass(frozen=True)
 class Reset:
-    """Return every EVM rollup to block 0 (A44)."""
+    """Return every EVM rollup to block 0 (A44d)."""
 
     KIND: ClassVar = 11
 
 
 @dataclass(frozen=True)
 class Fragment:
-    """A piece of a control's encoding (A44)."""
+    """A piece of a control's encoding (A44f)."""
 
     KIND: ClassVar = 12
     id: U64

@@ -487,7 +487,7 @@ class Genesis:
         return max(self.parameters.max_blocking_ticks, self.min_decide_within)
 
     def may_validate(self, account: Address) -> bool:
-        """Return whether the account may bond stake and register keys (K1)."""
+        """Return whether the account may bond stake and register keys (K1b)."""
         founders = [] if self.is_upgrade else [validator.account for validator in self.founders.validators]
         return self.allowed_validators is None or account in (*founders, *self.allowed_validators)
 

@@ -41,7 +41,7 @@ class Step:
 
 @dataclass(frozen=True)
 class Applied:
-    """The state root after a step that has run, and its transfer (W9)."""
+    """The state root after a step that has run, and its transfer (W9f)."""
 
     KIND: ClassVar = 1
     root: Digest
@@ -50,7 +50,7 @@ class Applied:
 
 @dataclass(frozen=True)
 class Void:
-    """The result of a step that cannot run (W9)."""
+    """The result of a step that cannot run (W9f)."""
 
     KIND: ClassVar = 2
     item_id: Digest

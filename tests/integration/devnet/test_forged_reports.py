@@ -16,7 +16,7 @@ from tests.support.tools import needs_engine
 pytestmark = needs_engine
 
 
-def test_A39_outcome_from_an_unrelated_rollup_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A39g_outcome_from_an_unrelated_rollup_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
     honest_call = RelaySource.call
     forged: dict[str, object] = {}
 
@@ -39,7 +39,7 @@ def test_A39_outcome_from_an_unrelated_rollup_is_ignored(monkeypatch: pytest.Mon
             assert client.request("left", "seq_getRawBundle", bytes(32)) is None
 
 
-def test_A39_gateway_survives_a_malformed_message_in_a_repeated_simulation(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A39e_gateway_survives_a_malformed_message_in_a_repeated_simulation(monkeypatch: pytest.MonkeyPatch) -> None:
     destinations: list[int] = []
 
     async def simulate_legs(source: RelaySource, legs: list[LegCall]) -> LegCallResult:

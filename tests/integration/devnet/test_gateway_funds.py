@@ -1,4 +1,4 @@
-"""What a gateway pays for, what its rollup earns, and how its operator learns of a low balance (A32, A39)."""
+"""What a gateway pays for, what its rollup earns, and how its operator learns of a low balance (A32, A39c)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def read_gateway_account(home: Path) -> Account:
     return Account(read_key(home / "keys" / "gateway.pem"))
 
 
-def test_A39_gateway_that_pays_for_no_bundles_keeps_its_funds_and_serves_wallets_and_payers() -> None:
+def test_A39c_gateway_that_pays_for_no_bundles_keeps_its_funds_and_serves_wallets_and_payers() -> None:
     options = ["--set", "executor.pays_for_bundles=false"]
     with Devnet(1, "left:evm:executors=1", options=options, time="virtual", seed=1) as devnet:
         with devnet.client() as client:
@@ -50,7 +50,7 @@ def test_A39_gateway_that_pays_for_no_bundles_keeps_its_funds_and_serves_wallets
 @pytest.mark.parametrize(
     ("security", "max_fee"), [("attested", 3_000), pytest.param("optimistic", 70_000, marks=pytest.mark.release)]
 )
-def test_A39_unused_gas_raises_no_price_and_does_not_hold_up_a_wallet(security: str, max_fee: int) -> None:
+def test_A39d_unused_gas_raises_no_price_and_does_not_hold_up_a_wallet(security: str, max_fee: int) -> None:
     with (
         Devnet(1, f"left:evm:executors=1:security={security}", time="virtual", seed=1) as devnet,
         SyncEvmClient(devnet.get_url("left-0")) as evm,
@@ -66,7 +66,7 @@ def test_A39_unused_gas_raises_no_price_and_does_not_hold_up_a_wallet(security: 
         assert funds - devnet.get_metrics("left-0")["sequencer_gateway_balance"] < 10 * max_fee
 
 
-def test_A39_transaction_whose_nonce_is_used_elsewhere_first_costs_the_gateway_no_more_than_a_transfer() -> None:
+def test_A39c_transaction_whose_nonce_is_used_elsewhere_first_costs_the_gateway_no_more_than_a_transfer() -> None:
     with (
         Devnet(1, "left:evm:executors=1", time="virtual", seed=1) as devnet,
         devnet.client() as client,
@@ -116,7 +116,7 @@ def test_gateway_warns_of_a_low_balance_until_it_is_refilled() -> None:
         wait_until(lambda: not has_warning(), 30, "the end of the warning")
 
 
-def test_A39_gateway_refuses_less_than_its_lowest_tip_and_suggests_enough() -> None:
+def test_A39f_gateway_refuses_less_than_its_lowest_tip_and_suggests_enough() -> None:
     rollups = f"left:evm:executors=1:fee_recipient={to_hex(FEE_RECIPIENT)}"
     with (
         Devnet(1, rollups, options=["--set", f"executor.min_tip_wei={TIP}"], time="virtual", seed=1) as devnet,

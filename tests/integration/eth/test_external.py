@@ -51,7 +51,7 @@ async def evm(homes: Homes, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Ev
         yield client
 
 
-async def test_A39_token_bundle_commits_and_aborts_on_external_and_embedded_rollups(
+async def test_A39e_token_bundle_commits_and_aborts_on_external_and_embedded_rollups(
     homes: Homes, evm: EvmClient
 ) -> None:
     token = await deploy_token(evm, ["left", "right", "inner"])
@@ -91,7 +91,7 @@ async def test_A39_token_bundle_commits_and_aborts_on_external_and_embedded_roll
     assert balances == [SUPPLY - 30, 10, 20]
 
 
-async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_archived(
+async def test_A39c_plain_transactions_beyond_the_gas_budget_all_run_and_are_archived(
     evm: EvmClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sequencer.execution.engine.evm_history.MAX_BLOCKS", 2)
@@ -115,7 +115,7 @@ async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_arch
         await evm.request("left", "eth_sendRawTransaction", sign_transaction(courier, COURIER_KEY).raw)
 
 
-async def test_A36_stolen_leg_in_a_plain_wrapper_gets_no_receipt_and_no_report(homes: Homes, evm: EvmClient) -> None:
+async def test_A36f_stolen_leg_in_a_plain_wrapper_gets_no_receipt_and_no_report(homes: Homes, evm: EvmClient) -> None:
     item = await evm.sign_bundle([Call(name, RECIPIENT, key=KEY, value=5) for name in ("left", "right")])
     stolen = item.transactions[0]
     with pytest.raises(ResponseError, match="seq_sendRawBundle"):
@@ -143,7 +143,7 @@ async def test_H5_encrypted_calls_run_on_external_rollups(homes: Homes, evm: Evm
     assert [await evm.get_balance(name, RECIPIENT) for name in ("left", "right")] == [10, 5]
 
 
-async def test_A39_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it_suggests(
+async def test_A39f_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it_suggests(
     evm: EvmClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
@@ -168,7 +168,7 @@ async def test_A39_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it_
     assert (await evm.send_bundle([call, replace(call, rollup="right")], seconds=SECONDS)).is_committed
 
 
-async def test_A39_gateway_sends_bundles_while_the_prices_of_slots_and_keys_are_raised(
+async def test_A39f_gateway_sends_bundles_while_the_prices_of_slots_and_keys_are_raised(
     homes: Homes, evm: EvmClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def get_price(meters: Meters, namespace: RollupId, resource: Resource) -> int:

@@ -57,7 +57,7 @@ async def test_W3_gateway_wraps_each_transaction_alone_and_the_endpoint_serves_i
         assert trace["gasUsed"] == receipts[9]["gasUsed"]
 
 
-async def test_W9_gateway_refuses_a_transaction_that_would_be_void(
+async def test_W9f_gateway_refuses_a_transaction_that_would_be_void(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It would get no receipt, so its sender's wallet would wait for ever."""

@@ -1,4 +1,4 @@
-"""`seq_simulateRawBundle` gives the same answers on embedded, external and geth rollups (A39)."""
+"""`seq_simulateRawBundle` gives the same answers on embedded, external and geth rollups (A39e)."""
 
 from __future__ import annotations
 

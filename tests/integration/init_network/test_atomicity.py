@@ -60,7 +60,7 @@ def test_A24_executors_who_all_lie_release_no_more_than_their_rollup_holds() -> 
     assert [each.reason for each in net.block.decisions] == ["RESERVE:attested"]
 
 
-def test_A36_transactions_of_an_aborted_wrapper_run_in_no_other() -> None:
+def test_A36b_transactions_of_an_aborted_wrapper_run_in_no_other() -> None:
     net = InitNetwork(*OPTIONS)
     net.engine = start_engine(net.genesis, frozenset({EXTERNAL_EVM}))
     alice = net.keys["alice"]

@@ -1,4 +1,4 @@
-"""A raised price of gas does not close a gateway, on the genesis of `init` (A39, A54)."""
+"""A raised price of gas does not close a gateway, on the genesis of `init` (A39f, A54)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.init_network import HONEST, InitNetwork
 
 
 @pytest.mark.parametrize("multiple", [1.11, 20])
-def test_A39_suggested_tip_suffices_for_any_gas_limit_while_junk_keeps_the_price_raised(multiple: float) -> None:
+def test_A39f_suggested_tip_suffices_for_any_gas_limit_while_junk_keeps_the_price_raised(multiple: float) -> None:
     network = InitNetwork("--rollups=team:geth:executors=1")
     rollup = network.genesis.get_rollup(1)
     attacker = network.keys["bob"]

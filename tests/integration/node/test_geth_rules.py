@@ -50,7 +50,7 @@ async def check_block(path: Path, fields: dict[str, Any], transactions: Sequence
     assert [receipt["status"] for receipt in receipts] == ["0x1"] * len(transactions)
 
 
-async def test_A38_block_with_the_most_bytes_per_gas_is_imported(tmp_path: Path) -> None:
+async def test_A38e_block_with_the_most_bytes_per_gas_is_imported(tmp_path: Path) -> None:
     # The floor price of the calldata also pays for the access list.
     largest = make(data=bytes(58_000), access_list=((BOB, (bytes(32),) * 181),))
     assert largest.min_gas == largest.floor_gas

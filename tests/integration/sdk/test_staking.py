@@ -30,7 +30,7 @@ async def server(nursery: trio.Nursery) -> RunningServer:
     return await serve(nursery, InMemoryBackend())
 
 
-async def test_K1_stake_is_listed_as_a_candidate_once_it_has_keys(server: RunningServer) -> None:
+async def test_K1c_stake_is_listed_as_a_candidate_once_it_has_keys(server: RunningServer) -> None:
     genesis = server.node.amended_genesis
     async with Client(server.url, genesis) as client, producing_blocks(server.node):
         await client.bond(ALICE, 3 * UNIT)

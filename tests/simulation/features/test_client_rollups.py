@@ -74,7 +74,7 @@ def test_A58_executor_that_names_a_wrong_binding_is_reported(monkeypatch: pytest
 
 
 @pytest.mark.release
-def test_A38_executor_that_continues_after_a_false_yes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A38d_executor_that_continues_after_a_false_yes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ExecutionSession, "_freeze", lambda *_: None)
     assert "has not stopped at a false YES" in find_violation(SEED_WITH_TWO_LIARS)
 

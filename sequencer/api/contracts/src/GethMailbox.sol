@@ -3,7 +3,7 @@ pragma solidity ^0.8.24;
 
 import {IMailbox} from "./IMailbox.sol";
 
-/// @notice The mailbox of a rollup that an unmodified execution client runs (A38 in specs/extensions/execution-clients/execution-clients.md).
+/// @notice The mailbox of a rollup that an unmodified execution client runs (A38f in specs/extensions/execution-clients/execution-clients.md).
 /// @dev Such a client cannot undo a transaction whose message nobody takes, and cannot be handed transient storage.
 /// Executors therefore insert transactions of the courier before a leg, which permit what it sends and store what it
 /// can take. A bundle commits only if it uses all of that, so the storage is empty between bundles.

@@ -1,4 +1,4 @@
-"""The bounded table of the largest stakes, which spares the election a scan of the state (K1).
+"""The bounded table of the largest stakes, which spares the election a scan of the state (K1c).
 
     candidates/<page>   up to 25 entries `account ‖ bonded u64`, in descending order of stake
 

@@ -1,4 +1,4 @@
-"""Elect the committee of epoch e + 2 from the stakes at the end of epoch e (E1, K1, K5).
+"""Elect the committee of epoch e + 2 from the stakes at the end of epoch e (E1, K1d, K5).
 
 An incumbent is an account in the committee of epoch e + 1. Any other candidate is a newcomer. A member's power is
 proportional to its *counted* stake. That consists of its *proven* stake, with which it has been seen to sign, and its
@@ -47,7 +47,7 @@ def scale_to_powers(counted: Mapping[Address, int], stake_unit: int) -> dict[Add
 
 
 class _Election:
-    """The election of one committee. Each private method is one stage of the rule K1."""
+    """The election of one committee. Each private method is one stage of the rule K1d."""
 
     def __init__(self, system: Journal, genesis: Genesis, ended: Committee, sitting: Committee) -> None:
         parameters = genesis.parameters

@@ -83,7 +83,7 @@ class EvmBackend:
         return Header.from_bytes(encoded)
 
     def count_reverts(self) -> int:
-        """Return how often test controls have discarded blocks, up to the durable height (A44)."""
+        """Return how often test controls have discarded blocks, up to the durable height (A44d)."""
         return read_settings(partial(self._read_durable, SYSTEM_NAMESPACE)).revert_count
 
     async def find_first_sealed(self, rollup: RollupId, after: Height) -> int | None:

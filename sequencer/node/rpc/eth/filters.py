@@ -47,7 +47,7 @@ class EventCursor(Protocol):
 
 
 class _RevertWatch:
-    """Moves a position back when a test control has discarded blocks (A44)."""
+    """Moves a position back when a test control has discarded blocks (A44d)."""
 
     def __init__(self, source: ChainSource) -> None:
         self.chain = source.chain if isinstance(source, LocalSource) and source.chain.has_controls else None

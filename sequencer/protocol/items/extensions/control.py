@@ -205,7 +205,7 @@ def check_control_rules(control: Control | Fragment, rules: ItemRules) -> Reject
 
 
 def check_mined_item(item: bytes, rules: ItemRules) -> EvmBundle | Rejection:
-    """Run the stateless checks of an item that a test control mines, which may be larger than others (A44)."""
+    """Run the stateless checks of an item that a test control mines, which may be larger than others (A44e)."""
     if len(item) > MAX_MINED_ITEM_BYTES:
         return Rejection(Reason.OVERSIZE, "item", f"has {len(item)} bytes, at most {MAX_MINED_ITEM_BYTES} are allowed")
     try:

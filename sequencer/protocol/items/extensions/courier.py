@@ -1,4 +1,4 @@
-"""The transactions of the courier, which operate the mailbox of an execution client (A38).
+"""The transactions of the courier, which operate the mailbox of an execution client (A38f).
 
 They are returned without a nonce, a fee and a signature, which is how a simulation without validation takes them.
 """

@@ -42,7 +42,7 @@ def is_escape(bundle: Bundle, secured: Container[RollupId]) -> bool:
 
 
 def compute_budgeted_gas(bundle: Bundle, secured: Mapping[RollupId, Kind]) -> Mapping[RollupId, int]:
-    """Return the gas that a bundle takes from the budget of each rollup, or of encrypted bundles (A36, H6, W4)."""
+    """Return the gas that a bundle takes from the budget of each rollup, or of encrypted bundles (A36c, H6, W4)."""
     if bundle.is_encrypted:
         if hidden := get_declared_gas(bundle):
             return {ENCRYPTED_BUDGET: hidden}

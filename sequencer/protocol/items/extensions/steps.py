@@ -22,11 +22,11 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height
 
 MAX_SEGMENT_STEPS = 256
 MAX_WITNESS_BYTES = 384 << 10
-"""A step is void as soon as it has loaded more than this from the state tree, so every step can be replayed (W9)."""
+"""A step is void as soon as it has loaded more than this from the state tree, so every step can be replayed (W9c)."""
 MIN_WITHDRAWAL_GWEI = 1_000_000
 """The smallest withdrawal from a secured rollup, 0.001 ether.
 
-Each new payee takes room in the system state that nothing can refuse, so it must have a cost (W9).
+Each new payee takes room in the system state that nothing can refuse, so it must have a cost (W9f).
 """
 L1_DESTINATION = SYSTEM_NAMESPACE
 """The destination of a transfer that is a withdrawal. Its `to` is the payee, after 12 zero bytes."""

@@ -49,10 +49,10 @@ INVALID_WRAPPER = "INVALID_WRAPPER"
 """The code of the NO that executors give on a wrapper with a `Defect`."""
 MAX_VALID_UNTIL = U64_MAX // 1_000 - 1
 COURIER_KEY = keccak(b"sequencer courier")
-"""A private key that is public, so that all executors sign identical deliveries to an execution client (A38)."""
+"""A private key that is public, so that all executors sign identical deliveries to an execution client (A38f)."""
 COURIER = get_address(COURIER_KEY)
 PERMIT_GAS = 50_000
-"""The gas limit of the courier's transaction that lets a leg on an execution client send its messages (A38)."""
+"""The gas limit of the courier's transaction that lets a leg on an execution client send its messages (A38f)."""
 _KEPT_WRAPPER = "kept_wrapper"
 """The name under which a bundle keeps its decoded wrapper, beside its cached properties."""
 
@@ -215,7 +215,7 @@ def decode_entry(entry: bytes, rollup: RollupId, rules: ItemRules) -> Transactio
     """Decode an untrusted transaction for a rollup and recover its sender, or raise `InvalidTransactionError`."""
     transaction = recover_sender(parse_transaction(entry))
     if transaction.type == SET_CODE and rules.kinds[rollup].is_geth:
-        # A delegation would let others change a sender's nonce and balance, on which admission relies (A38).
+        # A delegation would let others change a sender's nonce and balance, on which admission relies (A38e).
         raise InvalidTransactionError("transaction type not supported: type 4 on a geth rollup; use type 0, 1 or 2")
     check_initcode(transaction)
     return transaction

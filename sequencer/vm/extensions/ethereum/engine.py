@@ -183,7 +183,7 @@ class Engine(NamedTuple):
     None waits until it has finished, which makes the number of slices deterministic.
     """
     shares_code: bool = True
-    """Whether to use the thread's cache of analysed code, which spares reads and so would change a witness (W9)."""
+    """Whether to use the thread's cache of analysed code, which spares reads and so would change a witness (W9c)."""
     records_console: bool = False
     """Whether to fill `Execution.console`."""
 

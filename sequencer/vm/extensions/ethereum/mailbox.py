@@ -1,4 +1,4 @@
-"""Carry messages from one leg of a bundle to later legs, on behalf of the `Mailbox` contract (A35, A36).
+"""Carry messages from one leg of a bundle to later legs, on behalf of the `Mailbox` contract (A35, A36e).
 
 Before each leg, the node places the messages that are sent but not yet taken in the contract's transient storage, from
 which `take` reads them. The contract's logs tell the node what the leg has sent and taken.

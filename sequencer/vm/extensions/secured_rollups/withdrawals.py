@@ -1,4 +1,4 @@
-"""Find the withdrawals of a step in what the rollup's ordinary VM has written or logged (W9).
+"""Find the withdrawals of a step in what the rollup's ordinary VM has written or logged (W9e).
 
 Validators act on a withdrawal without further checks, so these functions raise `ValueError` or `DecodeError` if a
 plug-in or a hostile state has produced a malformed one.

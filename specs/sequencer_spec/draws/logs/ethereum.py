@@ -73,7 +73,7 @@ def add_plain_wrapper(log: Log) -> None:
 
 
 def _spoil(log: Log, leg: Leg, transaction: Transaction) -> Leg:
-    """Insert a damaged transaction or the leg of a bundle, and declare more or less gas than that needs (A36)."""
+    """Insert a damaged transaction or the leg of a bundle, and declare more or less gas than that needs (A36f)."""
     rng = log.rng
     raw = leg.entries[0]
     position = rng.randint(1, len(raw) - 1)

@@ -97,7 +97,7 @@ def add_challenge(log: Log) -> None:
     state = log.state
     assertions: list[Assertion] = []
     for rollup, secured in state.secured.items():
-        # The witness of an EVM step depends on what a particular engine reads (W9).
+        # The witness of an EVM step depends on what a particular engine reads (W9c).
         if rollup not in state.proven and rollup not in state.external_evms:
             first = max(0, secured.final - log.draw_off_by_one())
             assertions += [admitted.assertion for admitted in secured.assertions[first:]]

@@ -29,7 +29,7 @@ SETTINGS_KEY = "development/settings"
 
 
 class Settings(NamedTuple):
-    """What controls have changed. Every other network has the defaults (A44)."""
+    """What controls have changed. Every other network has the defaults (A44h)."""
 
     clock: Clock = Clock()
     is_automatic: bool = True
@@ -43,7 +43,7 @@ class Settings(NamedTuple):
 
 
 def get_settings(state: ChainState) -> Settings:
-    """Return the clock, the mining mode and the other settings that test controls have changed (A44)."""
+    """Return the clock, the mining mode and the other settings that test controls have changed (A44h)."""
     stored = state.development.get(SETTINGS_KEY)
     return decode(stored, Settings) if isinstance(stored, bytes) else Settings()
 
@@ -63,7 +63,7 @@ def read_clock(state: ChainState, settings: Settings) -> int:
 
 
 def get_block_time(state: ChainState, settings: Settings, interval: int = 0) -> int:
-    """Return the clock's time for the next EVM block in milliseconds, after any step (A43, A44)."""
+    """Return the clock's time for the next EVM block in milliseconds, after any step (A43, A44g)."""
     if settings.clock.is_stopped:
         return read_clock(state, settings)
     step = interval or settings.step or 0
@@ -71,19 +71,19 @@ def get_block_time(state: ChainState, settings: Settings, interval: int = 0) -> 
 
 
 def get_head_time(state: ChainState) -> int:
-    """Return the latest timestamp of any EVM rollup in milliseconds, to which a control can set the clock (A44)."""
+    """Return the latest timestamp of any EVM rollup in milliseconds, to which a control can set the clock (A44g)."""
     return max((MS_PER_SECOND * evm.head.timestamp for evm in state.evms.values()), default=0)
 
 
 def is_exclusive(control: Control | Fragment) -> bool:
-    """Return whether a control keeps Ethereum transactions out of its block (A44)."""
+    """Return whether a control keeps Ethereum transactions out of its block (A44c)."""
     if isinstance(control, Fragment):
         return control.is_last
     return not isinstance(control, controls.MineItems)
 
 
 def admit_control(state: ChainState, control: Control | Fragment) -> FailureReason:
-    """Make this the control of its block, or return why it aborts (A44)."""
+    """Make this the control of its block, or return why it aborts (A44c)."""
     if isinstance(control, Fragment):
         return admit_fragment(state, control)
 
@@ -103,7 +103,7 @@ def admit_control(state: ChainState, control: Control | Fragment) -> FailureReas
 
 
 def admit_fragment(state: ChainState, fragment: Fragment) -> FailureReason:
-    """Store a fragment, or return why it aborts. The last one stands for the whole control (A44)."""
+    """Store a fragment, or return why it aborts. The last one stands for the whole control (A44f)."""
     if not store_fragment(state, fragment):
         return "BUSY"
     if not fragment.is_last:
@@ -118,7 +118,7 @@ def admit_fragment(state: ChainState, fragment: Fragment) -> FailureReason:
 
 
 def list_mined_items(state: ChainState) -> list[tuple[bytes, CheckedItem]]:
-    """Return the items that the block's control appends to it (A44)."""
+    """Return the items that the block's control appends to it (A44e)."""
     if not isinstance(state.control, controls.MineItems):
         return []
 
@@ -149,7 +149,7 @@ def end_development_block(state: ChainState) -> None:
 
 
 def seal_due_blocks(state: ChainState, settings: Settings, trigger: Trigger = Trigger.AUTOMATIC) -> Settings:
-    """Seal a block in the call groups that have content, or everywhere if the interval or the trigger says so (A44).
+    """Seal a block in the call groups that have content, or everywhere if the interval or the trigger says so (A44e).
 
     Return the settings with the new clock and the end of the next interval.
     """
@@ -174,7 +174,7 @@ def has_content_in_group(evm: EvmRollup) -> bool:
 
 
 def mine(state: ChainState, settings: Settings, rollups: Sequence[RollupId], interval: int = 0) -> Settings:
-    """Seal one block on each rollup, and let the clock continue from its time (A43, A44)."""
+    """Seal one block on each rollup, and let the clock continue from its time (A43, A44e)."""
     time_ms = get_block_time(state, settings, interval)
     for rollup in rollups:
         evm = state.evms[rollup]
@@ -222,7 +222,7 @@ def apply_control(state: ChainState, settings: Settings, control: Control) -> Se
 
 
 def set_step(state: ChainState, settings: Settings, step: int | None) -> Settings:
-    """Set the clock's step. A running clock that gets one goes back to the latest block's timestamp (A44)."""
+    """Set the clock's step. A running clock that gets one goes back to the latest block's timestamp (A44g)."""
     if settings.clock.is_stopped:
         return settings._replace(step=step)
 
@@ -233,7 +233,7 @@ def set_step(state: ChainState, settings: Settings, step: int | None) -> Setting
 
 
 def restore_snapshot(state: ChainState, settings: Settings, snapshot_id: int) -> Settings:
-    """Return the EVM rollups and the clock to a snapshot (A44)."""
+    """Return the EVM rollups and the clock to a snapshot (A44d)."""
     clock, overwritten = snapshots.discard_snapshots(state, snapshot_id)
     for rollup in state.evms:
         write_without_quota(state, rollup, overwritten[rollup])
@@ -241,7 +241,7 @@ def restore_snapshot(state: ChainState, settings: Settings, snapshot_id: int) ->
 
 
 def reset(state: ChainState, settings: Settings) -> Settings:
-    """Return the EVM rollups to block 0, set the clock, and discard all snapshots (A44)."""
+    """Return the EVM rollups to block 0, set the clock, and discard all snapshots (A44d)."""
     snapshots.discard_snapshots(state, first_id=1)
     for rollup, evm in state.evms.items():
         first = make_evm_rollup(state.amended_genesis.get_rollup(rollup), state.amended_genesis)

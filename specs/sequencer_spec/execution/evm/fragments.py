@@ -1,4 +1,4 @@
-"""The fragments of a control that is too large for one item (A44)."""
+"""The fragments of a control that is too large for one item (A44f)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FRAGMENTS_KEY = "development/parts"
 
 
 class StoredFragments(NamedTuple):
-    """How many fragments of a test control are stored, and in how many chunks (A44)."""
+    """How many fragments of a test control are stored, and in how many chunks (A44f)."""
 
     control_id: U64
     fragments: U64 = 0
@@ -21,7 +21,7 @@ class StoredFragments(NamedTuple):
 
 
 def store_fragment(state: ChainState, fragment: Fragment) -> bool:
-    """Store a fragment of a test control if it is the first or the next one, and return whether it is (A44).
+    """Store a fragment of a test control if it is the first or the next one, and return whether it is (A44f).
 
     A first fragment replaces all stored fragments.
     """
@@ -43,7 +43,7 @@ def store_fragment(state: ChainState, fragment: Fragment) -> bool:
 
 
 def remove_fragments(state: ChainState) -> bytes:
-    """Delete the stored fragments of a test control, and return their data joined in order (A44)."""
+    """Delete the stored fragments of a test control, and return their data joined in order (A44f)."""
     state.development.pop(FRAGMENTS_KEY, None)
     chunks: list[bytes] = []
     while f"{FRAGMENTS_KEY}/{len(chunks)}" in state.development:

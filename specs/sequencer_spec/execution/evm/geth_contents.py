@@ -1,4 +1,4 @@
-"""Which transactions a block of a geth rollup has, and which verdict their receipts give (A38)."""
+"""Which transactions a block of a geth rollup has, and which verdict their receipts give (A38e)."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -21,7 +21,7 @@ ADVANCE_GAS = 21_000
 
 
 class Sender(NamedTuple):
-    """An account at the parent block, against which its transactions are admitted (A38)."""
+    """An account at the parent block, against which its transactions are admitted (A38e)."""
 
     nonce: int
     balance: int
@@ -29,7 +29,7 @@ class Sender(NamedTuple):
 
 
 class Simulated(NamedTuple):
-    """What geth reports about a transaction. `output` is None unless it reverted (A38)."""
+    """What geth reports about a transaction. `output` is None unless it reverted (A38g)."""
 
     is_success: bool
     output: bytes | None
@@ -38,7 +38,7 @@ class Simulated(NamedTuple):
 
 @dataclass
 class OpenBlock:
-    """A block and the transactions that it has admitted (A38)."""
+    """A block and the transactions that it has admitted (A38e)."""
 
     rollup: Rollup
     timestamp: int
@@ -48,7 +48,7 @@ class OpenBlock:
 
 
 def admit_wrapper(block: OpenBlock, legs: Sequence[WrappedTransaction], valid_until: int) -> FailureReason:
-    """Admit a wrapper's transactions to a block of geth, or return the NO on a bundle, which then adds none (A38)."""
+    """Admit a wrapper's transactions to a block of geth, or return the NO on a bundle, which then adds none (A38e)."""
     if valid_until == 0:
         for leg in legs:
             _admit(block, leg.transaction)
@@ -66,7 +66,7 @@ def admit_wrapper(block: OpenBlock, legs: Sequence[WrappedTransaction], valid_un
 
 
 def _admit(block: OpenBlock, transaction: Transaction) -> FailureReason:
-    """Add a transaction to a block of geth without running it, or return the code with which it is refused (A38)."""
+    """Add a transaction to a block of geth without running it, or return the code with which it is refused (A38e)."""
     sender = block.senders[transaction.sender]
     nonce = sender.nonce
     balance = sender.balance
@@ -94,7 +94,7 @@ def _admit(block: OpenBlock, transaction: Transaction) -> FailureReason:
 
 
 def _list_transactions(block: OpenBlock, legs: Sequence[WrappedTransaction]) -> Iterator[tuple[int, Transaction]]:
-    """Yield each leg on the rollup after the courier's transactions for it, which still lack a nonce (A38, A57)."""
+    """Yield each leg on the rollup after the courier's transactions for it, which still lack a nonce (A38f, A57)."""
     courier = Transaction(chain_id=block.rollup.chain_id, max_fee=block.base_fee, to=MAILBOX_ADDRESS, sender=COURIER)
     deliveries: list[Transaction] = []
     for leg in legs:
@@ -128,7 +128,7 @@ def _can_vault_pay(block: OpenBlock, advance: int) -> bool:
 def judge_bundle(
     rollup: Rollup, legs: Sequence[WrappedTransaction], results: Mapping[bytes, Simulated]
 ) -> FailureReason:
-    """Return the NO that follows from geth's trial of a bundle, or `NO_FAILURE`. `results` is by hash (A38)."""
+    """Return the NO that follows from geth's trial of a bundle, or `NO_FAILURE`. `results` is by hash (A38g)."""
     untaken: dict[bytes, int] = {}
     for leg in legs:
         if leg.rollup == rollup.id:
@@ -149,7 +149,7 @@ def judge_bundle(
 
 
 def _check_result(leg: WrappedTransaction, result: Simulated) -> FailureReason:
-    """Return the code with which a leg has failed in geth's trial, or `NO_FAILURE` (A38)."""
+    """Return the code with which a leg has failed in geth's trial, or `NO_FAILURE` (A38g)."""
     if result.is_success:
         sent = list_sent(result.logs)
         declared = [(key, message.payload) for key, message in leg.messages]

@@ -129,7 +129,7 @@ class EvmRollup:
 
 
 def get_gas_parameters(rollup: Rollup, genesis: Genesis) -> Parameters:
-    """Return the parameters of a rollup's gas budget and base fee. An external rollup has its own rate (A36)."""
+    """Return the parameters of a rollup's gas budget and base fee. An external rollup has its own rate (A36c)."""
     rate = rollup.gas_per_second
     if rate > 0:
         return replace(genesis.parameters, evm_gas_per_second=rate, evm_gas_burst=EXTERNAL_BURST_SECONDS * rate)

@@ -1,4 +1,4 @@
-"""The snapshots of a development network, which are positions in a log of overwritten values (A44)."""
+"""The snapshots of a development network, which are positions in a log of overwritten values (A44d)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LOG_KEY = "development/undo"
 
 
 class Clock(NamedTuple):
-    """A clock that showed `value_ms` at the sequencer's time `set_ms` (A44)."""
+    """A clock that showed `value_ms` at the sequencer's time `set_ms` (A44g)."""
 
     value_ms: U64 = 0
     set_ms: U64 = 0
@@ -26,7 +26,7 @@ class Clock(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """The number of chunks in the log and the clock at one point, and the id of the snapshot before it or 0 (A44)."""
+    """The number of chunks in the log and the clock at one point, and the id of the snapshot before it or 0 (A44d)."""
 
     chunks: U64
     clock: Clock
@@ -34,7 +34,7 @@ class Snapshot(NamedTuple):
 
 
 class UndoLog(NamedTuple):
-    """The id of the newest snapshot or 0, the number of chunks, and the size of the chunks and the snapshots (A44)."""
+    """The id of the newest snapshot or 0, the number of chunks, and the size of the chunks and the snapshots (A44d)."""
 
     newest_id: U64 = 0
     chunks: U64 = 0
@@ -42,13 +42,13 @@ class UndoLog(NamedTuple):
 
 
 def get_log(state: ChainState) -> UndoLog:
-    """Return the record `development/undo`, which describes the snapshots and the overwritten values (A44)."""
+    """Return the record `development/undo`, which describes the snapshots and the overwritten values (A44d)."""
     stored = state.development.get(LOG_KEY)
     return decode(stored, UndoLog) if isinstance(stored, bytes) else UndoLog()
 
 
 def update_log(state: ChainState, writes: Writes, newest_id: int, chunks: int) -> None:
-    """Write or delete chunks and snapshots, which count towards the size of the system state (A44)."""
+    """Write or delete chunks and snapshots, which count towards the size of the system state (A44d)."""
     growth = measure_change(state.development, writes)
     state.quotas.sizes[SYSTEM] += growth
     write_all(state.development, writes)
@@ -58,19 +58,19 @@ def update_log(state: ChainState, writes: Writes, newest_id: int, chunks: int) -
 
 
 def has_snapshot(state: ChainState, snapshot_id: int) -> bool:
-    """Return whether the snapshot was taken and has not been discarded (A44)."""
+    """Return whether the snapshot was taken and has not been discarded (A44d)."""
     return f"development/snapshot/{snapshot_id}" in state.development
 
 
 def add_snapshot(state: ChainState, snapshot_id: int, clock: Clock) -> None:
-    """Take a snapshot of the EVM rollups and the clock, by recording where the overwritten values end (A44)."""
+    """Take a snapshot of the EVM rollups and the clock, by recording where the overwritten values end (A44d)."""
     log = get_log(state)
     writes: Writes = {f"development/snapshot/{snapshot_id}": encode(Snapshot(log.chunks, clock, log.newest_id))}
     update_log(state, writes, snapshot_id, log.chunks)
 
 
 def record_overwritten_values(state: ChainState) -> None:
-    """Append what this height has overwritten while a snapshot exists. A log that gets too large is dropped (A44)."""
+    """Append what this height has overwritten while a snapshot exists. A log that gets too large is dropped (A44d)."""
     log = get_log(state)
     if log.newest_id == 0:
         return
@@ -88,7 +88,7 @@ def record_overwritten_values(state: ChainState) -> None:
 
 
 def discard_snapshots(state: ChainState, first_id: int) -> tuple[Clock, dict[RollupId, Writes]]:
-    """Remove the snapshots from this id on. Return the oldest one's clock, and the writes that restore it (A44)."""
+    """Remove the snapshots from this id on. Return the oldest one's clock, and the writes that restore it (A44d)."""
     log = get_log(state)
     deletions: Writes = {}
     newest_id = log.newest_id

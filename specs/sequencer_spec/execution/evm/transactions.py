@@ -44,7 +44,7 @@ class CodeResult:
     writes: Mapping[int, Writes] = field(default_factory=dict)
     """By chain id, with the keys of A33. Empty bytes delete a key."""
     reads: tuple[str, ...] = ()
-    """The keys other than the recipient's code that it reads, which matter only to a witness (W9)."""
+    """The keys other than the recipient's code that it reads, which matter only to a witness (W9c)."""
 
 
 RunCode: TypeAlias = Callable[[EvmRollup, Transaction], CodeResult]

@@ -159,7 +159,7 @@ def check_wrapped_sender(evm: EvmRollup, leg: Transaction) -> FailureReason:
 
 
 def check_declared_messages(leg: WrappedTransaction, execution: Execution) -> FailureReason:
-    """Return `MESSAGE_MISMATCH` unless the leg has sent exactly its declared messages, in order (A36)."""
+    """Return `MESSAGE_MISMATCH` unless the leg has sent exactly its declared messages, in order (A36e)."""
     sent = list_sent(execution.all_logs)
     declared = [(key, message.payload) for key, message in leg.messages]
     return NO_FAILURE if sent == declared else "MESSAGE_MISMATCH"

@@ -151,7 +151,7 @@ def proves_fraud(state: ChainState, challenge: Challenge) -> bool:
 
 
 def replay_challenged_step(state: ChainState, challenge: Challenge) -> StepResult | None:
-    """Run the step of a challenge from its witness. Return its result, or None if the witness is invalid (W9)."""
+    """Run the step of a challenge from its witness. Return its result, or None if the witness is invalid (W9b)."""
     rollup = challenge.assertion.rollup
     root = challenge.assertion.get_root(challenge.index)
     if rollup not in state.external_evms:

@@ -36,7 +36,7 @@ HEADER_FIELD_LIMIT = 2**63
 
 
 class _MalformedValueError(Exception):
-    """The step has read a value that only a false state can hold (W9)."""
+    """The step has read a value that only a false state can hold (W9f)."""
 
 
 class _PartialRollup(EvmRollup):
@@ -48,7 +48,7 @@ class _PartialRollup(EvmRollup):
         self.tree = tree
 
     def read(self, key: str) -> bytes:
-        """Read a key from the step's writes or its witness, and void the step if the value is malformed (W9)."""
+        """Read a key from the step's writes or its witness, and void the step if the value is malformed (W9f)."""
         value = self.state[key] if key in self.state else self.tree.get(key)
         if not value:
             return b""
@@ -90,7 +90,7 @@ def run_evm_step(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genes
 
 
 def _run_deposit(evm: _PartialRollup, address: bytes, gwei: int) -> None:
-    """Run a deposit as a step, which reads the parent block only after its first update (W9, W14)."""
+    """Run a deposit as a step, which reads the parent block only after its first update (W9c, W14)."""
     add_balance(evm, address, gwei * GWEI)
     evm.tree.update(evm.state)
     parent, stored_hash = _read_parent(evm)
@@ -98,10 +98,10 @@ def _run_deposit(evm: _PartialRollup, address: bytes, gwei: int) -> None:
 
 
 def _run_plain_transaction(evm: _PartialRollup, leg: Transaction, timestamp: int, run_code: RunCode) -> Receipt | None:
-    """Run a plain wrapper's transaction as a step, and return its receipt, or None if it is invalid (W9)."""
+    """Run a plain wrapper's transaction as a step, and return its receipt, or None if it is invalid (W9d)."""
 
     def load_and_run(evm: EvmRollup, leg: Transaction) -> CodeResult:
-        """Load the recipient's code up to its first absent chunk, and then the keys that it reads (W9)."""
+        """Load the recipient's code up to its first absent chunk, and then the keys that it reads (W9c)."""
         code_hash = evm.get_account(leg.to).code_hash
         for index in count():
             if not evm.read(f"c/{code_hash.hex()}/{index}"):
@@ -127,7 +127,7 @@ def _run_plain_transaction(evm: _PartialRollup, leg: Transaction, timestamp: int
 
 
 def _read_parent(evm: _PartialRollup) -> tuple[Header, Digest]:
-    """Load the parent's header and its stored hash for a step, which is void if they are malformed (W9)."""
+    """Load the parent's header and its stored hash for a step, which is void if they are malformed (W9c)."""
     value = evm.read("head")
     try:
         head = decode_header(value)
@@ -142,7 +142,7 @@ def _read_parent(evm: _PartialRollup) -> tuple[Header, Digest]:
 def _seal(
     evm: _PartialRollup, parent: Header, stored_hash: Digest, timestamp: int, receipts: Sequence[Receipt]
 ) -> None:
-    """Make the step's second update, with the keys that record its block (W9)."""
+    """Make the step's second update, with the keys that record its block (W9c)."""
     header = make_header(parent, receipts, timestamp, evm.tree.root, evm.parameters)
     entries = list_head_entries(header._replace(coinbase=evm.default_coinbase, prev_randao=keccak(stored_hash)))
     evm.tree.update(entries)

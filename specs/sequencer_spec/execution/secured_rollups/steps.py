@@ -42,7 +42,7 @@ class StepRun(NamedTuple):
 
 
 class _Journal(MutableMapping[str, StateValue]):
-    """Buffers a step's writes, among which 0 is a deletion. Reading or writing a key loads its path (W9)."""
+    """Buffers a step's writes, among which 0 is a deletion. Reading or writing a key loads its path (W9c)."""
 
     def __init__(self, tree: PartialTree) -> None:
         """Start a step that has written nothing to the tree (W9)."""
@@ -50,16 +50,16 @@ class _Journal(MutableMapping[str, StateValue]):
         self.writes: Writes = {}
 
     def __getitem__(self, key: str) -> StateValue:
-        """Return what the step has written to a key, or else load the key from the tree (W9)."""
+        """Return what the step has written to a key, or else load the key from the tree (W9c)."""
         return self.writes[key] if key in self.writes else self._tree.get(key)
 
     def __setitem__(self, key: str, value: StateValue) -> None:
-        """Load a key's path, and buffer the write until the step's update (W9)."""
+        """Load a key's path, and buffer the write until the step's update (W9c)."""
         self._tree.get(key)
         self.writes[key] = value or 0
 
     def __delitem__(self, key: str) -> None:
-        """Load a key's path, and buffer its deletion until the step's update (W9)."""
+        """Load a key's path, and buffer its deletion until the step's update (W9c)."""
         self[key] = 0
 
     def __iter__(self) -> Iterator[str]:
@@ -72,14 +72,14 @@ class _Journal(MutableMapping[str, StateValue]):
 
 
 def list_legs(step: Step, rollup: RollupId) -> list[int]:
-    """Return the indexes of the legs that a step runs on its rollup. A delivery has none (W9)."""
+    """Return the indexes of the legs that a step runs on its rollup. A delivery has none (W9d)."""
     if step.bundle is None:
         return []
     return [index for index, leg in enumerate(step.bundle.legs) if leg.rollup == rollup]
 
 
 def make_void_run(step: Step, rollup: RollupId, reason: FailureReason) -> StepRun:
-    """Return the result of a void step. A reason without a path gets that of the rollup's first leg (W9)."""
+    """Return the result of a void step. A reason without a path gets that of the rollup's first leg (W9f)."""
     if "@" not in reason:
         first_leg = min(list_legs(step, rollup), default=0)
         reason = f"{reason}@legs[{first_leg}]"
@@ -87,7 +87,7 @@ def make_void_run(step: Step, rollup: RollupId, reason: FailureReason) -> StepRu
 
 
 def finish_step(step: Step, rollup: RollupId, root: Digest, transfers: Sequence[Transfer], writes: Writes) -> StepRun:
-    """Return the result and the writes of a step that has run without a failure (W9).
+    """Return the result and the writes of a step that has run without a failure (W9f).
 
     The result is `Applied` with the new root and any transfer, or `Void` if the step withdraws less than the minimum.
     """
@@ -131,7 +131,7 @@ def _record_leaves(tree: PartialTree, writes: Writes) -> Writes:
 
 
 def _run_delivery(journal: _Journal, transfer: Transfer) -> None:
-    """Credit the recipient of a delivery as a step, which cannot fail even in a false state (W9)."""
+    """Credit the recipient of a delivery as a step, which cannot fail even in a false state (W9d)."""
     key = make_balance_key(transfer.asset, transfer.to)
     value = journal[key]
     balance = value if isinstance(value, int) else 0
@@ -141,7 +141,7 @@ def _run_delivery(journal: _Journal, transfer: Transfer) -> None:
 def _run_bundle(
     journal: _Journal, step: Step, rollup: RollupId, rollups: RollupTable
 ) -> list[Transfer] | FailureReason:
-    """Run the legs of a step, and return its transfers or the reason for which it is void (W9)."""
+    """Run the legs of a step, and return its transfers or the reason for which it is void (W9d)."""
     assert step.bundle is not None
     block = BlockPosition(step.height, step.time_ms)
     known: dict[int, Outputs] = {index: {} for index in range(len(step.bundle.legs))}
@@ -174,13 +174,13 @@ def _run_bundle(
 
 
 def _is_withdrawal(key: str, value: StateValue) -> bool:
-    """Return whether a step's write under `withdrawn/` is a positive amount for a payee other than zero (W9)."""
+    """Return whether a step's write under `withdrawn/` is a positive amount for a payee other than zero (W9e)."""
     is_payee = re.fullmatch(WITHDRAWN + "(?!0{40})[0-9a-f]{40}", key) is not None
     return is_payee and isinstance(value, int) and value > 0
 
 
 def _list_withdrawals(bundle: Bundle, index: int, totals: State) -> Iterator[Transfer]:
-    """Yield the transfers to the L1 of a step's leg. A plug-in can write a total without `withdraw` (W9)."""
+    """Yield the transfers to the L1 of a step's leg. A plug-in can write a total without `withdraw` (W9e)."""
     leg = bundle.legs[index]
     numbers = [number for number, operation in enumerate(leg.operations) if operation.name == "withdraw"]
     for key, amount in totals.items():
@@ -200,7 +200,7 @@ def _list_withdrawals(bundle: Bundle, index: int, totals: State) -> Iterator[Tra
 
 
 def list_logged_transfers(bundle: Bundle, index: int, logs: Iterable[Log]) -> Iterator[Transfer]:
-    """Yield a transfer for each `Withdrawal` log of a step's leg, or raise `InvalidError` if one is malformed (W9)."""
+    """Yield a transfer for each `Withdrawal` log of a step's leg, or raise `InvalidError` if one is malformed (W9e)."""
     for address, topics, data in logs:
         if address != WITHDRAWALS_ADDRESS or not topics or topics[0] != WITHDRAWAL_TOPIC:
             continue

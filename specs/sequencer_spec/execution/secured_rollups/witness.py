@@ -1,4 +1,4 @@
-"""A state of which only some nodes are known, and the nodes that a step loads from it (W9)."""
+"""A state of which only some nodes are known, and the nodes that a step loads from it (W9c)."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ Node: TypeAlias = list[Digest] | State
 
 
 class LoadError(Exception):
-    """The step has loaded more than `MAX_LOAD`, and is therefore void (W9)."""
+    """The step has loaded more than `MAX_LOAD`, and is therefore void (W9c)."""
 
 
 def measure_nodes(preimages: Iterable[bytes]) -> int:
-    """Return the size of a witness or the load of a step, which is the sum of the sizes of its preimages (W9)."""
+    """Return the size of a witness or the load of a step, which is the sum of the sizes of its preimages (W9c)."""
     return sum(len(preimage) + PREIMAGE_OVERHEAD_BYTES for preimage in preimages)
 
 
 class PartialTree:
-    """A state tree that loads nodes as a step needs them (W9). Its methods raise `LoadError` or `InvalidError`."""
+    """A state tree that loads nodes as a step needs them (W9c). Its methods raise `LoadError` or `InvalidError`."""
 
     def __init__(self, root: Digest, preimages: Iterable[bytes]) -> None:
-        """Start with the preimages that a step may load, none of which is loaded yet (W9)."""
+        """Start with the preimages that a step may load, none of which is loaded yet (W9c)."""
         self.root = root
         self.loaded: list[bytes] = []
         """The preimages of the loaded nodes, which are a witness of the step so far."""
@@ -47,19 +47,19 @@ class PartialTree:
 
     @classmethod
     def from_state(cls, state: State) -> PartialTree:
-        """Return the tree on which an executor runs a step, which has all nodes of the state (W9)."""
+        """Return the tree on which an executor runs a step, which has all nodes of the state (W9c)."""
         preimages = list_preimages(state)
         root = sha256(preimages[0]).digest() if state else ZERO_DIGEST
         return cls(root, preimages)
 
     @classmethod
     def from_witness(cls, root: Digest, witness: Sequence[bytes]) -> PartialTree:
-        """Return the tree on which a validator replays a step, unless the witness is too large (W9)."""
+        """Return the tree on which a validator replays a step, unless the witness is too large (W9b)."""
         require(len(witness) <= MAX_WITNESS_NODES and measure_nodes(witness) <= MAX_WITNESS_SIZE, "a witness is small")
         return cls(root, witness)
 
     def get(self, key: str) -> StateValue:
-        """Load the nodes on a key's path, and return its value, or 0 if it is absent (W9)."""
+        """Load the nodes on a key's path, and return its value, or 0 if it is absent (W9c)."""
         path: NodePath = ()
         node = self._load(path, self.root)
         while isinstance(node, list):
@@ -69,12 +69,12 @@ class PartialTree:
         return node.get(key, 0)
 
     def update(self, writes: Writes) -> None:
-        """Make an update of a step, which applies writes to the tree. The value 0 is a deletion (W9)."""
+        """Make an update of a step, which applies writes to the tree. The value 0 is a deletion (W9c)."""
         if writes:
             self.root = self._update((), self.root, writes)
 
     def _load(self, path: NodePath, digest: Digest) -> Node:
-        """Return a node, which is checked and added to the step's load when it is first needed at a path (W9)."""
+        """Return a node, which is checked and added to the step's load when it is first needed at a path (W9c)."""
         if digest == ZERO_DIGEST:
             return {}
 
@@ -87,7 +87,7 @@ class PartialTree:
         return self._nodes[path, digest]
 
     def _update(self, path: NodePath, digest: Digest, writes: Writes) -> Digest:
-        """Apply the writes of a step's update below one node, and return that node's new digest (W9)."""
+        """Apply the writes of a step's update below one node, and return that node's new digest (W9c)."""
         node = self._load(path, digest)
         depth = len(path)
 
@@ -113,7 +113,7 @@ class PartialTree:
         return self._create(path, children)
 
     def _examine(self, path: NodePath, children: list[Digest], changed: list[int]) -> Node:
-        """Examine a branch's children after a deletion. Return the bucket that it becomes, or else the branch (W9)."""
+        """Examine a branch's children after a deletion. Return the bucket that it becomes, or else the branch (W9c)."""
         unchanged = [digit for digit in range(CHILDREN_PER_BRANCH) if digit not in changed]
         entries: State = {}
         for digit in changed + unchanged:
@@ -127,14 +127,14 @@ class PartialTree:
         return entries
 
     def _create(self, path: NodePath, node: Node) -> Digest:
-        """Record a node that the step has created and therefore never loads, and return its digest (W9)."""
+        """Record a node that the step has created and therefore never loads, and return its digest (W9c)."""
         digest = hash_tagged(Tag.STATE_NODE, *node) if isinstance(node, list) else compute_state_root(node, MAX_DEPTH)
         self._nodes[path, digest] = node
         return digest
 
 
 def _parse(path: NodePath, preimage: bytes) -> Node:
-    """Decode a preimage of a witness, or raise `InvalidError` if the node is malformed at this path (W9)."""
+    """Decode a preimage of a witness, or raise `InvalidError` if the node is malformed at this path (W9b)."""
     tag = preimage[:TAG_BYTES]
     body = preimage[TAG_BYTES:]
     if tag == Tag.STATE_NODE and len(body) == CHILDREN_PER_BRANCH * DIGEST_BYTES and len(path) < MAX_DEPTH:

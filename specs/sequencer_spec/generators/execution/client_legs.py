@@ -188,7 +188,7 @@ def _(scenario: Scenario) -> None:
         scenario.bundle(execute(MAX_FORCED_GAS))
 
 
-@CLIENT_LEGS.case("the clock of a client rollup counts milliseconds", "A38.1 A38.4")
+@CLIENT_LEGS.case("the clock of a client rollup counts milliseconds", "A38.1 A38c.2")
 def _(scenario: Scenario) -> None:
     for _ in range(3):
         scenario.bundle(execute())

@@ -200,7 +200,7 @@ def _(scenario: Scenario) -> None:
     transact(scenario, _impersonate(MARKER_CONTRACT, nonce=1))
 
 
-@DEVELOPMENT.case("any other network refuses all of this", "A44.1 A43", is_development=False)
+@DEVELOPMENT.case("any other network refuses all of this", "A44b.1 A43", is_development=False)
 def _(scenario: Scenario) -> None:
     _control(scenario, IncreaseTime(0), expect="UNKNOWN_KIND")
     scenario.bundle(system_leg("control"), expect="UNKNOWN_KIND")
@@ -208,7 +208,7 @@ def _(scenario: Scenario) -> None:
     _send_without_chain_id(scenario, expect="WRONG_CHAIN")
 
 
-@DEVELOPMENT.case("a network with an L1 refuses snapshots, edits and impersonation", "A44.2 A43.4", has_l1=True)
+@DEVELOPMENT.case("a network with an L1 refuses snapshots, edits and impersonation", "A44b.2 A43.4", has_l1=True)
 def _(scenario: Scenario) -> None:
     for control in (TakeSnapshot(1), RestoreSnapshot(1), Reset(), _edit(ONE, ADDRESS), _edit(ALPHA, ADDRESS)):
         _control(scenario, control, expect="UNKNOWN_KIND")
@@ -222,7 +222,7 @@ def _(scenario: Scenario) -> None:
         transact(scenario, pay(ONE))
 
 
-@DEVELOPMENT.case("the stateless checks of a control", "A44.3")
+@DEVELOPMENT.case("the stateless checks of a control", "A44b.3")
 def _(scenario: Scenario) -> None:
     valid = system_leg("control", entries=[encode(IncreaseTime(0))])
     scenario.bundle(valid, put(ALPHA), expect="MALFORMED")
@@ -260,7 +260,7 @@ def _(scenario: Scenario) -> None:
     transact(scenario, pay(ONE))
 
 
-@DEVELOPMENT.case("an exclusive control admits no other control and no Ethereum transaction", "A44.4")
+@DEVELOPMENT.case("an exclusive control admits no other control and no Ethereum transaction", "A44c.1")
 def _(scenario: Scenario) -> None:
     scenario.state.excludes_transactions = True
     transact(scenario, pay(ONE), expect="GAS_FULL")
@@ -277,7 +277,7 @@ def _(scenario: Scenario) -> None:
     transact(scenario, pay(ONE), expect="GAS_FULL")
 
 
-@DEVELOPMENT.case("mining seals blocks on every rollup, and the last one is the receipt root", "A44.6")
+@DEVELOPMENT.case("mining seals blocks on every rollup, and the last one is the receipt root", "A44e.1")
 def _(scenario: Scenario) -> None:
     _apply(scenario, Mine(count=3, interval=10))
     _apply(scenario, Mine(count=2, interval=0))
@@ -293,7 +293,7 @@ def _(scenario: Scenario) -> None:
     _expect_heads(scenario, number=0, timestamp=0)
 
 
-@DEVELOPMENT.case("restoring a snapshot discards it and the later ones", "A44.5")
+@DEVELOPMENT.case("restoring a snapshot discards it and the later ones", "A44d.1")
 def _(scenario: Scenario) -> None:
     _control(scenario, RestoreSnapshot(1), expect="NO_SNAPSHOT")
     _apply(scenario, TakeSnapshot(1))
@@ -315,7 +315,7 @@ def _(scenario: Scenario) -> None:
     _expect_heads(scenario, number=0, timestamp=0)
 
 
-@DEVELOPMENT.case("snapshots are discarded once they take half of the system's quota", "A44.7", room=5_000)
+@DEVELOPMENT.case("snapshots are discarded once they take half of the system's quota", "A44d.2", room=5_000)
 def _(scenario: Scenario) -> None:
     _apply(scenario, TakeSnapshot(1))
     _apply(scenario, MINE_ONE)
@@ -326,7 +326,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(system_leg("pay", BOB, 1))
 
 
-@DEVELOPMENT.case("mined items run last and in their order, and invalid ones are left out", "A44.8 A44.9")
+@DEVELOPMENT.case("mined items run last and in their order, and invalid ones are left out", "A44e.2 A44e.3")
 def _(scenario: Scenario) -> None:
     other_kind = encode((1, (), ()))
     other_chain = encode_plain(pay(ONE, chain_id=1))
@@ -342,7 +342,7 @@ def _(scenario: Scenario) -> None:
     _expect_heads(scenario, number=1, timestamp=1)
 
 
-@DEVELOPMENT.case("a control that mines items ends the exclusion, unless it comes second", "A44.4 A44.8")
+@DEVELOPMENT.case("a control that mines items ends the exclusion, unless it comes second", "A44c.1 A44e.2")
 def _(scenario: Scenario) -> None:
     scenario.state.excludes_transactions = True
     transact(scenario, pay(ONE), expect="GAS_FULL")
@@ -355,7 +355,7 @@ def _(scenario: Scenario) -> None:
     _control(scenario, _mine_items(pay(ONE, nonce=1)), expect="BUSY")
 
 
-@DEVELOPMENT.case("mined items follow the inbox entries of their block", "A44.8", has_l1=True)
+@DEVELOPMENT.case("mined items follow the inbox entries of their block", "A44e.2", has_l1=True)
 def _(scenario: Scenario) -> None:
     scenario.state.has_inbox_item = True
     _control(scenario, _mine_items(pay(ONE)))
@@ -364,7 +364,7 @@ def _(scenario: Scenario) -> None:
     scenario.apply_mined("COMMIT")
 
 
-@DEVELOPMENT.case("the trigger selects the rollups that seal a block, and can end one interval early", "A44.10")
+@DEVELOPMENT.case("the trigger selects the rollups that seal a block, and can end one interval early", "A44e.4")
 def _(scenario: Scenario) -> None:
     for trigger in Trigger:
         _apply(scenario, MineItems((), trigger))
@@ -378,7 +378,7 @@ def _(scenario: Scenario) -> None:
     _expect_heads(scenario, number=5, timestamp=12)
 
 
-@DEVELOPMENT.case("with a step, the clock advances only when a block is sealed", "A43.2 A44")
+@DEVELOPMENT.case("with a step, the clock advances only when a block is sealed", "A43.2 A44g")
 def _(scenario: Scenario) -> None:
     _apply(scenario, MINE_ONE)
     _apply(scenario, SetStep(10))
@@ -398,7 +398,7 @@ def _(scenario: Scenario) -> None:
     _expect_heads(scenario, number=8, timestamp=106)
 
 
-@DEVELOPMENT.case("a reset returns to block 0, discards the snapshots and keeps the step", "A44.11")
+@DEVELOPMENT.case("a reset returns to block 0, discards the snapshots and keeps the step", "A44d.3")
 def _(scenario: Scenario) -> None:
     _apply(scenario, Reset())
     bind(scenario, mark(ONE, 1), pay(TWO))
@@ -417,7 +417,7 @@ def _(scenario: Scenario) -> None:
     _expect_heads(scenario, number=1, timestamp=2)
 
 
-@DEVELOPMENT.case("the last fragment applies a control, and a first fragment replaces the stored ones", "A44.12 A44.13")
+@DEVELOPMENT.case("the last fragment applies a control, and a first fragment replaces the stored ones", "A44f.1 A44f.2")
 def _(scenario: Scenario) -> None:
     first, second, last = _split(_edit(ONE, ADDRESS, code=bytes(2_300)), size=1_100)
     _control(scenario, second, expect="BUSY")
@@ -438,7 +438,7 @@ def _(scenario: Scenario) -> None:
     scenario.apply_mined("COMMIT")
 
 
-@DEVELOPMENT.case("a last fragment that aborts still deletes the stored fragments", "A44.13")
+@DEVELOPMENT.case("a last fragment that aborts still deletes the stored fragments", "A44f.2")
 def _(scenario: Scenario) -> None:
     for control in (UNKNOWN_CONTROL, _in_one_fragment(Reset()), EditChain(ALPHA), EditChain(ONE, gas_limit=2**40)):
         _control(scenario, _in_one_fragment(control), expect="BAD_CONTROL")
@@ -556,7 +556,7 @@ def _(scenario: Scenario) -> None:
     _apply(scenario, EditChain(ONE, coinbase=ADDRESS))
 
 
-@DEVELOPMENT.case("snapshots may take exactly half of the system's quota", "A44.7", system_state_quota=126)
+@DEVELOPMENT.case("snapshots may take exactly half of the system's quota", "A44d.2", system_state_quota=126)
 def _(scenario: Scenario) -> None:
     # A withdrawal opens the nonce key although the system state is full (A28).
     scenario.bundle(leg(ALPHA, op("withdraw", ADDRESS, 1)), expect="NO:alpha:NO_BRIDGE@*")
@@ -570,7 +570,7 @@ def _(scenario: Scenario) -> None:
     transact(scenario, pay(ONE), expect="BAD_SIGNATURE")
 
 
-@DEVELOPMENT.case("the expiry of a mixed bundle precedes BUSY", "A44.4 A48.2")
+@DEVELOPMENT.case("the expiry of a mixed bundle precedes BUSY", "A44c.1 A48.2")
 def _(scenario: Scenario) -> None:
     scenario.advance()
     _control(scenario, IncreaseTime(0))

@@ -300,7 +300,7 @@ def _make_geth_genesis() -> Genesis:
     return replace(_make_genesis(), rollups=(geth,))
 
 
-@_case("an encrypted wrapper needs declared gas and the payer marker", "H5.2 H8.2 A36.2", _make_geth_genesis)
+@_case("an encrypted wrapper needs declared gas and the payer marker", "H5.2 H8.2 A36b.1", _make_geth_genesis)
 def _(blocks: Blocks) -> None:
     def make_wrapper(sequence: int, gas: int, is_marked: bool = True) -> Bundle:
         marker = compute_payer_marker(blocks.outer(sequence=sequence))
@@ -478,7 +478,7 @@ def _make_development_genesis() -> Genesis:
     return add_encryption_keys(make_devnet_genesis(evms=1, is_development=True))
 
 
-@_case("a decrypted transaction makes an exclusive control abort", "H8.1 A44.4", _make_development_genesis)
+@_case("a decrypted transaction makes an exclusive control abort", "H8.1 A44c.1", _make_development_genesis)
 def _(blocks: Blocks) -> None:
     control = leg(SYSTEM_NAMESPACE, op("control"), entries=[encode(Mine(count=1, interval=0))])
     blocks.add("a control that mines", blocks.bundle(control, nonce_key=1), expect="BUSY")

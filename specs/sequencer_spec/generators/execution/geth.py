@@ -67,7 +67,7 @@ def _(scenario: Scenario) -> None:
         scenario.advance()
 
 
-@GETH_BLOCKS.case("certified roots replace the blocks that were sealed by their height", "A38.4")
+@GETH_BLOCKS.case("certified roots replace the blocks that were sealed by their height", "A38c.2")
 def _(scenario: Scenario) -> None:
     for nonce in range(4):
         _publish(scenario, nonce)

@@ -136,25 +136,25 @@ def accuse(scenario: Scenario, offence: Offence, text: str, expect: str = "COMMI
     scenario.add(Accusation(CAROL, offence).item_bytes, f"accusation: {text}", expect)
 
 
-@STAKING.case("the genesis committee stays while nobody stakes", "K1.1 K1.6", powers=(300, 2))
+@STAKING.case("the genesis committee stays while nobody stakes", "K1.1 K1d.1", powers=(300, 2))
 def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@STAKING.case("power is exactly proportional to stake", "K1.6")
+@STAKING.case("power is exactly proportional to stake", "K1d.1")
 def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "bond", UNIT - 1)
     scenario.advance()
     assert scenario.list_elected() == {"v0": 2 * UNIT - 1, "v1": UNIT, "v2": UNIT, "v3": UNIT}
 
 
-@STAKING.case("powers above 32 bits are scaled down", "K1.6", powers=(2**32 - 1, 7, 1))
+@STAKING.case("powers above 32 bits are scaled down", "K1d.1", powers=(2**32 - 1, 7, 1))
 def _(scenario: Scenario) -> None:
     run(scenario, BOB, "bond", 1)
     scenario.advance()
 
 
-@STAKING.case("bond and unbond report their first failure", "K1.3 K1.4")
+@STAKING.case("bond and unbond report their first failure", "K1b.1 K1b.2")
 def _(scenario: Scenario) -> None:
     run(scenario, CAROL, "bond", 0, fails="BAD_ARGUMENT")
     run(scenario, CAROL, "bond", UNIT, 1, fails="BAD_ARGUMENT")
@@ -165,7 +165,7 @@ def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "bond", 1)
 
 
-@STAKING.case("a closed validator set admits only the listed accounts", "K1.3", powers=(1,), allowed=(BOB,))
+@STAKING.case("a closed validator set admits only the listed accounts", "K1b.1", powers=(1,), allowed=(BOB,))
 def _(scenario: Scenario) -> None:
     run(scenario, CAROL, "bond", UNIT, fails="NOT_ALLOWED")
     set_keys(scenario, CAROL, name="carol", key="c1", fails="NOT_ALLOWED")
@@ -174,7 +174,7 @@ def _(scenario: Scenario) -> None:
     set_keys(scenario, BOB, name="bob", key="b1")
 
 
-@STAKING.case("a large newcomer grows only as it signs", "K1.4 K1.5 K1.6 K2.5 K3.5 K5.3", epoch_ms=6_000)
+@STAKING.case("a large newcomer grows only as it signs", "K1b.2 K1c.1 K1d.1 K2.5 K3.5 K5.3", epoch_ms=6_000)
 def _(scenario: Scenario) -> None:
     run(scenario, CAROL, "bond", 9_000 * UNIT)
     set_keys(scenario, CAROL, name="carol", key="c1")
@@ -184,7 +184,7 @@ def _(scenario: Scenario) -> None:
     assert scenario.list_elected() == {"v0": 4, "v1": 4, "v2": 4, "v3": 4, "carol": 9}
 
 
-@STAKING.case("an offline validator gets no increase and shrinks the budget", "K1.6 K5.1 K5.2 K5.3", epoch_ms=16_000)
+@STAKING.case("an offline validator gets no increase and shrinks the budget", "K1d.1 K5.1 K5.2 K5.3", epoch_ms=16_000)
 def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "bond", 9 * UNIT)
     run(scenario, BOB, "bond", 2 * UNIT)
@@ -193,7 +193,7 @@ def _(scenario: Scenario) -> None:
     assert scenario.list_elected() == {"v0": UNIT, "v1": 1_333_333, "v2": UNIT, "v3": UNIT}
 
 
-@STAKING.case("a second change of keys waits until the first has served", "K1.6 K3.5")
+@STAKING.case("a second change of keys waits until the first has served", "K1d.1 K3.5")
 def _(scenario: Scenario) -> None:
     set_keys(scenario, BOB, name="bob", key="b1", hosts="def")
     set_keys(scenario, ALICE, name="alice", key="a1")
@@ -209,7 +209,7 @@ STRICT = JAILING | {"jail_min_views": 1}
 """Parameters with which one epoch suffices to jail a validator."""
 
 
-@STAKING.case("two of seven are jailed, and one returns", "K1.3 K5.1 K5.2 K5.3 K5.4 K5.5", powers=(1,) * 7, **JAILING)
+@STAKING.case("two of seven are jailed, and one returns", "K1b.1 K5.1 K5.2 K5.3 K5.4 K5.5", powers=(1,) * 7, **JAILING)
 def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "unjail", fails="NOT_JAILED")
     scenario.advance_without("v0", "v1", blocks=48)
@@ -234,7 +234,7 @@ def _(scenario: Scenario) -> None:
     assert len(scenario.list_elected()) == 5
 
 
-@STAKING.case("newcomers share the budget in order of stake", "K1.5 K1.6", powers=(16,))
+@STAKING.case("newcomers share the budget in order of stake", "K1c.1 K1d.1", powers=(16,))
 def _(scenario: Scenario) -> None:
     run(scenario, BOB, "bond", 2 * UNIT)
     set_keys(scenario, BOB, name="bob", key="bob")
@@ -243,7 +243,7 @@ def _(scenario: Scenario) -> None:
     scenario.advance()
 
 
-@STAKING.case("a departure from four validators waits until a newcomer has signed", "K1.7 K4.1")
+@STAKING.case("a departure from four validators waits until a newcomer has signed", "K1d.2 K4.1")
 def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "unbond", UNIT)
     scenario.advance(8)
@@ -283,14 +283,14 @@ def _(scenario: Scenario) -> None:
     set_keys(scenario, ALICE, name="alice", key="a1", fails="KEY_TAKEN")
 
 
-@STAKING.case("each kind of equivocation is slashable once", "K1.4 K1.6 K3.1 K3.2 K3.3 K3.4", powers=(1,) * 6)
+@STAKING.case("each kind of equivocation is slashable once", "K1b.2 K1d.1 K3.1 K3.2 K3.3 K3.4", powers=(1,) * 6)
 def _(scenario: Scenario) -> None:
     for rule in range(1, 7):
         accuse(scenario, equivocate(scenario.genesis, f"v{rule - 1}", epoch=0, rule=rule), f"X{rule}")
     accuse(scenario, equivocate(scenario.genesis, "v0", epoch=1), "v0 again", expect="DUPLICATE")
 
 
-@STAKING.case("a slashed validator leaves a committee of four and cannot return", "K1.3 K1.8 K3.3 K4.4")
+@STAKING.case("a slashed validator leaves a committee of four and cannot return", "K1b.1 K1d.3 K3.3 K4.4")
 def _(scenario: Scenario) -> None:
     offence = encode(equivocate(scenario.genesis, "v0", epoch=0))
     run(scenario, ALICE, "unbond", 5)
@@ -407,7 +407,7 @@ def _(scenario: Scenario) -> None:
     _show_release(scenario, FREEZE, "freeze")
 
 
-@STAKING.case("a bond may take the whole fee balance", "K1.3", **FLAT_FEES)
+@STAKING.case("a bond may take the whole fee balance", "K1b.1", **FLAT_FEES)
 def _(scenario: Scenario) -> None:
     # The bundle's fee takes the other 1,000.
     run(scenario, CAROL, "bond", 10**10 - 1_000)
@@ -435,7 +435,7 @@ def _change_both_keys(scenario: Scenario) -> None:
     set_keys(scenario, BOB, name="bob", key="b1", hosts="def")
 
 
-@STAKING.case("scaling leaves every member a power of at least 1", "K1.6", powers=(2**32 - 1, 1), stake_unit=1)
+@STAKING.case("scaling leaves every member a power of at least 1", "K1d.1", powers=(2**32 - 1, 1), stake_unit=1)
 def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "bond", 1)
     scenario.advance()
@@ -444,7 +444,7 @@ def _(scenario: Scenario) -> None:
 
 @STAKING.case(
     "a budget below the unit admits a newcomer, who can replace one of two founders",
-    "K1.6 K1.7",
+    "K1d.1 K1d.2",
     powers=(1, 1),
     epoch_ms=6_000,
 )
@@ -456,7 +456,7 @@ def _(scenario: Scenario) -> None:
     assert list(scenario.list_elected()) == ["v1", "carol"]
 
 
-@STAKING.case("a rest of the budget that is below the unit admits no newcomer", "K1.6", powers=(16,))
+@STAKING.case("a rest of the budget that is below the unit admits no newcomer", "K1d.1", powers=(16,))
 def _(scenario: Scenario) -> None:
     # The budget is a quarter of the 16 units, so Carol leaves UNIT - 1 of it.
     _let_carol_join(scenario, stake=3 * UNIT + 1)
@@ -466,7 +466,7 @@ def _(scenario: Scenario) -> None:
     assert list(scenario.list_elected()) == ["v0", "carol"]
 
 
-@STAKING.case("a committee has at most 128 members", "K1.6", powers=(1,) * 128)
+@STAKING.case("a committee has at most 128 members", "K1d.1", powers=(1,) * 128)
 def _(scenario: Scenario) -> None:
     _let_carol_join(scenario)
 
@@ -476,7 +476,7 @@ _LANES_WITH_LARGEST_BATCH = (64 << 20) // (MAX_BATCH_PAYLOAD_BYTES + 1_024)
 
 @STAKING.case(
     "a committee has no more members than there are lanes that hold the largest batch",
-    "K1.6",
+    "K1d.1",
     powers=(1,) * _LANES_WITH_LARGEST_BATCH,
     max_batch_bytes=MAX_BATCH_PAYLOAD_BYTES,
 )
@@ -484,7 +484,7 @@ def _(scenario: Scenario) -> None:
     _let_carol_join(scenario)
 
 
-@STAKING.case("the larger of two departures from five validators waits", "K1.6 K1.7", powers=(1, 2, 1, 1, 1))
+@STAKING.case("the larger of two departures from five validators waits", "K1d.1 K1d.2", powers=(1, 2, 1, 1, 1))
 def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "unbond", UNIT)
     run(scenario, BOB, "unbond", 2 * UNIT)
@@ -492,13 +492,13 @@ def _(scenario: Scenario) -> None:
     assert list(scenario.list_elected()) == ["v1", "v2", "v3", "v4"]
 
 
-@STAKING.case("two of seven validators depart together", "K1.6", powers=(1,) * 7)
+@STAKING.case("two of seven validators depart together", "K1d.1", powers=(1,) * 7)
 def _(scenario: Scenario) -> None:
     for account in (ALICE, BOB):
         run(scenario, account, "unbond", UNIT)
 
 
-@STAKING.case("less than a third of the stake changes keys together, and gets no increase", "K1.6", powers=(1,) * 7)
+@STAKING.case("less than a third of the stake changes keys together, and gets no increase", "K1d.1", powers=(1,) * 7)
 def _(scenario: Scenario) -> None:
     _change_both_keys(scenario)
     run(scenario, ALICE, "bond", UNIT)
@@ -507,14 +507,14 @@ def _(scenario: Scenario) -> None:
     assert powers["alice"] == powers["bob"] == 1
 
 
-@STAKING.case("a change of keys waits if it reaches exactly a third", "K1.6", powers=(1,) * 6)
+@STAKING.case("a change of keys waits if it reaches exactly a third", "K1d.1", powers=(1,) * 6)
 def _(scenario: Scenario) -> None:
     _change_both_keys(scenario)
 
 
 @STAKING.case(
     "neither the first change of keys nor that of an offline validator waits",
-    "K1.6",
+    "K1d.1",
     powers=(2, 1, 1, 1),
     epoch_ms=16_000,
 )
@@ -557,7 +557,7 @@ def _(scenario: Scenario) -> None:
     assert "alice" in scenario.list_elected()
 
 
-@STAKING.case("a departure waits in place of a jailed validator", "K1.7 K5.5", powers=FIVE, **STRICT)
+@STAKING.case("a departure waits in place of a jailed validator", "K1d.2 K5.5", powers=FIVE, **STRICT)
 def _(scenario: Scenario) -> None:
     run(scenario, BOB, "unbond", UNIT)
     scenario.advance_without("v0", blocks=8)

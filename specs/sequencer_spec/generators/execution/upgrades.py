@@ -79,7 +79,7 @@ def _(scenario: Scenario) -> None:
     assert scenario.state.block.is_closing
 
 
-@UPGRADES.case("an account that is no longer allowed is not elected", "U4.2 K1", epoch_ms=1_000, **_STAKING)
+@UPGRADES.case("an account that is no longer allowed is not elected", "U4.2 K1d", epoch_ms=1_000, **_STAKING)
 def _(scenario: Scenario) -> None:
     staking.run(scenario, CAROL, "bond", staking.UNIT)
     staking.run(scenario, CAROL, "unbond", 1)
@@ -226,7 +226,7 @@ def _(scenario: Scenario) -> None:
 
 @UPGRADES.case(
     "unjail makes a candidate of a stake that a lower unit has made eligible",
-    "U4.2 K1.5",
+    "U4.2 K1c.1",
     make=staking.make_staking_genesis,
     powers=staking.FIVE,
     **staking.STRICT,

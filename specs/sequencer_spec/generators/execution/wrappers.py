@@ -313,7 +313,7 @@ def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), pay(TWO), expect="UNKNOWN_ROLLUP")
 
 
-@WRAPPERS.case("an opaque wrapper commits, and executors skip the entries that fail the checks", "A36.9")
+@WRAPPERS.case("an opaque wrapper commits, and executors skip the entries that fail the checks", "A36f.1")
 def _(scenario: Scenario) -> None:
     junk = [entry.data for entry in list_bad_entries(REMOTE)]
     scenario.bundle(make_opaque_leg(REMOTE, 3_000_000, *junk, pay(REMOTE, value=5)))
@@ -322,7 +322,7 @@ def _(scenario: Scenario) -> None:
 
 @WRAPPERS.case(
     "the leg of a bundle does not run in an opaque wrapper, and its bundle still commits",
-    "A36.9",
+    "A36f.1",
     make=_make_partner_genesis,
 )
 def _(scenario: Scenario) -> None:
@@ -334,7 +334,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, REMOTE)
 
 
-@WRAPPERS.case("an opaque wrapper declares the entry gas of all its entries", "A36.2")
+@WRAPPERS.case("an opaque wrapper declares the entry gas of all its entries", "A36b.1")
 def _(scenario: Scenario) -> None:
     # With the 50,000 gas of the first payment, this is one more than the 8,000,000 that a wrapper may declare.
     publish(scenario, pay(REMOTE), pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
@@ -345,7 +345,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(make_opaque_leg(REMOTE, entry_gas, *entries))
 
 
-@WRAPPERS.case("a transaction is skipped if junk and earlier transactions leave too little declared gas", "A36.10")
+@WRAPPERS.case("a transaction is skipped if junk and earlier transactions leave too little declared gas", "A36f.2")
 def _(scenario: Scenario) -> None:
     # Each of the four entries takes 21,000 gas, and each of the first two needs 29,000 more for its limit of 50,000.
     # That makes 142,000, so one gas less skips the second entry, and the third runs in its place.
@@ -354,7 +354,7 @@ def _(scenario: Scenario) -> None:
         scenario.bundle(make_opaque_leg(REMOTE, declared_gas, *entries))
 
 
-@WRAPPERS.case("the form of a plain wrapper", "A36.2")
+@WRAPPERS.case("the form of a plain wrapper", "A36b.1")
 def _(scenario: Scenario) -> None:
     plain = make_plain_leg(pay(REMOTE))
     # The leg must have the payer as its signer and no access set, and must declare at least 21,000 gas.
@@ -367,7 +367,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(plain, within=20, expect="BAD_DECIDE_WITHIN")
 
 
-@WRAPPERS.case("the form and the binding of a wrapper that needs verdicts", "A36.2")
+@WRAPPERS.case("the form and the binding of a wrapper that needs verdicts", "A36b.1")
 def _(scenario: Scenario) -> None:
     remote, embedded, built_in = bind_legs(scenario.genesis, pay(REMOTE), pay(ONE), DECLARED_PUT)
     for legs in (
@@ -393,7 +393,7 @@ def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), put(ALPHA, value=ref(0, "value")), expect="BAD_REFERENCE")
 
 
-@WRAPPERS.case("declared messages are distinct, few, takeable, and paid for on a geth rollup", "A36.2", has_geth=True)
+@WRAPPERS.case("declared messages are distinct, few, takeable, and paid for on a geth rollup", "A36b.1", has_geth=True)
 def _(scenario: Scenario) -> None:
     genesis = scenario.genesis
     to_geth = make_message(GETH, payload=bytes(33))
@@ -418,9 +418,9 @@ def _(scenario: Scenario) -> None:
     _refuse(scenario, [_declare_gas(unpaid_sender, 100_000), remote_receiver], "UNTAKEN_MESSAGE@legs[0]")
 
 
-@WRAPPERS.case("every node checks the form of an opaque wrapper with a leg on geth", "A36.2", has_geth=True)
+@WRAPPERS.case("every node checks the form of an opaque wrapper with a leg on geth", "A36b.1", has_geth=True)
 @WRAPPERS.case(
-    "every node checks the form of an opaque wrapper that needs verdicts", "A36.2", make=_make_partner_genesis
+    "every node checks the form of an opaque wrapper that needs verdicts", "A36b.1", make=_make_partner_genesis
 )
 def _(scenario: Scenario) -> None:
     remote, partner = bind_legs(scenario.genesis, pay(REMOTE), pay(PARTNER))
@@ -435,9 +435,9 @@ def _(scenario: Scenario) -> None:
     _refuse(scenario, [remote, replace(partner, entries=(bytes(12_500),))])
 
 
-@WRAPPERS.case("an invalid wrapper with a leg on geth gets NO", "A36.11", has_geth=True)
+@WRAPPERS.case("an invalid wrapper with a leg on geth gets NO", "A36g.1", has_geth=True)
 @WRAPPERS.case(
-    "an invalid wrapper gets NO, and the bundle whose leg it has still commits", "A36.11", make=_make_partner_genesis
+    "an invalid wrapper gets NO, and the bundle whose leg it has still commits", "A36g.1", make=_make_partner_genesis
 )
 def _(scenario: Scenario) -> None:
     remote, partner = bind_legs(scenario.genesis, pay(REMOTE), pay(PARTNER))
@@ -461,7 +461,9 @@ def _(scenario: Scenario) -> None:
 
 
 @WRAPPERS.case(
-    "declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5", make=_make_partner_genesis
+    "declared gas is paid for and limited, even if the wrapper aborts",
+    "A36c.1 A36c.2 A36c.3",
+    make=_make_partner_genesis,
 )
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(REMOTE, gas=7_000_000), deps=[fill(1)], expect="DEP:*")
@@ -475,7 +477,7 @@ def _(scenario: Scenario) -> None:
     publish(scenario, pay(REMOTE, nonce=1))
 
 
-@WRAPPERS.case("the fee of a plain wrapper follows its entries and not their gas limits", "A36.3")
+@WRAPPERS.case("the fee of a plain wrapper follows its entries and not their gas limits", "A36c.1")
 def _(scenario: Scenario) -> None:
     publish(scenario, pay(REMOTE, gas=3_000_000))
     publish(scenario, pay(REMOTE, nonce=1), pay(REMOTE, nonce=2, gas=3_000_000, data=bytes(6_000)))
@@ -483,7 +485,7 @@ def _(scenario: Scenario) -> None:
 
 @WRAPPERS.case(
     "a plain wrapper waits for its ancestors, needs no verdict and ignores a suspension",
-    "A36.6 A47.3",
+    "A36d.1 A47.3",
     max_blocking_ticks=6,
 )
 def _(scenario: Scenario) -> None:
@@ -543,7 +545,7 @@ def _(scenario: Scenario) -> None:
     _refuse(scenario, expired, "OUTSIDE_TIMES@legs[0].conditions[0]")
 
 
-@WRAPPERS.case("a message makes a round trip in one round of verdicts", "A36.7 A36.8 A48.2")
+@WRAPPERS.case("a message makes a round trip in one round of verdicts", "A36e.1 A36e.2 A48.2")
 def _(scenario: Scenario) -> None:
     request = make_message(REMOTE)
     reply = make_message(ONE)
@@ -558,7 +560,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, REMOTE)
 
 
-@WRAPPERS.case("a message that is forged, changed, omitted or left untaken aborts", "A36.7 A36.8")
+@WRAPPERS.case("a message that is forged, changed, omitted or left untaken aborts", "A36e.1 A36e.2")
 def _(scenario: Scenario) -> None:
     outgoing = make_message(ONE)
     send = send_message(REMOTE, outgoing)
@@ -648,7 +650,7 @@ def _(scenario: Scenario) -> None:
     wrap(scenario, pay(TWO), put(ALPHA))
 
 
-@WRAPPERS.case("a wrapper can be forced unless it is mixed or declares too much gas", "A36", has_l1=True)
+@WRAPPERS.case("a wrapper can be forced unless it is mixed or declares too much gas", "A36b", has_l1=True)
 def _(scenario: Scenario) -> None:
     with scenario.inbox_range():
         publish(scenario, pay(REMOTE))

@@ -496,13 +496,13 @@ def _list_accepted_transactions() -> Iterator[Case]:
     yield case(
         "The wrapper of a transaction below the calldata floor and with a fee of 2^96",
         _publish(make_transaction(data=CALLDATA, gas=21_200, max_fee=2**96)),
-        rules="A36",
+        rules="A36b",
         genesis=GETH_GENESIS,
     )
     yield case(
         "An opaque wrapper with an invalid entry",
         _publish(samples.make_delegation(authorization)),
-        rules="A36.2",
+        rules="A36b.1",
         genesis=GETH_GENESIS,
     )
     yield case(

@@ -152,7 +152,7 @@ def _list_transaction_cases() -> Iterator[Case]:
 
 def _list_secured_cases() -> Iterator[Case]:
     """Yield plain wrappers for a secured rollup, whose transactions every node checks."""
-    case = partial(_case, rules="A36.2", genesis=_SECURED)
+    case = partial(_case, rules="A36b.1", genesis=_SECURED)
     for subject, reason, entry in list_bad_entries(REMOTE):
         wrapper = _sign(make_opaque_leg(REMOTE, 2_000_000, entry), genesis=_SECURED)
         yield case(f"A plain wrapper with {subject} on a secured rollup", wrapper, reason=reason)
@@ -257,7 +257,7 @@ def _list_wrapper_cases() -> Iterator[Case]:
     embedded = make_transaction()
     external = make_transaction(chain_id=902)
     messages = [make_message(REMOTE, topic) for topic in range(17)]
-    case = partial(_case, rules="A36.2")
+    case = partial(_case, rules="A36b.1")
     yield case("A wrapper with a built-in leg first", wrap(_DECLARED, external))
     yield case("A wrapper with 16 messages", wrap(embedded, external, messages=messages[:16]))
     yield case("A wrapper with 17 messages", wrap(embedded, external, messages=messages), reason="MALFORMED")

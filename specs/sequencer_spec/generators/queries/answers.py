@@ -67,7 +67,7 @@ DESCRIPTION = """
     - [verdicts, id]: [rollup, verdict, reason, source] for each rollup of a bundle that the block has decided, by id.
     The verdict is yes or no, the reason is that of a NO or empty, and the source is embedded or certificate. The
     verdict and the source are null if the rollup had no verdict when the bundle aborted.
-    - [appended]: the block's deliveries (A19). [development] Its mined items precede them (A44).
+    - [appended]: the block's deliveries (A19). [development] Its mined items precede them (A44e).
     - [pending, id]: `deadline`, which is the block's height plus the ticks that the item has left, or null unless it is
     undecided, the `rollups` of the item if it is an undecided bundle,
     and the external rollups for which its assumption is then `final` (A9).

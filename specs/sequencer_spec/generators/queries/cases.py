@@ -163,7 +163,7 @@ def _(scenario: Scenario) -> None:
 
 @QUERIES.case(
     "a block ends with its mined items and its deliveries",
-    "A44.8 A19b.1",
+    "A44e.2 A19b.1",
     make=make_devnet_genesis,
     is_development=True,
 )

@@ -35,7 +35,7 @@ class ClientScenario(RollupScenario):
 def add_cases(suite: Suite) -> None:
     """Add the cases of this module."""
     name = "A client rollup's verdict waits until a block has taken the bundle"
-    scenario = suite.case(name, "A38.2", ClientScenario("verdict"))
+    scenario = suite.case(name, "A38b.1", ClientScenario("verdict"))
     first = scenario.add_transaction()
     scenario.deliver_block()
     scenario.expect_verdicts(yes=[first])
@@ -47,7 +47,7 @@ def add_cases(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[second], no=[failing])
 
     name = "A client rollup's roots carry the hash of its last record"
-    scenario = suite.case(name, "A38.3", ClientScenario("roots"))
+    scenario = suite.case(name, "A38c.1", ClientScenario("roots"))
     scenario.add_transaction(FAILING_TRANSACTION, within=0)
     committed = scenario.add_transaction()
     aborted = scenario.add_transaction(FAILING_TRANSACTION)
@@ -60,7 +60,7 @@ def add_cases(suite: Suite) -> None:
     scenario.expect_published(["roots 4"])
 
     name = "A committed bundle that fails in the client freezes a client rollup"
-    scenario = suite.case(name, "A38.5", ClientScenario("roots verdict"), is_negative=True)
+    scenario = suite.case(name, "A38d.1", ClientScenario("roots verdict"), is_negative=True)
     failing = scenario.add_transaction(FAILING_TRANSACTION)
     scenario.deliver_block()
     scenario.add_transaction()
@@ -69,7 +69,7 @@ def add_cases(suite: Suite) -> None:
     scenario.expect_published([])
 
     name = "Another certified hash freezes a client rollup"
-    scenario = suite.case(name, "A38.6", ClientScenario("verdict"), is_negative=True)
+    scenario = suite.case(name, "A38d.2", ClientScenario("verdict"), is_negative=True)
     scenario.add_transaction(within=0)
     scenario.deliver_blocks(2)
     scenario.deliver_block(replace(scenario.make_roots(), receipt_root=WRONG_DIGEST))

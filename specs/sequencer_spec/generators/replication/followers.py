@@ -699,7 +699,7 @@ def _add_offer_after_election(suite: Suite) -> None:
     data = encode(network.ledger.take_snapshot())
 
     name = "An offer whose signers were a quorum only in earlier epochs bans its sender"
-    scenario = suite.case(name, "E6c.4 K1", Scenario(network, "get_epoch_changes get_snapshot_chunk epoch_changes"))
+    scenario = suite.case(name, "E6c.4 K1d", Scenario(network, "get_epoch_changes get_snapshot_chunk epoch_changes"))
     _offer(scenario, network.make_manifest(data, height=5, signers=(0, 1, 2)), [1])
     scenario.receive_changes(1, network.end_epoch(0), network.end_epoch(1))
     scenario.expect(banned=[1], changes=2)

@@ -65,7 +65,7 @@ class GethScenario(RollupScenario):
 def _add_simulations(suite: Suite) -> None:
     """Add cases for the transactions that precede a bundle when the client simulates it."""
     name = "A simulation has the plain transactions and the bundles that get a YES"
-    scenario = suite.case(name, "A38.7 A14b.1", GethScenario("verdict"))
+    scenario = suite.case(name, "A38e.1 A14b.1", GethScenario("verdict"))
     scenario.add_plain(nonce=0, data=b"a")
     reverted = scenario.add_bound(nonce=1, data=b"a")
     refused = scenario.add_bound(nonce=2)
@@ -101,7 +101,7 @@ def _add_simulations(suite: Suite) -> None:
 def _add_delayed_verdicts(suite: Suite) -> None:
     """Add cases in which the client is slow or has failed, or the rollup is suspended."""
     name = "A verdict waits until a block has taken the bundle and the client has built its parent"
-    scenario = suite.case(name, "A38.2", GethScenario("verdict"))
+    scenario = suite.case(name, "A38b.1", GethScenario("verdict"))
     scenario.rely_on(Choice.OPERATION)
     first = scenario.add_bound(nonce=0)
     scenario.deliver_block()
@@ -120,7 +120,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[third])
 
     name = "The bundles that were pending at a suspension get their verdicts"
-    scenario = suite.case(name, "A38.2 A14b.1", GethScenario("verdict"))
+    scenario = suite.case(name, "A38b.1 A14b.1", GethScenario("verdict"))
     scenario.add_bundle(put(OTHER), within=MIN_DECIDE_WITHIN)
     scenario.add_bound(nonce=0, within=MIN_DECIDE_WITHIN)
     scenario.deliver_block()
@@ -132,7 +132,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[first, second])
 
     name = "An executor signs nothing from an error of its client until that works again"
-    scenario = suite.case(name, "A38.2", GethScenario("verdict roots"))
+    scenario = suite.case(name, "A38b.1", GethScenario("verdict roots"))
     scenario.rely_on(Choice.OPERATION)
     scenario.add_plain(nonce=0)
     scenario.deliver_blocks(2)
@@ -159,7 +159,7 @@ def _add_delayed_verdicts(suite: Suite) -> None:
 def _add_roots(suite: Suite) -> None:
     """Add cases in which roots wait until a block is sealed and built."""
     name = "Roots carry the hash of the last sealed block, and wait until the client has built it"
-    scenario = suite.case(name, "A38.3 A13f.1", GethScenario("roots"))
+    scenario = suite.case(name, "A38c.1 A13f.1", GethScenario("roots"))
     scenario.rely_on(Choice.OPERATION)
     scenario.add_plain(nonce=0, data=b"a")
     scenario.add_plain(nonce=1, data=b"a")
@@ -204,7 +204,7 @@ def _add_roots(suite: Suite) -> None:
     scenario.expect_published(["roots 9"])
 
     name = "Roots are signed as soon as their block is built"
-    scenario = suite.case(name, "A38.3", GethScenario("roots"))
+    scenario = suite.case(name, "A38c.1", GethScenario("roots"))
     scenario.rely_on(Choice.OPERATION)
     scenario.add_plain(nonce=0)
     scenario.deliver_block()
@@ -219,7 +219,7 @@ def _add_audits(suite: Suite) -> None:
     """Add cases in which the client contradicts what the other executors have certified."""
     for failure, nonce in {"reverts": 1, "is refused": 2}.items():
         name = f"A committed bundle that {failure} freezes the rollup"
-        scenario = suite.case(name, "A38.5 A12.2", GethScenario("roots verdict"), is_negative=True)
+        scenario = suite.case(name, "A38d.1 A12.2", GethScenario("roots verdict"), is_negative=True)
         scenario.add_plain(nonce=0, data=b"a")
         failing = scenario.add_bound(nonce=nonce, data=b"a")
         scenario.deliver_block()
@@ -232,14 +232,14 @@ def _add_audits(suite: Suite) -> None:
         scenario.expect_published([])
 
     name = "Another certified hash freezes the rollup"
-    scenario = suite.case(name, "A38.6", GethScenario("roots"), is_negative=True)
+    scenario = suite.case(name, "A38d.2", GethScenario("roots"), is_negative=True)
     scenario.add_plain(nonce=0)
     scenario.deliver_blocks(2)
     scenario.deliver_block(replace(scenario.make_roots(), receipt_root=WRONG_DIGEST), b"item")
     scenario.expect_published([])
 
     name = "Another hash for a block that is already certified freezes the rollup"
-    scenario = suite.case(name, "A38.6", GethScenario("verdict"), is_negative=True)
+    scenario = suite.case(name, "A38d.2", GethScenario("verdict"), is_negative=True)
     scenario.add_plain(nonce=0)
     scenario.deliver_blocks(2)
     scenario.deliver_block(scenario.make_roots())
@@ -252,7 +252,7 @@ def _add_audits(suite: Suite) -> None:
 def _add_recoveries(suite: Suite) -> None:
     """Add cases in which the node or its client has lost or missed blocks."""
     name = "A client that is ahead of the node gives no verdict"
-    scenario = suite.case(name, "A38.2", GethScenario("verdict"))
+    scenario = suite.case(name, "A38b.1", GethScenario("verdict"))
     scenario.rely_on(Choice.OPERATION)
     first = scenario.add_bound(nonce=0)
     scenario.deliver_block()
@@ -265,7 +265,7 @@ def _add_recoveries(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[second])
 
     name = "A client that lacks 33 blocks builds them all"
-    scenario = suite.case(name, "A38.3", GethScenario("roots"))
+    scenario = suite.case(name, "A38c.1", GethScenario("roots"))
     scenario.rely_on(Choice.OPERATION)
     scenario.step(client="slow")
     for _ in range(2):
@@ -297,7 +297,7 @@ def _add_recoveries(suite: Suite) -> None:
         scenario.expect(needs_state=[3, None])
 
     name = "A false YES freezes the rollup again after the node has lost its blocks"
-    scenario = suite.case(name, "A38.5 A12.2", GethScenario("roots"), is_negative=True)
+    scenario = suite.case(name, "A38d.1 A12.2", GethScenario("roots"), is_negative=True)
     scenario.rely_on(Choice.OPERATION)
     scenario.add_plain(nonce=0, data=b"a")
     failing = scenario.add_bound(nonce=1, data=b"a")
@@ -333,7 +333,7 @@ def _add_long_histories(suite: Suite) -> None:
         scenario.deliver_block()
 
     name = "An executor still signs roots after its client's block 256"
-    scenario = suite.case(name, "A38.3", GethScenario("roots"))
+    scenario = suite.case(name, "A38c.1", GethScenario("roots"))
     for _ in range(8):
         scenario.deliver_plain_blocks(32)
         scenario.deliver_block(scenario.make_roots())

@@ -1,4 +1,4 @@
-"""Vectors for the contents of a geth rollup's block, and for the verdicts on its bundles (A38)."""
+"""Vectors for the contents of a geth rollup's block, and for the verdicts on its bundles (A38e)."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -158,7 +158,7 @@ def _list_invalid_transaction_cases() -> Iterator[Case]:
     )
     yield _make_case(
         "A bundle with an invalid transaction adds none",
-        rules="A38.7",
+        rules="A38e.1",
         wrapped=[
             _bind(spends_half, from_contract),
             _bind(_REMOTE_LEG, underpriced),
@@ -256,7 +256,7 @@ def _list_cases() -> Iterator[Case]:
 HANDLERS = [
     Handler(
         "geth_block",
-        """Admit wrappers to the open block of a geth rollup, and judge them by what geth reports (A38).
+        """Admit wrappers to the open block of a geth rollup, and judge them by what geth reports (A38e).
         Input: {genesis, rollup (its id), timestamp, base_fee, senders (by address: [nonce, decimal balance, has code]
         at the parent), wrappers (encoded bundles without signatures, whose entries are unchecked), results (by
         transaction hash: {is_success, output (null unless it reverted), logs: [[address, topics, data]]})}.

@@ -1,4 +1,4 @@
-"""Gateways with endless queues share one gas meter, which shows their wrappers only after a delay (A39, A54)."""
+"""Gateways with endless queues share one gas meter, which shows their wrappers only after a delay (A39d, A54)."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def flood(gateways: int, gas: int, rate: int = DEFAULT_GAS_PER_SECOND, delay: in
 @pytest.mark.parametrize("gas", [21_000, MAX_WRAPPER_GAS])
 @pytest.mark.parametrize("delay", [1, 3])
 @pytest.mark.parametrize(("gateways", "rate"), [(1, MIN_GAS_PER_SECOND), (1, 15_000_000), (2, 15_000_000)])
-def test_A39_flooded_gateways_use_most_of_the_target_at_the_lowest_price(
+def test_A39d_flooded_gateways_use_most_of_the_target_at_the_lowest_price(
     gateways: int, rate: int, delay: int, gas: int
 ) -> None:
     run = flood(gateways, gas, rate, delay)
@@ -58,14 +58,14 @@ def test_A39_flooded_gateways_use_most_of_the_target_at_the_lowest_price(
     assert run.mean_multiple == 1
 
 
-def test_A39_gateways_that_have_raised_the_price_together_stop_sending_in_step() -> None:
+def test_A39d_gateways_that_have_raised_the_price_together_stop_sending_in_step() -> None:
     assert flood(4, MAX_WRAPPER_GAS, MIN_GAS_PER_SECOND).mean_multiple < 1.1
 
 
-def test_A39_price_stays_bounded_if_the_own_rates_of_all_gateways_exceed_the_target() -> None:
+def test_A39d_price_stays_bounded_if_the_own_rates_of_all_gateways_exceed_the_target() -> None:
     assert flood(16, 21_000).mean_multiple < 3
 
 
 @pytest.mark.parametrize("gas", [21_000, MAX_WRAPPER_GAS])
-def test_A39_gateway_keeps_an_eighth_of_the_target_while_a_stranger_fills_the_tolerance(gas: int) -> None:
+def test_A39d_gateway_keeps_an_eighth_of_the_target_while_a_stranger_fills_the_tolerance(gas: int) -> None:
     assert flood(1, gas, min_excess=2 * DEFAULT_GAS_PER_SECOND).target_share == pytest.approx(1 / 8, rel=0.1)

@@ -17,7 +17,7 @@ from sequencer.protocol.primitives import Digest
 from tests.support.core.geth_rollup import GENESIS, Network, make
 
 
-async def test_A39_wrappers_on_one_nonce_key_are_consecutive_despite_a_refusal(
+async def test_A39c_wrappers_on_one_nonce_key_are_consecutive_despite_a_refusal(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
     submitted: list[int] = []

@@ -31,7 +31,7 @@ def take(pool: TransactionPool, is_committed: bool, now: float = 0, base_fee: in
     return [each.transaction.nonce for each in entries]
 
 
-def test_A39_transactions_of_a_dropped_wrapper_are_wrapped_again_in_order() -> None:
+def test_A39c_transactions_of_a_dropped_wrapper_are_wrapped_again_in_order() -> None:
     pool = TransactionPool()
     for nonce in (2, 0, 4, 1):
         add(pool, nonce, gas=3_000_000)
@@ -48,7 +48,7 @@ def test_W3_single_wrappers_take_one_transaction_each_and_senders_take_turns() -
     assert wrappers == [[first], [other], [second], []]
 
 
-def test_A39_small_transaction_overtakes_large_ones_that_wait_for_gas() -> None:
+def test_A39d_small_transaction_overtakes_large_ones_that_wait_for_gas() -> None:
     pool = TransactionPool()
     for sender in range(1, 9):
         add(pool, 0, gas=1_000_000, sender=sender)
@@ -56,7 +56,7 @@ def test_A39_small_transaction_overtakes_large_ones_that_wait_for_gas() -> None:
     assert [entry.transaction for entry in pool.take(1, max_gas=1_000_000)] == [small]
 
 
-def test_A39_large_transaction_is_overtaken_by_at_most_its_own_gas() -> None:
+def test_A39d_large_transaction_is_overtaken_by_at_most_its_own_gas() -> None:
     pool = TransactionPool()
     large = add(pool, 0, gas=3 * 21_000)
     for nonce in range(9):
@@ -65,13 +65,13 @@ def test_A39_large_transaction_is_overtaken_by_at_most_its_own_gas() -> None:
     assert [entry.transaction for entry in pool.take(1, max_gas=large.gas)] == [large]
 
 
-def test_A39_transactions_that_fit_into_one_wrapper_keep_their_order() -> None:
+def test_A39d_transactions_that_fit_into_one_wrapper_keep_their_order() -> None:
     pool = TransactionPool()
     sent = [add(pool, 0, gas=1_000_000), add(pool, 1), add(pool, 0, sender=2)]
     assert [entry.transaction for entry in pool.take(1, max_gas=MAX_WRAPPER_GAS)] == sent
 
 
-def test_A39_transaction_displaces_only_much_more_gas_from_a_full_pool(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A39c_transaction_displaces_only_much_more_gas_from_a_full_pool(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transactions, "MAX_TRANSACTIONS", 2)
     pool = TransactionPool()
     large = [add(pool, 0, sender=sender, gas=MAX_WRAPPER_GAS) for sender in (4, 5)]
@@ -82,7 +82,7 @@ def test_A39_transaction_displaces_only_much_more_gas_from_a_full_pool(monkeypat
     assert pool.dropped == {transaction.hash: BundleStatus.EVICTED for transaction in large}
 
 
-def test_A39_skipped_transaction_is_wrapped_three_times_and_then_reported() -> None:
+def test_A39c_skipped_transaction_is_wrapped_three_times_and_then_reported() -> None:
     pool = TransactionPool()
     signed = add(pool, 0)
     for attempt in range(MAX_ATTEMPTS):
@@ -91,7 +91,7 @@ def test_A39_skipped_transaction_is_wrapped_three_times_and_then_reported() -> N
     assert (pool.entries, dict(pool.dropped)) == ({}, {signed.hash: BundleStatus.INADMISSIBLE})
 
 
-def test_A39_only_an_unwrapped_transaction_can_be_replaced() -> None:
+def test_A39c_only_an_unwrapped_transaction_can_be_replaced() -> None:
     pool = TransactionPool()
     add(pool, 0)
     add(pool, 0, fee=11)
@@ -100,7 +100,7 @@ def test_A39_only_an_unwrapped_transaction_can_be_replaced() -> None:
         add(pool, 0, fee=100)
 
 
-def test_A39_transactions_after_a_gap_cannot_fill_the_pool(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A39c_transactions_after_a_gap_cannot_fill_the_pool(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transactions, "MAX_TRANSACTIONS", 4)
     pool = TransactionPool()
     add(pool, 5)

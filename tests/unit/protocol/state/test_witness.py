@@ -35,7 +35,7 @@ def repeat_subtree(depth: int) -> tuple[bytes, list[bytes]]:
     return digest, nodes
 
 
-def test_W9_random_updates_give_the_root_of_the_full_tree() -> None:
+def test_W9c_random_updates_give_the_root_of_the_full_tree() -> None:
     random = Random(0)
     tree = StateTree()
     collapses = 0
@@ -55,7 +55,7 @@ def test_W9_random_updates_give_the_root_of_the_full_tree() -> None:
     assert collapses > 100
 
 
-def test_W9_deletion_that_collapses_a_branch_needs_every_sibling() -> None:
+def test_W9c_deletion_that_collapses_a_branch_needs_every_sibling() -> None:
     tree = build_tree((f"key/{number}", 1) for number in range(9))
     recorder = PartialTree.from_tree(tree)
     recorder.update({"key/0": None})
@@ -66,7 +66,7 @@ def test_W9_deletion_that_collapses_a_branch_needs_every_sibling() -> None:
             PartialTree.from_witness(tree.root, witness[:index] + witness[index + 1 :]).update({"key/0": None})
 
 
-def test_W9_first_failure_is_repeated_even_for_a_node_that_is_loaded() -> None:
+def test_W9c_first_failure_is_repeated_even_for_a_node_that_is_loaded() -> None:
     tree = build_tree((f"key/{number}", 1) for number in range(200))
     recorder = PartialTree.from_tree(tree)
     recorder.get("key/0")
@@ -98,12 +98,12 @@ def test_W9_first_failure_is_repeated_even_for_a_node_that_is_loaded() -> None:
     ],
     ids=lambda preimage: preimage[8:24].hex(),
 )
-def test_W9_malformed_node_is_refused(preimage: bytes) -> None:
+def test_W9b_malformed_node_is_refused(preimage: bytes) -> None:
     with pytest.raises(InvalidWitnessError):
         PartialTree.from_witness(sha256(preimage).digest(), [preimage]).get("a")
 
 
-def test_W9_bucket_is_refused_at_another_position_than_that_of_its_keys() -> None:
+def test_W9b_bucket_is_refused_at_another_position_than_that_of_its_keys() -> None:
     bucket = BUCKET + encode([("a", 1)])
     branch = BRANCH + 16 * sha256(bucket).digest()
     tree = PartialTree.from_witness(sha256(branch).digest(), [branch, bucket])
@@ -112,18 +112,18 @@ def test_W9_bucket_is_refused_at_another_position_than_that_of_its_keys() -> Non
         tree.get(next(key for key in map(str, count()) if compute_key_path(key)[0] != compute_key_path("a")[0]))
 
 
-def test_W9_branch_below_the_greatest_depth_is_refused() -> None:
+def test_W9b_branch_below_the_greatest_depth_is_refused() -> None:
     assert PartialTree.from_witness(*repeat_subtree(MAX_DEPTH)).update({"a": 1}).get("a") == 1
     with pytest.raises(InvalidWitnessError):
         PartialTree.from_witness(*repeat_subtree(MAX_DEPTH + 1)).get("a")
 
 
-def test_W9_repeated_subtree_counts_at_every_position() -> None:
+def test_W9c_repeated_subtree_counts_at_every_position() -> None:
     with pytest.raises(WitnessLimitError):
         PartialTree.from_witness(*repeat_subtree(MAX_DEPTH)).update(dict.fromkeys(islice(map(str, count()), 20), 1))
 
 
-def test_W9_limit_is_exceeded_by_exactly_one_node_and_that_witness_is_accepted() -> None:
+def test_W9c_limit_is_exceeded_by_exactly_one_node_and_that_witness_is_accepted() -> None:
     keys = [f"{number:0128}" for number in range(1_000)]
     tree = build_tree((key, bytes(1_024)) for key in keys)
     recorder = PartialTree.from_tree(tree)
@@ -140,6 +140,6 @@ def test_W9_limit_is_exceeded_by_exactly_one_node_and_that_witness_is_accepted()
 @pytest.mark.parametrize(
     "witness", [[bytes(MAX_ENCODED_WITNESS_BYTES)], [b""] * (MAX_WITNESS_NODES + 1)], ids=["bytes", "nodes"]
 )
-def test_W9_witness_that_no_step_needs_is_refused_unread(witness: list[bytes]) -> None:
+def test_W9b_witness_that_no_step_needs_is_refused_unread(witness: list[bytes]) -> None:
     with pytest.raises(InvalidWitnessError):
         PartialTree.from_witness(ZERO_DIGEST, witness)

@@ -70,7 +70,7 @@ class NonceClient(EthereumClient):
         return keccak(self.salt + block.parent + repr(built).encode()), receipts
 
 
-async def test_A38_failures_neither_repeat_the_later_bundles_nor_revise_the_verdicts() -> None:
+async def test_A38b_failures_neither_repeat_the_later_bundles_nor_revise_the_verdicts() -> None:
     network = Network(gamma := Executor(NonceClient()))
     failing = [network.bundle(make(ALICE, data=REVERT, value=index)) for index in range(20)]
     heavy = network.bundle(make(BOB, gas=5_000_000))
@@ -113,7 +113,7 @@ async def test_A38_one_second_is_one_block_and_each_revert_costs_one_simulation(
     assert (gamma.engine.state.audits.disputes, gamma.session.cached_results) == ((), 0)
 
 
-async def test_A38_items_that_do_not_fit_wait_and_get_no_vote_before_their_parent_is_sealed() -> None:
+async def test_A38b_items_that_do_not_fit_wait_and_get_no_vote_before_their_parent_is_sealed() -> None:
     network = Network(gamma := Executor(client := NonceClient()))
     first = network.bundle(make(BOB, gas=5_000_000))
     plain = network.plain(make(ALICE, gas=4_000_000))
@@ -191,7 +191,7 @@ async def test_A37_executor_downloads_certified_blocks_only_if_they_are_too_larg
     assert downloads == (gas == GAS_LIMIT)
 
 
-async def test_A38_false_yes_freezes_the_rollup_when_its_block_is_sealed_and_again_after_a_restart() -> None:
+async def test_A38d_false_yes_freezes_the_rollup_when_its_block_is_sealed_and_again_after_a_restart() -> None:
     network = Network(gamma := Executor(NonceClient()))
     network.tick(network.bundle(make(data=REVERT)))
     (vote,) = [each for each in await gamma.run() if isinstance(each, VerdictList)]
@@ -204,7 +204,7 @@ async def test_A38_false_yes_freezes_the_rollup_when_its_block_is_sealed_and_aga
     assert gamma.engine.state.is_frozen(GAMMA)
 
 
-async def test_A38_client_that_diverges_from_a_certified_hash_freezes_its_executor() -> None:
+async def test_A38d_client_that_diverges_from_a_certified_hash_freezes_its_executor() -> None:
     network = Network(good := Executor(NonceClient()), bad := Executor(NonceClient(b"other")))
     await network.settle(network.plain(make()))
     assert (
@@ -214,7 +214,7 @@ async def test_A38_client_that_diverges_from_a_certified_hash_freezes_its_execut
     ) == ((), False, True)
 
 
-async def test_A38_false_hash_that_is_replaced_before_the_client_has_its_block_is_still_disputed() -> None:
+async def test_A38d_false_hash_that_is_replaced_before_the_client_has_its_block_is_still_disputed() -> None:
     network = Network(prompt := Executor(NonceClient()), late := Executor(NonceClient()))
     for nonce in range(2):
         network.tick(network.plain(make(nonce=nonce)))
@@ -235,7 +235,7 @@ async def test_A38_false_hash_that_is_replaced_before_the_client_has_its_block_i
     assert [dispute.offence for dispute in late.engine.state.audits.disputes] == ["false roots"]
 
 
-async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
+async def test_A38c_state_does_not_grow_over_10_000_transactions() -> None:
     network = Network(gamma := Executor(client := NonceClient()))
     sizes = []
     for start in range(0, 10_000, 250):
@@ -255,7 +255,7 @@ def test_A55_neither_fast_blocks_nor_a_halt_shorten_a_deadline(step_ms: int, blo
     assert network.reasons[bundle.id] == "TIMEOUT:gamma"
 
 
-async def test_A36_geth_never_sees_a_stolen_leg_junk_or_undeclared_gas() -> None:
+async def test_A36f_geth_never_sees_a_stolen_leg_junk_or_undeclared_gas() -> None:
     client = NonceClient()
     network = Network(Executor(client))
     stolen = Network().bundle(make(ALICE), make(BOB)).bundle.legs[0].entries[0]
@@ -269,7 +269,7 @@ async def test_A36_geth_never_sees_a_stolen_leg_junk_or_undeclared_gas() -> None
     assert [block.transactions for block in client.blocks] == [(valid,), ()]
 
 
-async def test_A36_invalid_wrapper_gets_no_and_never_reaches_geth() -> None:
+async def test_A36g_invalid_wrapper_gets_no_and_never_reaches_geth() -> None:
     client = NonceClient()
     network = Network(Executor(client))
     bundle = Network().bundle(make(ALICE), make(BOB)).bundle

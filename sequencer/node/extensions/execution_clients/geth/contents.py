@@ -1,4 +1,4 @@
-"""Choose the transactions of geth's block without running them, and judge a bundle by its receipts (A38).
+"""Choose the transactions of geth's block without running them, and judge a bundle by its receipts (A38e).
 
 geth refuses a whole block if one transaction is invalid, and the rollup would then stop for good. Admission
 therefore relies only on the accounts at the parent. Without EIP-7702, nothing but an account's own transactions

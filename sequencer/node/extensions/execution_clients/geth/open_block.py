@@ -1,4 +1,4 @@
-"""Simulate the block above geth's head without running its earlier transactions again and again (A38).
+"""Simulate the block above geth's head without running its earlier transactions again and again (A38g).
 
 geth keeps nothing between two simulations, so each one has to start at the head. A *checkpoint* replaces the block's
 first transactions with state overrides that have the same effect. Taking one runs these transactions again, so that

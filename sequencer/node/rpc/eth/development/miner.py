@@ -1,7 +1,7 @@
 """Decide when the Ethereum transactions that reach one node of a development network run.
 
 With automatic mining, a transaction that can run at once goes to the mempool, as on any network. Every other one stays
-in the node's waiting list until a `MineItems` control names it, so no limit of the mempool affects its block (A44).
+in the node's waiting list until a `MineItems` control names it, so no limit of the mempool affects its block (A44e).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Limit the gas that a gateway declares, so that it does not raise the price that it pays (A39, A54).
+"""Limit the gas that a gateway declares, so that it does not raise the price that it pays (A39d, A54).
 
 The gateway reads the rollup's gas meter, which counts the gas of all gateways and payers, and fills only a part of the
 excess that the price tolerates. Anybody can keep that part full, so the gateway also has a small rate of its own.

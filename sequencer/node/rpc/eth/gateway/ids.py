@@ -1,4 +1,4 @@
-"""Let the methods that know only a wrapper's id, or only its transactions, use what the gateways have indexed (A39).
+"""Let the methods that know only a wrapper's id, or only its transactions, use what the gateways have indexed (A39g).
 
 Validators do not decode a wrapper for attested rollups, and an execution client sees no wrappers. Only a gateway can
 therefore connect the two.

@@ -1,4 +1,4 @@
-"""Describe a wrapper for `seq_getRawBundle`, with the receipts that the sources of its rollups have (A39)."""
+"""Describe a wrapper for `seq_getRawBundle`, with the receipts that the sources of its rollups have (A39g)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Simulate a bundle leg after leg, each on the source of its rollup, and carry the messages between them (A39).
+"""Simulate a bundle leg after leg, each on the source of its rollup, and carry the messages between them (A39e).
 
 Sources keep no state between calls, so each leg repeats the earlier ones that can affect it. Those are the legs on its
 own external rollup, or the legs on all embedded rollups, which can call each other.

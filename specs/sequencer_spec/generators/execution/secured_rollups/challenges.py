@@ -186,7 +186,7 @@ def _(scenario: Scenario) -> None:
 
 @CHALLENGES.case(
     "a challenge that proves nothing slashes nobody and loses its deposit",
-    "W12.4 W9.2",
+    "W12.4 W9b.1",
     is_negative=True,
     challenge_ms=20_000,
 )

@@ -65,7 +65,11 @@ def _(scenario: Scenario) -> None:
 
 
 @FINALITY.case(
-    "a withdrawal and a send leave even if the system state is full", "W7.6 W9.5", has_l1=True, room=108, epoch_ms=6_000
+    "a withdrawal and a send leave even if the system state is full",
+    "W7.6 W9e.1",
+    has_l1=True,
+    room=108,
+    epoch_ms=6_000,
 )
 def _(scenario: Scenario) -> None:
     # Alice's first nonce key takes all 108 bytes of room.
@@ -140,7 +144,7 @@ def _(scenario: Scenario) -> None:
     scenario.expected_credits = {7: [1]}
 
 
-@FINALITY.case("a YES has no outputs even if a send refers to one", "W7.5 W9.5")
+@FINALITY.case("a YES has no outputs even if a send refers to one", "W7.5 W9e.1")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("read", "kv/n")), leg(DELTA, op("send", ALPHA, "usd", BOB, ref(0, "value"))))
     scenario.yes(bundle)

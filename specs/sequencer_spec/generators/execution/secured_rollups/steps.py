@@ -241,7 +241,7 @@ def _(scenario: Scenario) -> None:
     assert len(scenario.state.signers) == 1
 
 
-@STEPS.case("a stake unit may be bonded although the executor bond is larger", "K1.3 W5.2")
+@STEPS.case("a stake unit may be bonded although the executor bond is larger", "K1b.1 W5.2")
 def _(scenario: Scenario) -> None:
     unit = scenario.genesis.parameters.stake_unit
     run(scenario, ALICE, "bond", unit - 1, fails="BELOW_MINIMUM")
@@ -330,7 +330,7 @@ def _(scenario: Scenario) -> None:
     add_assertion(scenario, truth)
 
 
-@STEPS.case("ether enters as a step and leaves as a transfer", "W14.2 W14.3 W7.6 W9.5", has_l1=True, **_EVM)
+@STEPS.case("ether enters as a step and leaves as a transfer", "W14.2 W14.3 W7.6 W9e.1", has_l1=True, **_EVM)
 def _(scenario: Scenario) -> None:
     def withdraw(nonce: int, wei: int) -> None:
         wrappers.publish(scenario, pay(REMOTE, nonce, to=WITHDRAWALS_ADDRESS, value=wei, data=PAYEE.rjust(32, b"\0")))

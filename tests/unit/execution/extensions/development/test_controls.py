@@ -71,7 +71,7 @@ def get_reason(harness: Harness, item: bytes) -> Reason | None:
     return checked.reason if isinstance(checked := harness.check_item(item), Rejection) else None
 
 
-def test_A44_other_networks_admit_no_control_and_no_transaction_without_a_signature_or_a_chain_id() -> None:
+def test_A44b_other_networks_admit_no_control_and_no_transaction_without_a_signature_or_a_chain_id() -> None:
     harness = Harness()
     keyless = encode_plain(replace(harness.make(), type=LEGACY, chain_id=None), [make_chain_condition(CHAIN_A)])
     assert get_reason(harness, harness.encode_control(controls.Mine(1))) is Reason.UNKNOWN_KIND
@@ -79,7 +79,7 @@ def test_A44_other_networks_admit_no_control_and_no_transaction_without_a_signat
     assert get_reason(harness, keyless) is Reason.WRONG_CHAIN
 
 
-def test_A44_network_with_an_l1_admits_only_the_controls_that_cannot_create_ether() -> None:
+def test_A44b_network_with_an_l1_admits_only_the_controls_that_cannot_create_ether() -> None:
     harness = Harness(GENESIS)
     harness.genesis = replace(GENESIS, l1=L1Config(1, bytes(20)))
     for control in (controls.TakeSnapshot(1), controls.RevertToSnapshot(1), edit(A, BOB, nonce=1)):
@@ -88,7 +88,7 @@ def test_A44_network_with_an_l1_admits_only_the_controls_that_cannot_create_ethe
     assert get_reason(harness, harness.encode_control(controls.Mine(1))) is None
 
 
-def test_A44_malformed_control_or_one_for_another_kind_of_rollup_is_rejected(harness: Harness) -> None:
+def test_A44b_malformed_control_or_one_for_another_kind_of_rollup_is_rejected(harness: Harness) -> None:
     leg = controls.make_control_leg(execution.ALICE, controls.Mine(1))
     for entries in ((), (b"\x93\x06\x00\x00",), (b"junk",), leg.entries * 2):
         assert get_reason(harness, harness.encode_leg(replace(leg, entries=entries))) is Reason.MALFORMED
@@ -126,7 +126,7 @@ def test_A44_edit_changes_an_account_without_a_new_block(harness: Harness) -> No
     assert harness.engine.state.system.get_state_bytes(A) > size + 2_000
 
 
-def test_A44_mined_blocks_form_a_chain_on_every_rollup(harness: Harness) -> None:
+def test_A44e_mined_blocks_form_a_chain_on_every_rollup(harness: Harness) -> None:
     block = harness.apply(controls.Mine(3, 60))
     assert [(each.rollup, each.header.number) for each in block.evm_blocks] == [
         (r, n) for r in (4, 5) for n in (1, 2, 3)
@@ -136,7 +136,7 @@ def test_A44_mined_blocks_form_a_chain_on_every_rollup(harness: Harness) -> None
     assert harness.get_head().timestamp == block.evm_blocks[0].header.timestamp + 125
 
 
-def test_A44_exact_timestamp_holds_until_a_block_is_sealed_and_then_runs_on_all_rollups(harness: Harness) -> None:
+def test_A44g_exact_timestamp_holds_until_a_block_is_sealed_and_then_runs_on_all_rollups(harness: Harness) -> None:
     harness.apply(controls.SetTime(2**32, is_exact=True))
     harness.run(encode_plain(harness.make(to=CONTRACT)), step_ms=9_000)
     harness.apply(controls.IncreaseTime(100))
@@ -144,7 +144,7 @@ def test_A44_exact_timestamp_holds_until_a_block_is_sealed_and_then_runs_on_all_
     assert [harness.get_storage(each, CONTRACT) for each in ROLLUPS] == [2**32, 2**32 + 102]
 
 
-def test_A44_revert_restores_all_rollups_and_the_clock_and_discards_later_snapshots(harness: Harness) -> None:
+def test_A44d_revert_restores_all_rollups_and_the_clock_and_discards_later_snapshots(harness: Harness) -> None:
     harness.apply(controls.Mine(1))
     harness.apply(controls.TakeSnapshot(1))
     before = harness.describe()
@@ -164,7 +164,7 @@ def test_A44_revert_restores_all_rollups_and_the_clock_and_discards_later_snapsh
     assert harness.get_head().timestamp <= timestamp + 1
 
 
-def test_A44_restored_engine_reverts_to_a_snapshot_from_before_the_restart(harness: Harness) -> None:
+def test_A44d_restored_engine_reverts_to_a_snapshot_from_before_the_restart(harness: Harness) -> None:
     harness.apply(controls.TakeSnapshot(1))
     harness.run(encode_plain(harness.make(to=CONTRACT)))
     restored = Harness(GENESIS)
@@ -174,7 +174,7 @@ def test_A44_restored_engine_reverts_to_a_snapshot_from_before_the_restart(harne
     assert restored.get_storage(CHAIN_A, CONTRACT) == 0
 
 
-def test_A44_transaction_that_runs_again_after_a_revert_leaves_the_outcome_window_twice(
+def test_A44d_transaction_that_runs_again_after_a_revert_leaves_the_outcome_window_twice(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(decisions, "MAX_DEPENDENCY_HEIGHTS", 3)
@@ -190,13 +190,13 @@ def test_A44_transaction_that_runs_again_after_a_revert_leaves_the_outcome_windo
     assert harness.engine.state.items.outcomes.get_status(first.item_id) is None
 
 
-def test_A44_height_with_a_control_admits_no_transaction_and_no_second_control(harness: Harness) -> None:
+def test_A44c_height_with_a_control_admits_no_transaction_and_no_second_control(harness: Harness) -> None:
     items = encode_plain(harness.make()), *(harness.encode_control(controls.Mine(1)) for _ in range(2))
     assert [result.reason for result in harness.run(*items).results] == ["GAS_FULL", "", "BUSY"]
     assert harness.get_head().number == 1
 
 
-def test_A44_snapshots_are_discarded_when_their_log_exceeds_half_of_the_system_quota() -> None:
+def test_A44d_snapshots_are_discarded_when_their_log_exceeds_half_of_the_system_quota() -> None:
     harness = Harness(replace(make_evm_genesis(system_state_quota=1 << 16), is_development=True))
     harness.apply(controls.TakeSnapshot(1))
     for _ in range(8):
@@ -205,7 +205,7 @@ def test_A44_snapshots_are_discarded_when_their_log_exceeds_half_of_the_system_q
     assert harness.run(harness.encode_control(controls.RevertToSnapshot(1))).results[0].reason == "NO_SNAPSHOT"
 
 
-def test_A44_mined_items_run_last_in_their_order_and_an_invalid_one_is_skipped(harness: Harness) -> None:
+def test_A44e_mined_items_run_last_in_their_order_and_an_invalid_one_is_skipped(harness: Harness) -> None:
     ordinary, first, second = (encode_plain(harness.make(nonce=nonce)) for nonce in range(3))
     control = controls.MineItems((first, b"junk", second), controls.Trigger.MANUAL)
     block = harness.run(harness.encode_control(control), ordinary)
@@ -213,7 +213,7 @@ def test_A44_mined_items_run_last_in_their_order_and_an_invalid_one_is_skipped(h
     assert matches_commitment(block)
 
 
-def test_A44_fragments_of_a_control_survive_a_restart(harness: Harness) -> None:
+def test_A44f_fragments_of_a_control_survive_a_restart(harness: Harness) -> None:
     for fragment in controls.split_control(edit(A, BOB, nonce=5, code=bytes(150_000)), 1):
         assert harness.get_account(CHAIN_A, BOB).nonce == 0
         harness.run(harness.encode_control(fragment))
@@ -237,7 +237,7 @@ def test_A43_oversized_init_code_is_refused_by_the_state_and_elsewhere_by_the_st
     assert get_reason(Harness(), item) is Reason.MALFORMED
 
 
-def test_A44_control_aborts_before_a_deposit_of_its_height_which_then_gets_its_block() -> None:
+def test_A44c_control_aborts_before_a_deposit_of_its_height_which_then_gets_its_block() -> None:
     harness = Harness(add_l1(GENESIS))
     inbox_range = make_next_range(harness.engine, Deposit(L1_SENDER, A, BOB.rjust(32, b"\0"), 5))
     block = harness.run(harness.encode_control(controls.IncreaseTime(1)), certify_range(harness.genesis, inbox_range))

@@ -1,4 +1,4 @@
-"""The limits on unproven power (K1), and jailing (K5). `StakingChain` also compares each block with the spec."""
+"""The limits on unproven power (K1d), and jailing (K5). `StakingChain` also compares each block with the spec."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def list_names(*owners: int) -> list[str]:
 
 
 @pytest.mark.parametrize("size", [1, 3, 4, 7])
-def test_K1_newcomers_that_never_sign_get_at_most_a_fifth_of_the_power_whatever_they_bond(size: int) -> None:
+def test_K1d_newcomers_that_never_sign_get_at_most_a_fifth_of_the_power_whatever_they_bond(size: int) -> None:
     chain = make_chain(size, jail_min_views=10**9)
     absent = list_names(7, 8, 9)
     for owner, units in ((7, 2), (8, 9), (9, 9_000)):
@@ -40,7 +40,7 @@ def test_K1_newcomers_that_never_sign_get_at_most_a_fifth_of_the_power_whatever_
         assert 0 < 5 * sum(powers.get(name, 0) for name in absent) <= sum(powers.values())
 
 
-def test_K1_newcomer_and_offline_validator_cannot_halt_the_chain_together() -> None:
+def test_K1d_newcomer_and_offline_validator_cannot_halt_the_chain_together() -> None:
     chain = make_chain(4)
     chain.serve_epochs(offline=["v0"])
     chain.join(4, 9)
@@ -48,7 +48,7 @@ def test_K1_newcomer_and_offline_validator_cannot_halt_the_chain_together() -> N
         assert not can_halt(chain.serve_epochs(offline=["v0", "v4"]), ["v0", "v4"])
 
 
-def test_K1_incumbent_grows_by_a_quarter_of_the_proven_stake_every_two_epochs_while_it_signs() -> None:
+def test_K1d_incumbent_grows_by_a_quarter_of_the_proven_stake_every_two_epochs_while_it_signs() -> None:
     chain = make_chain(4)
     counted = []
     chain.run(0, "bond", 9_000 * UNIT)
@@ -58,7 +58,7 @@ def test_K1_incumbent_grows_by_a_quarter_of_the_proven_stake_every_two_epochs_wh
     assert counted == [2, 2, 3.25, 3.25, 4.8125]
 
 
-def test_K1_incumbent_that_is_offline_or_changes_its_key_gets_no_increase() -> None:
+def test_K1d_incumbent_that_is_offline_or_changes_its_key_gets_no_increase() -> None:
     chain = make_chain(4)
     chain.run(0, "bond", UNIT)
     assert chain.serve_epochs(offline=["v0"])["v0"] == 1
@@ -67,7 +67,7 @@ def test_K1_incumbent_that_is_offline_or_changes_its_key_gets_no_increase() -> N
     assert [chain.serve_epochs()["v0"] for _ in range(3)] == [1, 1, 2]
 
 
-def test_K1_key_changes_take_turns_and_leave_all_shares_unchanged() -> None:
+def test_K1d_key_changes_take_turns_and_leave_all_shares_unchanged() -> None:
     chain = make_chain(7)
     for owner in range(7):
         assert chain.set_keys(owner, KeyNames.of(f"new {owner}")) == ""
@@ -80,7 +80,7 @@ def test_K1_key_changes_take_turns_and_leave_all_shares_unchanged() -> None:
     assert changed == [2, 2, 4, 4, 6, 6, 7]
 
 
-def test_K1_validator_that_changes_its_key_in_every_epoch_does_not_starve_another_change() -> None:
+def test_K1d_validator_that_changes_its_key_in_every_epoch_does_not_starve_another_change() -> None:
     chain = make_chain(4)
     chain.set_keys(3, KeyNames.of("wanted"), "renamed")
     for epoch in range(3):
@@ -89,7 +89,7 @@ def test_K1_validator_that_changes_its_key_in_every_epoch_does_not_starve_anothe
     assert "renamed" in powers
 
 
-def test_K1_fifth_of_the_stake_is_a_fifth_of_the_power() -> None:
+def test_K1d_fifth_of_the_stake_is_a_fifth_of_the_power() -> None:
     chain = make_chain(4)
     for owner in range(4):
         chain.run(owner, "bond", UNIT - 1)
@@ -97,13 +97,13 @@ def test_K1_fifth_of_the_stake_is_a_fifth_of_the_power() -> None:
     assert chain.serve_epochs(11) == dict.fromkeys(list_names(0, 1, 2, 3), 2 * UNIT - 1) | {"v4": 2 * UNIT}
 
 
-def test_K1_huge_stakes_are_scaled_to_32_bits_and_none_drops_to_zero() -> None:
+def test_K1d_huge_stakes_are_scaled_to_32_bits_and_none_drops_to_zero() -> None:
     powers = scale_to_powers({b"a": 2**63 + 1, b"b": 2**62, b"c": UNIT}, UNIT)
     assert U32_MAX - 2 <= powers[b"a"] <= U32_MAX
     assert (powers[b"b"], powers[b"c"]) == (powers[b"a"] // 2, 1)
 
 
-def test_K1_newcomer_with_more_counted_stake_replaces_a_member_of_a_full_committee() -> None:
+def test_K1d_newcomer_with_more_counted_stake_replaces_a_member_of_a_full_committee() -> None:
     genesis = make_staking_genesis((1,) * 63, accounts=65)
     chain = StakingChain(replace(genesis, parameters=replace(genesis.parameters, max_batch_bytes=1 << 20)))
     chain.join(63, 2)

@@ -58,7 +58,7 @@ def get_elected(chain: StakingChain, name: str) -> Validator:
 
 
 @pytest.mark.parametrize("powers", [(1,), (1, 1, 1), (1, 1, 1, 1), (2, 900, 5, 1, 7)])
-def test_K1_network_in_which_nobody_stakes_keeps_its_genesis_committee(powers: tuple[int, ...]) -> None:
+def test_K1d_network_in_which_nobody_stakes_keeps_its_genesis_committee(powers: tuple[int, ...]) -> None:
     chain = StakingChain(make_staking_genesis(powers))
     chain.close_epochs(4)
     assert chain.engine.state.committees.get_committee(5).validators == chain.genesis.committee.validators
@@ -72,7 +72,7 @@ def test_K1_genesis_with_a_shared_stake_account_or_too_much_supply_is_invalid() 
         start_engine(replace(GENESIS, fee_balances=((get_account(0), 2**64 - 4 * UNIT),)))
 
 
-def test_K1_stake_with_keys_serves_from_the_epoch_after_the_next(chain: StakingChain) -> None:
+def test_K1d_stake_with_keys_serves_from_the_epoch_after_the_next(chain: StakingChain) -> None:
     chain.run(5, "bond", UNIT)
     chain.set_keys(6, KeyNames.of("v6"))
     chain.join(4)
@@ -81,7 +81,7 @@ def test_K1_stake_with_keys_serves_from_the_epoch_after_the_next(chain: StakingC
     assert get_elected(chain, "v4").id == 5
 
 
-def test_K1_closed_set_lets_only_genesis_validators_and_listed_accounts_stake() -> None:
+def test_K1b_closed_set_lets_only_genesis_validators_and_listed_accounts_stake() -> None:
     chain = StakingChain(replace(GENESIS, allowed_validators=(get_account(4),)))
     assert chain.run(5, "bond", 9 * UNIT) == chain.set_keys(5, KeyNames.of("v5")) == "NOT_ALLOWED"
     assert chain.set_keys(0, KeyNames.of("v0"), address="example.org:9000") == ""
@@ -89,14 +89,14 @@ def test_K1_closed_set_lets_only_genesis_validators_and_listed_accounts_stake() 
     assert chain.close_epochs() == FOUR | {"v4": 1}
 
 
-def test_K1_invalid_amounts_abort(chain: StakingChain) -> None:
+def test_K1b_invalid_amounts_abort(chain: StakingChain) -> None:
     assert chain.run(4, "bond", UNIT - 1) == "BELOW_MINIMUM"
     assert chain.run(4, "bond", chain.get_balance(4)) == chain.run(0, "unbond", UNIT + 1) == "INSUFFICIENT"
     assert chain.run(4, "bond", 0) == chain.run(0, "unbond", "all") == chain.run(0, "bond") == "BAD_ARGUMENT"
     assert decode(chain.make_item(4, "bond", UNIT), SignedBundle, "item").bundle.value == UNIT
 
 
-def test_K1_departures_wait_for_replacements_and_their_stake_stays_locked(chain: StakingChain) -> None:
+def test_K1d_departures_wait_for_replacements_and_their_stake_stays_locked(chain: StakingChain) -> None:
     for owner in range(4):
         assert chain.run(owner, "unbond", UNIT) == ""
     assert chain.close_epochs(12) == FOUR
@@ -110,7 +110,7 @@ def test_K1_departures_wait_for_replacements_and_their_stake_stays_locked(chain:
     assert [chain.get_stake(owner).unbonding for owner in range(4)] == [0] * 4
 
 
-def test_K1_bonds_that_fill_the_table_and_leave_again_do_not_remove_incumbents(
+def test_K1c_bonds_that_fill_the_table_and_leave_again_do_not_remove_incumbents(
     five: StakingChain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in (candidates, spec_staking):
@@ -123,7 +123,7 @@ def test_K1_bonds_that_fill_the_table_and_leave_again_do_not_remove_incumbents(
     assert five.close_epochs() == FOUR | {"v4": 1}
 
 
-def test_K1_table_keeps_the_256_largest_stakes_across_its_pages() -> None:
+def test_K1c_table_keeps_the_256_largest_stakes_across_its_pages() -> None:
     stakes = {number.to_bytes(32): number for number in range(400)}
     system = Journal(StateTree())
     candidates.write_candidates(system, stakes, 1)
@@ -274,7 +274,7 @@ def test_K4_stake_stays_slashable_until_its_last_epoch_is_anchored_or_the_bridge
 
 
 @with_seeds(3, default=1)
-def test_K1_random_operations_conserve_fee_units_and_match_the_specification(seed: int) -> None:
+def test_K1b_random_operations_conserve_fee_units_and_match_the_specification(seed: int) -> None:
     rng = random.Random(seed)
     chain = StakingChain(make_staking_genesis((1, 1, 1, 1, 1, 2, 1), jail_min_views=2))
     for _ in range(120):

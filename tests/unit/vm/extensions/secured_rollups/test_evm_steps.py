@@ -97,7 +97,7 @@ def test_W9_deployments_swaps_and_deletions_give_the_roots_of_the_full_tree() ->
     assert [key[:2] for key in applied.undo if evm.state.get(key) is None] == ["s/"]
 
 
-def test_W9_reverted_plain_transaction_gets_a_block_and_an_invalid_one_is_void() -> None:
+def test_W9d_reverted_plain_transaction_gets_a_block_and_an_invalid_one_is_void() -> None:
     evm = CheckedEvm({CONTRACT: op("REVERT", 0, 0)})
     step = evm.make_call(CONTRACT)
     assert evm.get_reason(step) is None
@@ -107,7 +107,7 @@ def test_W9_reverted_plain_transaction_gets_a_block_and_an_invalid_one_is_void()
         assert evm.get_reason(invalid) == "INVALID_TRANSACTION@legs[0]"
 
 
-def test_W9_legs_of_a_wrapper_share_a_block_or_are_void_together(evm: CheckedEvm) -> None:
+def test_W9d_legs_of_a_wrapper_share_a_block_or_are_void_together(evm: CheckedEvm) -> None:
     first = evm.sign(CONTRACT, gas=200_000)
     second = evm.sign(CONTRACT, gas=200_000, nonce=1)
     assert evm.get_reason(make_wrapper(evm, first, evm.sign(CONTRACT, gas=22_000, nonce=1))) == "HALT@legs[1]"
@@ -119,7 +119,7 @@ def test_W9_legs_of_a_wrapper_share_a_block_or_are_void_together(evm: CheckedEvm
     assert (evm.vm.journal.sealed, evm.state.get(SLOT_KEY)) == ([], None)
 
 
-def test_W9_call_of_the_withdrawals_contract_is_an_transfer(evm: CheckedEvm) -> None:
+def test_W9e_call_of_the_withdrawals_contract_is_an_transfer(evm: CheckedEvm) -> None:
     step = evm.make_call(WITHDRAWALS_ADDRESS, encode_call("withdraw(address)", PAYEE), value=AMOUNT)
     parties = bytes(12) + SENDER, bytes(12) + PAYEE
     expected = Transfer(SECURED, L1_DESTINATION, "eth", *parties, MIN_WITHDRAWAL_GWEI, step.item_id, 0, 0)
@@ -128,7 +128,7 @@ def test_W9_call_of_the_withdrawals_contract_is_an_transfer(evm: CheckedEvm) -> 
     assert evm.get_reason(make_wrapper(evm, *legs)) == "TOO_MANY_TRANSFERS@legs[1]"
 
 
-def test_W9_withdrawal_that_is_reverted_imitated_or_without_an_l1_is_no_transfer() -> None:
+def test_W9e_withdrawal_that_is_reverted_imitated_or_without_an_l1_is_no_transfer() -> None:
     data = encode_call("withdraw(address)", PAYEE)
     withdraw = store(int.from_bytes(data[:32]), int.from_bytes(data[32:]) << 224)
     withdraw += op("CALL", GAS, int.from_bytes(WITHDRAWALS_ADDRESS), AMOUNT, 0, len(data), 0, 0)
@@ -172,7 +172,7 @@ def test_W14_secured_rollup_must_start_without_ether_if_there_is_an_l1(evm: Chec
         verify(True)
 
 
-def test_W9_step_that_reads_too_much_is_void_and_its_witness_proves_it() -> None:
+def test_W9c_step_that_reads_too_much_is_void_and_its_witness_proves_it() -> None:
     evm = CheckedEvm({CONTRACT: repeat(op("POP", op("SLOAD", GAS)))}, accounts=5_000)
     witness = make_witness(evm.vm, evm.state, step := evm.make_call(CONTRACT))
     assert measure_witness(witness[:-1]) <= MAX_WITNESS_BYTES < measure_witness(witness)
@@ -191,7 +191,7 @@ def test_W9_replay_pauses_between_slices_and_can_be_abandoned() -> None:
     assert evm.get_reason(step) is None
 
 
-def test_W9_warm_code_cache_changes_neither_a_witness_nor_a_result(evm: CheckedEvm) -> None:
+def test_W9c_warm_code_cache_changes_neither_a_witness_nor_a_result(evm: CheckedEvm) -> None:
     step = evm.make_call(CONTRACT)
     false_code = {CODE_KEY: op("SSTORE", 0, 99)}
 
@@ -217,7 +217,7 @@ def test_W9_false_code_in_a_replay_does_not_reach_later_runs(evm: CheckedEvm) ->
         pool.submit(run).result()
 
 
-def test_W9_code_that_many_accounts_share_is_read_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_W9c_code_that_many_accounts_share_is_read_once(monkeypatch: pytest.MonkeyPatch) -> None:
     clones = {(HELPER + number).to_bytes(20): bytes(200_000) for number in range(20)}
     evm = CheckedEvm({CONTRACT: b"".join(call(int.from_bytes(address)) for address in clones), **clones})
     reads = list[bytes]()
@@ -235,7 +235,7 @@ def test_W9_code_that_many_accounts_share_is_read_once(monkeypatch: pytest.Monke
 @pytest.mark.parametrize(
     ("key", "size"), [(ACCOUNT_KEY, 1), (ACCOUNT_KEY, 9), (ACCOUNT_KEY, 73), (SLOT_KEY, 33), ("h/0", 33)]
 )
-def test_W9_malformed_value_is_an_ordinary_error_in_the_engine_and_voids_a_step(
+def test_W9f_malformed_value_is_an_ordinary_error_in_the_engine_and_voids_a_step(
     evm: CheckedEvm, key: str, size: int
 ) -> None:
     with pytest.raises(InvariantViolation):
@@ -244,7 +244,7 @@ def test_W9_malformed_value_is_an_ordinary_error_in_the_engine_and_voids_a_step(
     assert replay_hostile(evm, step, {key: b"\1" * size}) == Void(step.item_id)
 
 
-def test_W9_panic_in_the_engine_makes_the_step_void(evm: CheckedEvm, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_W9f_panic_in_the_engine_makes_the_step_void(evm: CheckedEvm, monkeypatch: pytest.MonkeyPatch) -> None:
     def panic(*_: object) -> None:
         raise BaseException("PyO3 derives its PanicException from this class")
 
@@ -252,7 +252,7 @@ def test_W9_panic_in_the_engine_makes_the_step_void(evm: CheckedEvm, monkeypatch
     assert evm.get_reason(evm.make_call(CONTRACT)) == "VM_ERROR@legs[0]"
 
 
-def test_W9_excess_of_a_hostile_parent_is_bounded() -> None:
+def test_W9f_excess_of_a_hostile_parent_is_bounded() -> None:
     parents = [Header(number=1, extra_data=b"\xff" * size) for size in (5, 400)]
     (fee,) = {compute_next_base_fee(parent, Parameters()) for parent in parents}
     assert fee < 2**63
@@ -301,7 +301,7 @@ def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None
     assert evm.state.get(SLOT_KEY) == b"\1"
 
 
-def test_W9_mutated_witness_gives_no_result_or_the_true_one(evm: CheckedEvm) -> None:
+def test_W9b_mutated_witness_gives_no_result_or_the_true_one(evm: CheckedEvm) -> None:
     step = evm.make_call(CONTRACT)
     random = Random(0)
     refused = 0

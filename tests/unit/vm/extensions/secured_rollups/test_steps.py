@@ -69,7 +69,7 @@ def test_W9_transfer_and_delivery_need_every_node_of_their_witnesses(rollup: Che
     assert [rollup.state.get(key) for key in (BALANCE, make_balance_key("eth", BOB), "kv/1")] == [95, 12, None]
 
 
-def test_W9_failed_leg_makes_the_step_void_with_its_own_reason(rollup: CheckedRollup) -> None:
+def test_W9f_failed_leg_makes_the_step_void_with_its_own_reason(rollup: CheckedRollup) -> None:
     step = rollup.make_step(leg(SEND), leg(TRANSFER, Operation("transfer", ("eth", BOB, 91))))
     rollup.check_every_node_is_needed(step)
     assert rollup.get_reason(step) == "INSUFFICIENT@legs[1].operations[1]"
@@ -78,7 +78,7 @@ def test_W9_failed_leg_makes_the_step_void_with_its_own_reason(rollup: CheckedRo
 @pytest.mark.parametrize(
     ("operation", "destination", "to"), [(SEND, OTHER, BOB), (WITHDRAW, L1_DESTINATION, bytes(12) + PAYEE)]
 )
-def test_W9_transfer_leaves_only_a_debit(
+def test_W9e_transfer_leaves_only_a_debit(
     rollup: CheckedRollup, operation: Operation, destination: int, to: bytes
 ) -> None:
     rollup.vm.journal.apply_writes({BALANCE: 95 + UNIT})
@@ -90,12 +90,12 @@ def test_W9_transfer_leaves_only_a_debit(
 
 
 @pytest.mark.parametrize("operations", [(SEND, SEND), (SEND, WITHDRAW), (WITHDRAW, WITHDRAW)])
-def test_W9_second_transfer_makes_the_step_void(rollup: CheckedRollup, operations: Sequence[Operation]) -> None:
+def test_W9f_second_transfer_makes_the_step_void(rollup: CheckedRollup, operations: Sequence[Operation]) -> None:
     assert rollup.get_reason(rollup.make_step(leg(*operations))) == "TOO_MANY_TRANSFERS@legs[0]"
     assert rollup.get_reason(rollup.make_step(*map(leg, operations))) == "TOO_MANY_TRANSFERS@legs[1]"
 
 
-def test_W9_withdrawal_needs_an_l1_and_the_minimum_amount(rollup: CheckedRollup) -> None:
+def test_W9f_withdrawal_needs_an_l1_and_the_minimum_amount(rollup: CheckedRollup) -> None:
     assert rollup.get_reason(rollup.make_step(leg(WITHDRAW))) == "BELOW_MINIMUM@legs[0]"
     rollup = CheckedRollup("transfer", STATE, has_l1=False)
     assert rollup.get_reason(rollup.make_step(leg(WITHDRAW))) == "NO_BRIDGE@legs[0].operations[0]"
@@ -142,7 +142,7 @@ def test_W9_missing_node_is_neither_a_failed_leg_nor_a_success_of_a_plug_in(is_s
     assert (rollup.get_reason(step), rollup.state.get("kv/1")) == (None, 11)
 
 
-def test_W9_plug_in_that_swallows_the_witness_limit_is_void_all_the_same() -> None:
+def test_W9c_plug_in_that_swallows_the_witness_limit_is_void_all_the_same() -> None:
     def read_all(context: LegContext) -> None:
         with suppress(Exception):
             for key in STATE:
@@ -156,7 +156,7 @@ def test_W9_plug_in_that_swallows_the_witness_limit_is_void_all_the_same() -> No
 
 
 @pytest.mark.parametrize("payee", [PAYEE.hex(), PAYEE.hex().upper(), "00" * 20, "cc", "payee"])
-def test_W9_plug_in_withdraws_only_to_a_valid_payee(payee: str) -> None:
+def test_W9e_plug_in_withdraws_only_to_a_valid_payee(payee: str) -> None:
     def withdraw(context: LegContext) -> None:
         debit(context, "eth", UNIT)
         context.set(f"withdrawn/{payee}", UNIT)
@@ -180,14 +180,14 @@ class CarelessVM(JournalVM):
 
 
 @pytest.mark.parametrize("destination", [OTHER, SECURED, 3, 0])
-def test_W9_send_that_a_plug_in_accepts_has_a_transfer_only_to_a_rollup_with_balances(destination: int) -> None:
+def test_W9e_send_that_a_plug_in_accepts_has_a_transfer_only_to_a_rollup_with_balances(destination: int) -> None:
     rollup = CheckedRollup("custom", STATE, VMDefinition(make_factory=lambda *_: CarelessVM))
     step = rollup.make_step(leg(Operation("send", (destination, "eth", BOB, 5))))
     assert (rollup.get_transfer(step) is not None) == (destination == OTHER)
 
 
 @pytest.mark.parametrize("amount", [1, 2], ids=["exception", "invalid key"])
-def test_W9_delivery_that_a_plug_in_cannot_credit_is_provably_void(amount: int) -> None:
+def test_W9f_delivery_that_a_plug_in_cannot_credit_is_provably_void(amount: int) -> None:
     rollup = CheckedRollup("custom", STATE, VMDefinition(make_factory=lambda *_: CarelessVM))
     message = Transfer(OTHER, SECURED, "eth", SIGNER, BOB, amount, bytes(32), 0, 0)
     assert rollup.get_reason(Step(None, message)) == "VM_ERROR@legs[0]"

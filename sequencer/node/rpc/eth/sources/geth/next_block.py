@@ -1,4 +1,4 @@
-"""The block that a transaction would enter if it were ordered now (A39).
+"""The block that a transaction would enter if it were ordered now (A39b).
 
 While the open block's second lasts, the transaction would follow the committed ones in that block. Otherwise it would
 start another block at the current time.
@@ -74,7 +74,7 @@ class NextBlock:
         return self.committed is not None and self.committed.timestamp == self.timestamp
 
     async def read_account(self, address: bytes) -> EvmAccount:
-        """Return an account's next nonce, and the balance that no committed transaction may spend (A38)."""
+        """Return an account's next nonce, and the balance that no committed transaction may spend (A38e)."""
         known = self.committed.accounts.get(address) if self.committed else None
         if known is not None and not known.has_code:
             return EvmAccount(known.nonce, known.balance, EMPTY_CODE_HASH)

@@ -349,7 +349,7 @@ class GethSource(ForwardedSource):
     async def _check_admission(
         self, block: NextBlock, legs: Sequence[api.LegCall], advances: Sequence[int]
     ) -> Problem | None:
-        """Return why the block would not admit the legs, or None (A38)."""
+        """Return why the block would not admit the legs, or None (A38e)."""
         accounts = dict[bytes, EvmAccount]()
         costs = Counter[bytes]()
         for leg, advance in zip(legs, advances, strict=True):
