@@ -7,7 +7,7 @@ from sequencer.protocol.errors import DecodeError
 
 PROTOCOL_VERSION = 22
 """It rises with every change to a rule or an encoding. A node runs only a genesis of this version."""
-OLDEST_PREDECESSOR_VERSION = 20
+OLDEST_PREDECESSOR_VERSION = 22
 """The earliest version whose networks this program can continue."""
 
 
@@ -15,17 +15,12 @@ class ProtocolVersionError(DecodeError):
     """A genesis needs another release.
 
     Attributes:
-        version: The protocol version of the genesis, or None if it is from before version 18 and names none.
+        version: The protocol version of the genesis.
     """
 
-    def __init__(self, version: int | None) -> None:
-        needed = "17 or earlier" if version is None else version
-        problem = f"the network uses protocol version {needed}, but this program has version {PROTOCOL_VERSION}"
+    def __init__(self, version: int) -> None:
+        problem = f"the network uses protocol version {version}, but this program has version {PROTOCOL_VERSION}"
         remedy = "use a release that has the network's version"
-        if version is not None and version < OLDEST_PREDECESSOR_VERSION:
-            remedy = (
-                "upgrade the network one release at a time through release 0.5.0, and until then use its own release"
-            )
         super().__init__("genesis.protocol_version", f"{problem}; {remedy}")
         self.version = version
 
@@ -34,12 +29,9 @@ def read_protocol_version(genesis_file: bytes) -> int:
     """Return the protocol version of a genesis file of any release, without decoding the rest.
 
     Raises:
-        ProtocolVersionError: The file is from before version 18, when it began with the network's name.
         DecodeError: The bytes are not a genesis file.
     """
     first_field = peek_first_field(genesis_file)
-    if type(first_field) is str:
-        raise ProtocolVersionError(None)
     if type(first_field) is not int:
         raise DecodeError("genesis", "must be a MessagePack array that begins with the protocol version")
     return first_field

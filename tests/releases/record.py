@@ -1,8 +1,9 @@
-"""Record the files that the next release must be able to continue: `python -m tests.releases.record`.
+"""Record a network of this protocol version, and how it continues: `python -m tests.releases.record`.
 
 A validator and an executor run a small network until it halts for an upgrade. Its state has a transfer on the
 executor's rollup, ether on an EVM rollup, stake that is unbonding, and a bundle that still waits for a rollup without
-executors. All keys come from a seed.
+executors. All keys come from a seed. The recording has the genesis, the plan and the exports, and the digest of the
+commitment that this program reaches when it continues them.
 """
 
 from __future__ import annotations
@@ -16,7 +17,6 @@ from pathlib import Path
 import trio
 from msgspec import structs
 
-from sequencer import __version__
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
 from sequencer.execution.engine.engine import ExecutionEngine
@@ -31,6 +31,8 @@ from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import FORMAT_FILE, STORE_FORMAT
 from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader
 from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.version import PROTOCOL_VERSION
@@ -44,6 +46,9 @@ from tests.support.upgrades import commit_transfer
 from tests.support.waiting import wait_until
 
 DIRECTORY = Path(__file__).parent
+COMMITMENT_FILE = "last_commitment"
+DECIDE_WITHIN = 256
+"""The blocks after which the waiting bundle times out."""
 ROLLUPS = "alpha:executors=1,beta,chain:evm,silent:executors=1"
 NODES = ("val0", "alpha-0")
 PAYEE = b"\x59" * 20
@@ -51,20 +56,25 @@ AMOUNT = 5
 """The gold that alice has sent to bob on alpha, the wei that the payee has received, and the unbonding stake."""
 
 
-class ContinuedNode:
-    """The state of a node of a recorded release, after this program has upgraded its home."""
+def get_recording(protocol_version: int) -> Path:
+    """Return the directory for the recording of a protocol version."""
+    return DIRECTORY / f"protocol-{protocol_version}"
 
-    def __init__(self, release: Path, name: str, scratch: Path) -> None:
+
+class ContinuedNode:
+    """The state of a node of a recorded network, after this program has upgraded its home."""
+
+    def __init__(self, recording: Path, name: str, scratch: Path) -> None:
         network = generate_network(DevnetConfig(1, ROLLUPS, 7, profile="public"))
         self.accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
         write_homes(network, scratch, make_configs(network))
         path = scratch / name
-        self.predecessor = read_genesis(release / "genesis.bin", as_predecessor=True)
+        self.predecessor = read_genesis(recording / "genesis.bin", as_predecessor=True)
         write_genesis(path, self.predecessor, Disk())
-        shutil.copy(release / FORMAT_FILE, path)
+        shutil.copy(recording / FORMAT_FILE, path)
         (path / UPGRADE_DIRECTORY).mkdir()
-        shutil.copy(release / f"{name}.export", path / UPGRADE_DIRECTORY / EXPORT_FILE)
-        plan = PlanFile.from_bytes((release / PLAN_FILE).read_bytes(), PLAN_FILE)
+        shutil.copy(recording / f"{name}.export", path / UPGRADE_DIRECTORY / EXPORT_FILE)
+        plan = PlanFile.from_bytes((recording / PLAN_FILE).read_bytes(), PLAN_FILE)
         plan = structs.replace(plan, protocol_version=PROTOCOL_VERSION, store_format=STORE_FORMAT)
         (path / PLAN_FILE).write_bytes(plan.to_bytes())
         home = prepare_start(read_home(path))
@@ -92,20 +102,38 @@ class ContinuedNode:
         self.engine.begin(header, [(item, check_item(item, rules, verify_ed25519)) for item in items])
         return self.engine.complete()
 
-    def run_transfer(self) -> ExecutedBlock:
-        """Execute a block in which bob sends his first transaction, a transfer on beta."""
+    def run_transfers(self) -> ExecutedBlock:
+        """Execute a block with bob's first transaction, a transfer on beta, and with a second payment of ether."""
+        genesis = self.engine.state.amended_genesis
         bob = self.accounts["bob"]
-        builder = BundleBuilder(self.engine.state.amended_genesis).add_leg(
-            "beta", bob, [operation("transfer", "gold", bytes(32), 1)]
-        )
+        builder = BundleBuilder(genesis).add_leg("beta", bob, [operation("transfer", "gold", bytes(32), 1)])
         bundle = replace(builder.build(bob, 0, 0), valid_until=2**48)
-        return self.run_block(sign_bundle(bundle, [bob]).item_bytes)
+        payment = Transaction(
+            chain_id=genesis.get_rollup_by_name("chain").chain_id,
+            sender=get_address(derive_key(0)),
+            nonce=1,
+            to=PAYEE,
+            value=1,
+            gas=10**5,
+            max_fee_per_gas=10**10,
+        )
+        signed_payment = sign_transaction(payment, derive_key(0))
+        return self.run_block(sign_bundle(bundle, [bob]).item_bytes, encode_evm_item([signed_payment.raw]))
+
+    def run_scenario(self) -> list[ExecutedBlock]:
+        """Execute the transfers, the blocks until the waiting bundle times out, and the epochs that release stake."""
+        blocks = [self.run_transfers()]
+        blocks += [self.run_block() for _ in range(DECIDE_WITHIN)]
+        # The two committees that are already elected still rely on the unbonding stake.
+        epochs = self.engine.state.amended_genesis.parameters.unbonding_epochs + 2
+        blocks += [self.run_block(is_closing=True) for _ in range(epochs)]
+        return blocks
 
 
-async def record(release: Path, scratch: Path) -> None:
-    """Run the network in `scratch`, and write its files to the new directory `release`."""
+async def record(recording: Path, scratch: Path) -> None:
+    """Run the network in `scratch`, and write its files to the new directory `recording`."""
     async with trio.open_nursery() as nursery:
-        homes = Homes(scratch, nursery, NODES[:1], rollups=ROLLUPS, epoch_ms=3_000)
+        homes = Homes(scratch, nursery, NODES[:1], rollups=ROLLUPS, epoch_ms=3_000, parameters={"unbonding_ms": 30_000})
         await homes.start(*NODES)
         await commit_transfer(homes, AMOUNT)
         async with homes.client("val0") as client:
@@ -117,7 +145,7 @@ async def record(release: Path, scratch: Path) -> None:
             builder = BundleBuilder(homes.genesis).add_leg(
                 "silent", carol, [operation("transfer", "gold", bytes(32), 1)]
             )
-            await client.send(sign_bundle(builder.build(carol, 0, 0, decide_within=256), [carol]))
+            await client.send(sign_bundle(builder.build(carol, 0, 0, decide_within=DECIDE_WITHIN), [carol]))
             last_epoch = (await client.get_status()).epoch + 1
         plan = PlanFile(
             genesis_hash=homes.genesis.hash,
@@ -129,20 +157,20 @@ async def record(release: Path, scratch: Path) -> None:
             Disk().replace(scratch / name / PLAN_FILE, plan.to_bytes())
         await wait_until(lambda: all(has_export(scratch / name) for name in NODES))
         await homes.kill(*NODES)
-    _copy_files(release, scratch)
+    _copy_files(recording, scratch)
 
 
-def _copy_files(release: Path, scratch: Path) -> None:
-    release.mkdir()
+def _copy_files(recording: Path, scratch: Path) -> None:
+    recording.mkdir()
     for file in ("genesis.bin", PLAN_FILE, FORMAT_FILE):
-        shutil.copyfile(scratch / "val0" / file, release / file)
+        shutil.copyfile(scratch / "val0" / file, recording / file)
     for name in NODES:
-        shutil.copyfile(scratch / name / UPGRADE_DIRECTORY / EXPORT_FILE, release / f"{name}.export")
-    with closing(ContinuedNode(release, "val0", scratch / "continued")) as node:
-        block = node.run_transfer()
-    (release / "next_commitment").write_text(block.commitment.digest.hex() + "\n")
+        shutil.copyfile(scratch / name / UPGRADE_DIRECTORY / EXPORT_FILE, recording / f"{name}.export")
+    with closing(ContinuedNode(recording, "val0", scratch / "continued")) as node:
+        last_block = node.run_scenario()[-1]
+    (recording / COMMITMENT_FILE).write_text(last_block.commitment.digest.hex() + "\n")
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory:
-        trio.run(record, DIRECTORY / __version__, Path(directory))
+        trio.run(record, get_recording(PROTOCOL_VERSION), Path(directory))

@@ -38,7 +38,7 @@ def read_network(genesis_file: Path, *, peers: str | None, rollup: str | None) -
     from sequencer.api.genesis_file import read_genesis
 
     genesis = read_genesis(genesis_file)
-    addresses = select_peers(peers, genesis_file, genesis)
+    addresses = select_peers(peers, genesis_file)
     if rollup is None:
         return RunningNetwork(genesis, addresses)
     if not _lists_rollup(genesis, rollup):
@@ -71,7 +71,7 @@ def fetch_network(
             if peers is None:
                 addresses = await _fetch_peers(client)
             else:
-                addresses = _parse_peers(peers.split(","), "--peers", genesis)
+                addresses = _parse_peers(peers.split(","), "--peers")
             if rollup is None:
                 return RunningNetwork(genesis, addresses)
             if _lists_rollup(genesis, rollup):
@@ -156,33 +156,25 @@ def _select_rollup_nodes(statuses: Mapping[str, StatusResponse], rollup: Rollup)
     return tuple(seats)
 
 
-def select_peers(requested: str | None, genesis_file: Path, genesis: Genesis) -> tuple[str, ...]:
+def select_peers(requested: str | None, genesis_file: Path) -> tuple[str, ...]:
     """Return the multiaddresses in `--peers`, or else those in the list that `init` wrote beside the genesis."""
     from sequencer.node.genesis.files import PEERS_FILE
 
     if requested is not None:
-        return _parse_peers(requested.split(","), "--peers", genesis)
+        return _parse_peers(requested.split(","), "--peers")
     path = genesis_file.with_name(PEERS_FILE)
     if not path.is_file():
         raise CommandError(f"--peers: no address is known; pass /dns/HOST/tcp/PORT/p2p/PEER_ID or provide {path}")
     entries = read_file(path, MAX_PEERS_FILE_BYTES).decode(errors="replace").split()
-    return _parse_peers(entries, str(path), genesis)
+    return _parse_peers(entries, str(path))
 
 
-def _parse_peers(entries: Sequence[str], source: str, genesis: Genesis) -> tuple[str, ...]:
-    from p2p.addresses import HostPort, format_peer_address, parse_peer_address
+def _parse_peers(entries: Sequence[str], source: str) -> tuple[str, ...]:
+    from p2p.addresses import parse_peer_address
 
-    founders = {founder.name: founder.open for founder in genesis.validators}
-    peers = []
     for entry in entries:
-        name, _, address = entry.partition("=")
         try:
-            # The networks of release 0.3 have published their lists as NAME=HOST:PORT.
-            peer = (
-                format_peer_address(founders[name], HostPort.parse(address)) if name in founders and address else entry
-            )
-            parse_peer_address(peer)
+            parse_peer_address(entry)
         except ValueError as error:
             raise CommandError(f"{source}: {error}") from None
-        peers.append(peer)
-    return tuple(peers)
+    return tuple(entries)

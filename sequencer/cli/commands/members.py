@@ -162,12 +162,7 @@ def _is_listed(member: Member, genesis: Genesis) -> bool:
 
     if isinstance(member, ValidatorMember):
         return member.to_genesis() in (replace(validator, power=1) for validator in genesis.validators)
-    # The genesis of an earlier release leaves out an account that equals the key.
-    entry = member.to_genesis()
-    executors = (
-        executor for rollup in genesis.rollups if rollup.name == member.rollup for executor in rollup.executors
-    )
-    return entry in (replace(executor, account=executor.account or executor.public_key) for executor in executors)
+    return any(rollup.name == member.rollup and member.to_genesis() in rollup.executors for rollup in genesis.rollups)
 
 
 def describe_genesis(genesis: Genesis) -> dict[str, object]:

@@ -346,7 +346,7 @@ def _make_recovery_settings(node: Home, genesis: Genesis, genesis_file: Path) ->
     departed = {founder.open for founder in node.genesis.validators} - {founder.open for founder in genesis.validators}
     peers = [peer for peer in node.config.p2p.peers if parse_peer_address(peer)[0] not in departed]
     known = {parse_peer_address(peer)[0] for peer in peers}
-    published = select_peers(None, genesis_file, genesis) if genesis_file.with_name(PEERS_FILE).is_file() else ()
+    published = select_peers(None, genesis_file) if genesis_file.with_name(PEERS_FILE).is_file() else ()
     for founder in genesis.validators:
         if founder.name == node.config.name or founder.open in known:
             continue

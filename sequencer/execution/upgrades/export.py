@@ -70,7 +70,7 @@ def _check_format(data: bytes, expected: str, path: str) -> None:
     found = peek_first_field(data)
     if isinstance(found, str) and found != expected:
         problem = f"has the format {found!r}, but this program reads {expected!r}"
-        raise DecodeError(path, f"{problem}; use the release that wrote it, or the one after that")
+        raise DecodeError(path, f"{problem}; use the release that wrote it")
 
 
 @dataclass(frozen=True, slots=True)

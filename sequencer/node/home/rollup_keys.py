@@ -5,14 +5,12 @@ The node signs with whichever executor key a seat has, and with none if no seat 
 
 from __future__ import annotations
 
-import hashlib
 import secrets
 from dataclasses import dataclass
 from pathlib import Path
 
 from sequencer.api.keys import read_key, write_key
 from sequencer.node.store.disk import Disk
-from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 
 GATEWAY_KEY_FILE = "gateway.pem"
@@ -41,19 +39,6 @@ class RollupKeys:
         """Return the keys of an executor of the genesis, which funds the account of its key for challenges."""
         return cls(gateway=gateway, watcher=executor_key, executor_keys=(executor_key,))
 
-    def list_exposed_accounts(self, rollup: Rollup) -> list[str]:
-        """Return the files of the accounts that this rollup uses, and that the thief of an executor key could spend."""
-        files = []
-        if rollup.is_ethereum and self.gateway in map(_derive_gateway_key, self.executor_keys):
-            files.append(GATEWAY_KEY_FILE)
-        if rollup.is_optimistic and self.watcher in self.executor_keys:
-            files.append(WATCHER_KEY_FILE)
-        return files
-
-
-def _derive_gateway_key(seed: bytes) -> bytes:
-    return hashlib.sha256(b"sequencer gateway\0" + seed).digest()
-
 
 def has_rollup_keys(directory: Path) -> bool:
     """Return whether a key directory is that of a rollup node."""
@@ -66,44 +51,29 @@ def list_executor_keys(directory: Path) -> list[Path]:
 
 
 def read_rollup_keys(directory: Path, passphrase: bytes | None) -> RollupKeys:
-    """Read the keys of a rollup node, or raise `KeyFileError`.
-
-    A home of release 0.5 has only its first executor key, from which both accounts follow.
-    """
-    executor_keys = {path.name: read_key(path, passphrase) for path in list_executor_keys(directory)}
-    if FIRST_EXECUTOR_KEY_FILE in executor_keys and not (directory / WATCHER_KEY_FILE).exists():
-        watcher = executor_keys[FIRST_EXECUTOR_KEY_FILE]
-    else:
-        watcher = read_key(directory / WATCHER_KEY_FILE, passphrase)
-    if (directory / GATEWAY_KEY_FILE).exists():
-        gateway = read_key(directory / GATEWAY_KEY_FILE, passphrase)
-    else:
-        gateway = _derive_gateway_key(watcher)
-    return RollupKeys(gateway, watcher, tuple(executor_keys.values()))
+    """Read the keys of a rollup node, or raise `KeyFileError`."""
+    return RollupKeys(
+        gateway=read_key(directory / GATEWAY_KEY_FILE, passphrase),
+        watcher=read_key(directory / WATCHER_KEY_FILE, passphrase),
+        executor_keys=tuple(read_key(path, passphrase) for path in list_executor_keys(directory)),
+    )
 
 
 def write_rollup_keys(directory: Path, keys: RollupKeys, passphrase: bytes | None) -> None:
     """Write the keys of a new home, which has at most one executor key, into an existing directory."""
-    _write_accounts(directory, keys, passphrase)
+    _write_atomically(directory / GATEWAY_KEY_FILE, keys.gateway, passphrase)
+    _write_atomically(directory / WATCHER_KEY_FILE, keys.watcher, passphrase)
     if keys.executor_keys:
         (seed,) = keys.executor_keys
         _write_atomically(directory / FIRST_EXECUTOR_KEY_FILE, seed, passphrase)
 
 
-def add_executor_key(directory: Path, keys: RollupKeys, passphrase: bytes | None) -> Ed25519Signer:
-    """Durably add a random executor key to the directory of `keys`, and return it."""
-    # The operator may delete the earlier keys afterwards, so the accounts must no longer follow from the first.
-    _write_accounts(directory, keys, passphrase)
+def add_executor_key(directory: Path, passphrase: bytes | None) -> Ed25519Signer:
+    """Durably add a random executor key to a key directory, and return it."""
     seed = secrets.token_bytes(32)
     signer = Ed25519Signer(seed)
     _write_atomically(directory / f"executor-{signer.public_key[:4].hex()}.pem", seed, passphrase)
     return signer
-
-
-def _write_accounts(directory: Path, keys: RollupKeys, passphrase: bytes | None) -> None:
-    for name, seed in ((GATEWAY_KEY_FILE, keys.gateway), (WATCHER_KEY_FILE, keys.watcher)):
-        if not (directory / name).exists():
-            _write_atomically(directory / name, seed, passphrase)
 
 
 def _write_atomically(path: Path, seed: bytes, passphrase: bytes | None) -> None:

@@ -13,7 +13,7 @@ from sequencer.execution.extensions.directory.seats import read_offer, read_seat
 from sequencer.execution.extensions.staking import ledger
 from sequencer.execution.extensions.staking.service import read_service
 from sequencer.node.home.home import KEY_DIRECTORY, Home, compute_peer_ids
-from sequencer.node.home.rollup_keys import EXECUTOR_KEY_PATTERN, FIRST_EXECUTOR_KEY_FILE, WATCHER_KEY_FILE
+from sequencer.node.home.rollup_keys import EXECUTOR_KEY_PATTERN
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.replica.replica import Replica
@@ -26,7 +26,6 @@ class SeatChecker:
         self._name = home.config.name
         self._hosts = set(compute_peer_ids(home.keys).values())
         self._rollup = home.rollup
-        self._key_directory = home.path / KEY_DIRECTORY
         self._replica = replica
 
     def find_problems(self) -> Iterator[tuple[Problem, str]]:
@@ -68,8 +67,6 @@ class SeatChecker:
             remedy = f"it gets seat {position} in a later epoch, so keep that seat's executor running until then"
         else:
             removal = f"delete {KEY_DIRECTORY}/{EXECUTOR_KEY_PATTERN}"
-            if not (self._key_directory / WATCHER_KEY_FILE).exists():  # The accounts follow from that key.
-                removal = f"rename {KEY_DIRECTORY}/{FIRST_EXECUTOR_KEY_FILE} to {WATCHER_KEY_FILE}"
             remedy = f"run `sequencer rollup set-executor`, or to serve without a seat, {removal} and restart"
         yield Problem.NOT_SEATED, f"no seat has an executor key of this node, so it signs nothing; {remedy}"
 

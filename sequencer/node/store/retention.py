@@ -50,12 +50,7 @@ class Retention(Collector):
             for rollup in genesis.item_rules.external_rollups
             if not engine.state.system.awaits_first_roots(rollup)
         }
-        # A rollup that started under release 0.5.0 may have changed without roots. All blocks are then kept, but only
-        # those since its start are measured.
-        first_heights = {
-            genesis.get_rollup(rollup).name: max(height, genesis.get_first_height(rollup))
-            for rollup, height in certified.items()
-        }
+        first_heights = {genesis.get_rollup(rollup).name: height for rollup, height in certified.items()}
         needed_height = min(certified.values(), default=None)
         await trio.to_thread.run_sync(self._prune_and_measure, retention_ms, needed_height, first_heights)
 

@@ -207,8 +207,8 @@ def test_nodes_report_executors_that_disagree_but_not_those_that_are_idle_or_awa
 
 
 @pytest.mark.release
-def test_existing_rollup_with_two_seats_warns_and_works_after_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rollups, "describe_even_seats", lambda seats: None)  # Earlier releases allowed two seats.
+def test_genesis_rollup_with_two_seats_warns_and_works_after_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rollups, "describe_even_seats", lambda seats: None)  # A genesis built in code can have two.
     with Devnet(1, "alpha,pair:executors=2", options=("--epoch-seconds", "5"), time="virtual", seed=1) as devnet:
         devnet.schedule_upgrade("idle_ms=400")
         devnet.wait_for_upgrade()

@@ -108,12 +108,10 @@ def test_A52_health_follows_a_seat_from_an_executor_to_a_standby() -> None:
         wait_until_healthy(devnet, "standby")
         assert "delete keys/executor*.pem" in wait_for_problem(devnet, "gamma-0", "not_seated")
         (retired,) = list_executor_keys(devnet, "gamma-0")
-        retired.with_name("watcher.pem").unlink()  # A home of release 0.5 lacks this file.
-        assert "rename keys/executor.pem to watcher.pem" in wait_for_problem(devnet, "gamma-0", "not_seated")
         devnet.kill("gamma-0")
         swap(devnet, "standby")
 
-        retired.rename(retired.with_name("watcher.pem"))
+        retired.unlink()
         devnet.restart("gamma-0")
         wait_until_healthy(devnet, "gamma-0")
         assert [get_status(devnet, node)["role"] for node in ("gamma-0", "standby")] == ["full", "executor"]

@@ -8,7 +8,6 @@ from dataclasses import replace
 import pytest
 
 from sequencer.api.errors import explain_abort
-from sequencer.execution.engine import epoch_end
 from sequencer.node.extensions.execution_clients.geth.genesis import make_geth_genesis
 from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.codec import encode
@@ -177,14 +176,3 @@ def test_A53_plain_transactions_abort_until_the_first_roots_even_after_an_upgrad
     )
     network.certify_first_roots()
     assert network.run(network.bundle(STRANGER, leg)) == ["COMMIT"]
-
-
-def test_A53_rollup_that_an_earlier_release_started_takes_items_without_roots(monkeypatch: pytest.MonkeyPatch) -> None:
-    network = OpenNetwork(executes=[NEW])
-    with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(epoch_end, "make_awaits_roots_key", lambda rollup: "unused")
-        network.register(LEDGER)
-    for total in (1, 2):
-        assert network.run(network.send_gold(NEW, bytes(32)), closes=True) == ["COMMIT"]
-        network.upgrade()
-        assert network.engine.state.latest.get_state(NEW).get(f"balance/gold/{bytes(32).hex()}") == total

@@ -45,20 +45,9 @@ def test_full_node_follows_all_validators_by_default(
 
 
 def test_full_node_options_set_peers_rpc_address_and_name(genesis: Path, tmp_path: Path) -> None:
-    last = genesis.with_name("peers.txt").read_text().split()[-1]
-    assert (
-        init(
-            genesis,
-            tmp_path / "full",
-            "--peers",
-            f"{last},a=a.example.org:99",
-            "--rpc",
-            "127.0.0.1:1",
-            "--name",
-            "mine",
-        )
-        == 0
-    )
+    first, *_, last = genesis.with_name("peers.txt").read_text().split()
+    moved = "/dns/a.example.org/tcp/99/p2p/" + first.rpartition("/")[2]
+    assert init(genesis, tmp_path / "full", "--peers", f"{last},{moved}", "--rpc", "127.0.0.1:1", "--name", "mine") == 0
     home = read_home(tmp_path / "full")
     peers = make_network_config(home).peers
     assert [(peer.name, peer.open.address) for peer in peers] == [
@@ -72,7 +61,7 @@ def test_full_node_options_set_peers_rpc_address_and_name(genesis: Path, tmp_pat
     ("arguments", "detail"),
     [
         (["--peers", "/dns/a/tcp/1"], "/p2p/PEER_ID"),
-        (["--peers", "a=nowhere"], "'nowhere'"),
+        (["--peers", "nowhere"], "'nowhere'"),
         (["--rollups", "alpha"], "--rollups"),
         (["--rpc", "here"], "rpc:"),
         (["--name", "b"], "--name b"),

@@ -48,9 +48,7 @@ def test_revert_codes_in_the_documents_match_the_code() -> None:
     paths = [*get_sources("sequencer/execution"), *get_sources("sequencer/vm")]
     raised = {code for path in paths for code in find_raised_codes(path.read_text())}
     documented = read_codes(get_section(VMS, "Conditions")) | read_codes(get_section(VMS, "Built-in VMs"))
-    operations, *_ = read_tables(
-        get_section(read_document("specs/extensions/staking.md"), "K1b · Staking operations")
-    )
+    operations, *_ = read_tables(get_section(read_document("specs/extensions/staking.md"), "K1b · Staking operations"))
     documented |= {code for row in operations for code in re.findall(r"`([A-Z_]+)`", row[2])}
     documented |= read_codes(get_section(read_document("specs/extensions/directory.md"), "A51 · Registration"))
     documented |= read_codes(get_section(read_document("specs/extensions/directory.md"), "A52 · The keys of executors"))

@@ -44,6 +44,6 @@ def test_documented_command_parses(arguments: list[str]) -> None:
     "line", ["devnet --no-such-option", "no-such-command", "bundle no-such-command", "node config check"]
 )
 def test_invalid_documented_command_is_detected(line: str) -> None:
-    (arguments,) = find_commands(f"```console\n$ uv run sequencer {line}  # comment\nsequencer 0.1.0\n```\n")
+    (arguments,) = find_commands(f"```console\n$ uv run sequencer {line}  # comment\nsome output\n```\n")
     with pytest.raises(typer.TyperException):
         parse_arguments(arguments)

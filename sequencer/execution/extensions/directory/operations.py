@@ -118,7 +118,6 @@ class _Operations:
         supports = request.supports
         if rules.accounts is not None and payer not in rules.accounts:
             raise Revert("NOT_ALLOWED", "an account that the genesis allows to register", f"0x{payer.hex()}")
-        # This is not a rule of the encoding, because the state holds requests that earlier releases have accepted.
         if request.seats and len(request.seats) % 2 == 0:
             raise Revert(
                 "NOT_ALLOWED", "an odd number of seats, so that only a majority can sign", str(len(request.seats))

@@ -29,7 +29,7 @@ VALIDATOR_IDS_KEY = "validator_ids"
 SIGNING_ROLES = (KeyRole.CONSENSUS, KeyRole.L1)
 """The roles of the keys whose signatures can be evidence."""
 
-# The padding held a time before protocol version 20. Keeping it makes the records of those versions readable.
+# Each record has 8 reserved bytes, which are written as zeros and ignored when read.
 _STAKE = struct.Struct(">QQQ8x?")
 _KEY_RECORD = struct.Struct(">32sQQ8x")
 

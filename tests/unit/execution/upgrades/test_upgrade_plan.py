@@ -24,7 +24,7 @@ from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.light.trust import is_seeded
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree
-from sequencer.protocol.version import PROTOCOL_VERSION, ProtocolVersionError
+from sequencer.protocol.version import OLDEST_PREDECESSOR_VERSION, PROTOCOL_VERSION, ProtocolVersionError
 from sequencer.vm.interface import BlockContext
 from tests.support.core.execution import ALICE, BOB, make_child, sign_certificate
 from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS
@@ -175,18 +175,14 @@ def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_conti
     assert upgrade(start_engine(earlier)).state.amended_genesis.network_id == earlier.hash != GENESIS.hash
 
 
-def test_genesis_of_release_0_4_0_is_refused_and_names_the_release_that_can_continue_it() -> None:
-    data = replace(GENESIS, protocol_version=19).to_bytes()
-    for read in (Genesis.from_bytes, Genesis.from_predecessor_bytes):
-        with pytest.raises(ProtocolVersionError, match=r"through release 0\.5\.0"):
-            read(data)
-
-
-@pytest.mark.parametrize(("first_field", "version"), [(PROTOCOL_VERSION + 1, PROTOCOL_VERSION + 1), ("name", None)])
-def test_genesis_of_an_unknown_version_names_the_version_whatever_follows(
-    first_field: object, version: int | None
-) -> None:
+@pytest.mark.parametrize("version", [OLDEST_PREDECESSOR_VERSION - 1, PROTOCOL_VERSION + 1])
+def test_genesis_of_an_unsupported_version_names_the_version_whatever_follows(version: int) -> None:
     for read in (Genesis.from_bytes, Genesis.from_predecessor_bytes):
         with pytest.raises(ProtocolVersionError) as refusal:
-            read(msgpack.encode([first_field, {"unknown": "layout"}]))
+            read(msgpack.encode([version, {"unknown": "layout"}]))
         assert refusal.value.version == version
+
+
+def test_genesis_that_does_not_begin_with_a_version_is_refused() -> None:
+    with pytest.raises(DecodeError, match="begins with the protocol version"):
+        Genesis.from_predecessor_bytes(msgpack.encode(["name"]))

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2p.addresses import HostPort, compute_peer_id
+from p2p.addresses import HostPort
 from sequencer.cli.main import main
 from sequencer.node.home.config import NodeConfig, Role
 from sequencer.node.home.config_file import ConfigError, parse_config, render_config
@@ -47,8 +47,7 @@ def test_generated_file_round_trips_and_documents_every_setting(role: Role) -> N
         (b'rpc.listen = "127.0.0.1:82"\np2p.listen = "[::]:80"', "rpc.listen:"),
         (b'p2p.listen = "a:65534"', "p2p.listen:"),
         (b'p2p.advertise = "0.0.0.0:1"', "p2p.advertise:"),
-        (b'p2p.peers.b = "b"', "p2p.peers.b:"),
-        (b'p2p.peers.z = "a:1"', "p2p.peers.z:"),
+        (b'p2p.peers.b = "b"', "p2p.peers:"),
         (b'p2p.peers = ["b=b:1"]', "p2p.peers:"),
         (b'p2p.allowed_peer_ids = ["b"]', "p2p.allowed_peer_ids:"),
         (b'p2p.gossip = "no"', "p2p.gossip:"),
@@ -154,14 +153,3 @@ async def test_path_too_long_for_the_index_is_refused(tmp_path: Path, nursery: t
     with pytest.raises(HomeError) as caught:
         Homes(tmp_path / ("x" * 250) / ("y" * 250), nursery, ("val0",))
     assert caught.value.reason == "path_too_long"
-
-
-def test_peer_tables_of_release_0_3_are_read_and_then_converted_by_the_next_change(home: Path) -> None:
-    expected = (*read_config(home)[0].p2p.peers, f"/ip6/::1/tcp/7/p2p/{compute_peer_id(bytes(32))}")
-    tables = f'[p2p.peers]\nb = "b.test:21000"\n[p2p.seeds]\n{compute_peer_id(bytes(32))} = "[::1]:7"\n'
-    path = home / "config.toml"
-    path.write_text(f'name = "a"\n[p2p]\ngossip = true\n{tables}[p2p.limits]\nmax_peers = 3\n')
-    assert read_config(home)[0].p2p.peers == expected
-    assert main(["node", "config", "set", "--home", str(home), "log.level", "debug"]) == 0
-    assert "[p2p.seeds]" not in path.read_text()
-    assert read_config(home)[0].p2p.peers == expected
