@@ -16,7 +16,17 @@ import msgpack
 import pytest
 from msgspec import Meta
 
-from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U64, U64_MAX, WireStruct, convert, decode, decode_untyped, encode
+from sequencer.protocol.codec import (
+    MAX_ARRAY_LENGTH,
+    U64,
+    U64_MAX,
+    WireStruct,
+    convert,
+    decode,
+    decode_earlier,
+    decode_untyped,
+    encode,
+)
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.primitives import Digest, Signature
 from tests.support.errors import raises
@@ -217,3 +227,10 @@ def test_thread_switch_inside_the_codec_corrupts_neither_thread() -> None:
 def test_parser_error_without_a_message_is_reported_by_its_type() -> None:
     with pytest.raises(DecodeError, match="StackError"):
         decode(b"\x91" * 100_000, int, "value")
+
+
+def test_value_of_an_earlier_release_takes_the_default_of_a_field_that_was_added_later() -> None:
+    earlier = encode((7, (Label("a"),)))
+    assert decode_earlier(earlier, CodecSample, "sample") == CodecSample(7, (Label("a"),), flag=False)
+    with pytest.raises(DecodeError):
+        decode(earlier, CodecSample, "sample")
