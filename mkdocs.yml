@@ -105,7 +105,7 @@ nav:
           - reference/sequencer.sdk.bridge.md
           - reference/sequencer.sdk.rpc.md
           - reference/sequencer.sdk.execution_server.md
-          - reference/sequencer.sdk.private.md
+          - reference/sequencer.sdk.private_rollups.md
           - reference/sequencer.vm.md
           - reference/sequencer.testing.md
           - reference/sequencer.testing.behaviours.md

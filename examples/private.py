@@ -20,7 +20,7 @@ from examples.clients import private_ledger
 from examples.reporting import Log, make_log, report_result
 from examples.session import describe_outcome
 from sequencer import sdk
-from sequencer.sdk import private
+from sequencer.sdk import private_rollups
 from sequencer.sdk.rpc import methods
 from sequencer.testing import Devnet
 
@@ -44,7 +44,7 @@ class Trade(NamedTuple):
 def read_payment(bundle: sdk.Bundle, opening: bytes) -> tuple[bytes, int]:
     """Return the recipient and the amount of a swap's private leg, or raise `VerificationError`."""
     leg = bundle.legs[PRIVATE_LEG]
-    payment = private_ledger.parse_payment(private.disclose(leg.entries[0], opening))
+    payment = private_ledger.parse_payment(private_rollups.disclose(leg.entries[0], opening))
     if payment is None:
         raise sdk.VerificationError("the entry is not a payment")
     return bytes.fromhex(payment["recipient"]), int(payment["amount"])
@@ -61,8 +61,8 @@ class Traders:
 
     def read_account(self, name: str) -> dict[str, int]:
         """Return the `balance` and the `sequence` of a private account, which only its owner can read."""
-        query = private.SealedQuery(self.keys[name], self._public_key, "get_account")
-        sealed_answer = self.client.query("dark", private.SEALED_QUERY, query.request)
+        query = private_rollups.SealedQuery(self.keys[name], self._public_key, "get_account")
+        sealed_answer = self.client.query("dark", private_rollups.SEALED_QUERY, query.request)
         return dict(query.open(sealed_answer))
 
     def read_gold(self, name: str) -> int:
@@ -83,7 +83,7 @@ class Traders:
             sequence=self.read_account("bob")["sequence"],
             memo=sdk.make_binding(signer.address),
         )
-        sealed = private.seal(payment, self._public_key)
+        sealed = private_rollups.seal(payment, self._public_key)
 
         builder = sdk.BundleBuilder(self.client.fetch_genesis())
         builder.add_leg("alpha", alice, [sdk.operation("transfer", "gold", self._accounts["bob"].address, gold)])
@@ -152,7 +152,7 @@ def main(is_json: bool = False) -> int:
     log = make_log(is_json)
     keys = {name: sdk.Ed25519Signer(token_bytes(32)) for name in ("alice", "bob", "stranger")}
     with TemporaryDirectory() as directory:
-        public_key = private.create_secret(directory)
+        public_key = private_rollups.create_secret(directory)
         genesis = Path(directory, "genesis.json")
         genesis.write_text(json.dumps({keys["bob"].public_key.hex(): INITIAL_SHARES}))
         command = shlex.join([sys.executable, private_ledger.__file__, str(genesis), directory])

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from sequencer.sdk import Ed25519Signer, verify_ed25519
 from sequencer.sdk.execution_server import ExecutionBlock, ExecutionFailure, ExecutionHead, ExecutionLeg
-from sequencer.sdk.private import serve_private
+from sequencer.sdk.private_rollups import serve_private
 
 PAYMENT_GAS = 50_000
 _PAYMENT = re.compile(

@@ -53,7 +53,7 @@ AREAS = {
 CRITICAL_MODULES = (
     "ordering/consensus/voting_rules.py",
     "ordering/consensus/finality.py",
-    "execution/atomicity/outcome.py",
+    "execution/atomicity/commit_rule.py",
     "execution/atomicity/verdicts.py",
 )
 """The voting and commit rules. The vectors must catch each of their mutants that is not listed as equivalent."""

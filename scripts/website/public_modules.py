@@ -7,7 +7,7 @@ PUBLIC_MODULES = {
     "sequencer.sdk.bridge": ("Bridge",),
     "sequencer.sdk.rpc": ("Endpoint",),
     "sequencer.sdk.execution_server": (),
-    "sequencer.sdk.private": (),
+    "sequencer.sdk.private_rollups": (),
     "sequencer.vm": ("VMDefinition", "LegContext"),
     "sequencer.testing": ("Devnet", "Checker"),
     "sequencer.testing.behaviours": ("Behaviour",),

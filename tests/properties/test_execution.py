@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.execution.atomicity import decisions, system_state
+from sequencer.execution.atomicity import decision_records, system_state
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.attestation import BundleVerdict
 from sequencer.protocol.items.bundle import Bundle
@@ -160,7 +160,7 @@ MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
     ),
     "every verdict is YES (A8)": (Evaluation, "get_deciding_failure", lambda self: None),
     "unknown deps count as committed (A16)": (
-        decisions.OutcomeWindow,
+        decision_records.OutcomeWindow,
         "get_status",
         lambda self, dep: Status.COMMIT,
     ),
@@ -183,10 +183,10 @@ def test_random_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatc
 
 
 def test_A16_engine_and_reference_expire_the_same_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert decisions.DEPENDENCY_OUTCOMES == dependencies.LOOK_BACK_OUTCOMES
+    assert decision_records.DEPENDENCY_OUTCOMES == dependencies.LOOK_BACK_OUTCOMES
     seeds = range(2)
     check_logs(seeds)  # This caches the logs, which the altered specification must not draw.
-    monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", 1)
+    monkeypatch.setattr(decision_records, "DEPENDENCY_OUTCOMES", 1)
     with pytest.raises(AssertionError):
         check_logs(seeds)
     monkeypatch.setattr(dependencies, "LOOK_BACK_OUTCOMES", 1)

@@ -11,7 +11,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
-from sequencer.replica.executors.speculation import Speculation
+from sequencer.replica.executors.speculative_execution import Speculation
 from sequencer.testing.simulation.log_fuzzer.log import DrawnBlock, make_log
 from sequencer.testing.simulation.log_fuzzer.nodes import ExecutionNode
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back

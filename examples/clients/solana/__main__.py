@@ -10,7 +10,7 @@ from examples.clients.solana.chain import SolanaChain
 from examples.clients.solana.genesis import read_genesis
 from examples.clients.solana.owners import describe_own_account
 from sequencer.sdk.execution_server import serve
-from sequencer.sdk.private import serve_private
+from sequencer.sdk.private_rollups import serve_private
 
 
 def main() -> None:

@@ -7,7 +7,7 @@ from solders.account import Account
 from solders.pubkey import Pubkey
 
 from examples.clients.solana.chain import SolanaChain
-from sequencer.sdk.private import QueryRefusedError
+from sequencer.sdk.private_rollups import QueryRefusedError
 
 _TOKEN_PROGRAMS = (token.ID, Pubkey.from_string("TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb"))
 _OWNER_FIELD = slice(32, 64)

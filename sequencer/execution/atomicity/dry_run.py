@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias
 
 from sequencer.execution.atomicity import admission
+from sequencer.execution.atomicity.commit_rule import COMMIT, BundleOutcome, find_outcome
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.open_block import OpenBlock
 from sequencer.execution.atomicity.origin import Origin
-from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, find_outcome
 from sequencer.execution.atomicity.payment import quote_admission
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.verdicts import collect_verdicts

@@ -7,8 +7,8 @@
 
 from __future__ import annotations
 
+from sequencer.execution.atomicity.commit_rule import COMMIT, BundleOutcome
 from sequencer.execution.atomicity.open_block import OpenBlock
-from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
 from sequencer.execution.atomicity.system_state import awaits_first_roots
 from sequencer.execution.transfers import reserves
 from sequencer.protocol.codec import U64_MAX

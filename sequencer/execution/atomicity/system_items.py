@@ -6,8 +6,8 @@ first and then decides it at its position, like any other bundle that has nothin
 
 from __future__ import annotations
 
+from sequencer.execution.atomicity.commit_rule import COMMIT, BundleOutcome
 from sequencer.execution.atomicity.config import ExecutionConfig
-from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
 from sequencer.execution.atomicity.runner import TentativeRun
 from sequencer.execution.atomicity.state_quota import Growth, is_system_exit
 from sequencer.execution.extensions.development.controller import Controller

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 
 from sequencer.execution.atomicity.clock import CLOCK_DELAY_KEY, count_delay
-from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
+from sequencer.execution.atomicity.decision_records import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import StateVersion

@@ -22,7 +22,7 @@ from typing import Annotated, TypeAlias, TypeVar
 from msgspec import Meta, MsgspecError, Raw, msgpack
 
 from sequencer.execution.atomicity.audit import AuditRecord
-from sequencer.execution.atomicity.decisions import MAX_DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
+from sequencer.execution.atomicity.decision_records import MAX_DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.baseline import BASELINE_KEY, Baseline, BaselineState, compute_baseline_root
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root

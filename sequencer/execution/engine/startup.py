@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.config import ExecutionConfig
-from sequencer.execution.atomicity.decisions import DecidedHeight
+from sequencer.execution.atomicity.decision_records import DecidedHeight
 from sequencer.execution.atomicity.pending_table import PendingTable, restore_table
 from sequencer.execution.engine.audits import Audits
 from sequencer.execution.engine.capture import capture_snapshot

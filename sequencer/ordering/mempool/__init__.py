@@ -31,7 +31,7 @@ and that block is certified.
 * `mempool` handles the replica's events. `limits`, `replacement` and `delegation` say what it refuses.
 * `entry` describes one transaction, and `sequence_queue` those of one nonce key. `queues` changes their states.
 * `pacers` decides when a parked transaction is ready.
-* `handover` passes ready transactions to the lane, and `gossip` decides when to publish them.
+* `handover` passes ready transactions to the lane, and `gossip_schedule` decides when to publish them.
 * `responses` and `tables` hold waiting requests, timers, fee reservations and records of dropped transactions.
 * `invariants` states how all cursors, totals and waiting lists follow from the entries, and checks that.
 """

@@ -11,7 +11,7 @@ one, and enough matching votes form a *certificate*. A verdict names its *assump
 and the inputs on which it relies. The verdict is *final* once the log has confirmed that assumption.
 
 * `identity` finds a rollup node's seat.
-* `speculation` predicts the verdicts on undecided bundles, and `attester` signs them.
+* `speculative_execution` computes the verdicts on undecided bundles, and `attester` signs them.
 * `root_schedule` chooses the heights at which the attester also signs the rollup's roots.
 * `verdict_lists` says which list holds a verdict, and who needs that list.
 * `verdict_pool` and `report_pool` combine votes into certificates. `early_votes` holds the lists on future blocks.

@@ -44,7 +44,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.replica.executors.report_pool import find_report_height
 from sequencer.replica.executors.root_schedule import find_due_roots
-from sequencer.replica.executors.speculation import CertifiedVerdicts, Speculation
+from sequencer.replica.executors.speculative_execution import CertifiedVerdicts, Speculation
 from sequencer.replica.executors.verdict_lists import ListId, compute_allowance, find_list_id
 from sequencer.replica.extensions.execution_session import ExecutionSession
 from sequencer.replica.extensions.watcher import Watcher

@@ -21,7 +21,7 @@ from sequencer import sdk
 from sequencer.cli.main import main
 from sequencer.node.extensions.execution_clients.remote.adapter import ClientBlockRecord
 from sequencer.protocol.codec import decode
-from sequencer.sdk import private
+from sequencer.sdk import private_rollups
 from sequencer.testing import Devnet, ledger, wait_until
 from sequencer.testing.conformance.client.samples import BINDING, Samples
 from sequencer.testing.rpc import call, call_batch, send
@@ -35,7 +35,7 @@ AMOUNT = 4_217
 SELLER = sdk.Account(b"s" * 32)
 CLIENT = """
 import sys
-from sequencer.sdk.private import serve_private
+from sequencer.sdk.private_rollups import serve_private
 from sequencer.testing.ledger import Ledger
 chain = Ledger()
 queries = {"get_balances": lambda reader: chain.balances.copy()} if "--readable" in sys.argv else None
@@ -78,8 +78,8 @@ def swap(
 
 
 def read_gain(client: sdk.SyncClient, public_key: bytes, account: str) -> int:
-    query = private.SealedQuery(sdk.Ed25519Signer(token_bytes(32)), public_key, "get_balances")
-    balances = query.open(client.query("dark", private.SEALED_QUERY, query.request))
+    query = private_rollups.SealedQuery(sdk.Ed25519Signer(token_bytes(32)), public_key, "get_balances")
+    balances = query.open(client.query("dark", private_rollups.SEALED_QUERY, query.request))
     return int(balances.get(account, ledger.INITIAL_BALANCE)) - ledger.INITIAL_BALANCE
 
 
@@ -119,7 +119,7 @@ def read_responses(url: str, receipts: Iterable[sdk.VerifiedReceipt]) -> Iterato
     calls: list[tuple[str, dict[str, object]]] = [("seq_status", {}), ("seq_rollups", {}), ("cluster_status", {})]
     for rollup in ("system", "alpha", "clear", "dark", "mute"):
         calls.append(("dev_getEntries", {"rollup": rollup}))
-        for query in (None, "query_balances", private.SEALED_QUERY):
+        for query in (None, "query_balances", private_rollups.SEALED_QUERY):
             calls.append(("seq_queryClient", {"rollup": rollup, "method": query}))
     for number, receipt in enumerate(receipts, start=1):
         bundle_id = f"0x{receipt.bundle_id.hex()}"
@@ -154,7 +154,7 @@ def test_example_swaps_and_discloses_a_trade(terminal: Terminal) -> None:
 def test_ledger_of_the_example_passes_every_check(tmp_path: Path) -> None:
     alice = sdk.Ed25519Signer(b"a" * 32)
     bob = sdk.Ed25519Signer(b"b" * 32)
-    public_key = private.create_secret(tmp_path)
+    public_key = private_rollups.create_secret(tmp_path)
     genesis = tmp_path / "genesis.json"
     genesis.write_text(json.dumps({bob.public_key.hex(): 100}))
 
@@ -169,7 +169,7 @@ def test_ledger_of_the_example_passes_every_check(tmp_path: Path) -> None:
         "misbound": pay_alice(5, f"see {BINDING}"),
         "forged": pay_alice(6, BINDING).replace(b" 6 ", b" 5 "),
     }
-    entries = {name: private.seal(transaction, public_key).entry for name, transaction in transactions.items()}
+    entries = {name: private_rollups.seal(transaction, public_key).entry for name, transaction in transactions.items()}
     command = shlex.join([sys.executable, private_ledger.__file__, str(genesis), str(tmp_path)])
     report = check_client(tmp_path, command, Samples(gas=private_ledger.PAYMENT_GAS, **entries))
     assert (report["failures"], report["skipped"]) == ([], 0)
@@ -181,7 +181,7 @@ def test_two_private_rollups_swap_and_only_the_unencrypted_control_leaks(
 ) -> None:
     (tmp_path / "sitecustomize.py").write_text(TRAFFIC_RECORDER)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
-    keys = {rollup: private.create_secret(tmp_path / rollup) for rollup in ("dark", "mute")}
+    keys = {rollup: private_rollups.create_secret(tmp_path / rollup) for rollup in ("dark", "mute")}
     commands = {
         "clear": ledger.COMMAND,
         "dark": make_command(tmp_path / "dark", "--readable"),
@@ -193,7 +193,7 @@ def test_two_private_rollups_swap_and_only_the_unencrypted_control_leaks(
 
     def make_entry(rollup: str, amount: int) -> bytes:
         payment = make_payment(*parties[rollup], amount)
-        return private.seal(payment, keys[rollup]).entry if rollup in keys else payment
+        return private_rollups.seal(payment, keys[rollup]).entry if rollup in keys else payment
 
     rollups = ",".join(["alpha", *(f"{rollup}:client:executors=1" for rollup in commands)])
     with Devnet(1, rollups, clients=commands) as devnet, devnet.client() as client:
@@ -219,7 +219,11 @@ def test_two_private_rollups_swap_and_only_the_unencrypted_control_leaks(
         assert swap(client, entries, gold=10**15).reason.startswith("NO:alpha:")
         assert read_gain(client, keys["dark"], parties["dark"][1]) == AMOUNT
         assert client.query("clear", "query_balance", parties["clear"][1]) == ledger.INITIAL_BALANCE + AMOUNT
-        for rollup, method in (("dark", "query_balances"), ("mute", "query_balances"), ("mute", private.SEALED_QUERY)):
+        for rollup, method in (
+            ("dark", "query_balances"),
+            ("mute", "query_balances"),
+            ("mute", private_rollups.SEALED_QUERY),
+        ):
             with pytest.raises(sdk.ResponseError, match="unknown method"):
                 client.query(rollup, method)
         assert [guess_first_amount(devnet, rollup, *parties[rollup]) for rollup in commands] == [AMOUNT, None, None]
@@ -270,7 +274,7 @@ def is_serving(devnet: Devnet, executor: str, public_key: bytes, gain: int) -> b
 
 def test_private_rollup_survives_a_missed_key_restarts_an_upgrade_and_a_new_executor(tmp_path: Path) -> None:
     secrets = tmp_path / "secrets"
-    old_key = private.create_secret(secrets)
+    old_key = private_rollups.create_secret(secrets)
     outdated = shutil.copytree(secrets, tmp_path / "outdated")
     informed = ["dark-0", "dark-1"]
     gain = 0
@@ -282,7 +286,10 @@ def test_private_rollup_survives_a_missed_key_restarts_an_upgrade_and_a_new_exec
         nonlocal gain
         wait_for(executors)
         with sdk.SyncClient(devnet.get_url("val0")) as client:
-            assert swap(client, {"dark": private.seal(make_payment("bob", "alice", 1), public_key).entry}).reason == ""
+            assert (
+                swap(client, {"dark": private_rollups.seal(make_payment("bob", "alice", 1), public_key).entry}).reason
+                == ""
+            )
         gain += 1
         wait_for(executors)
 
@@ -294,7 +301,7 @@ def test_private_rollup_survives_a_missed_key_restarts_an_upgrade_and_a_new_exec
         pay(old_key, [*informed, "dark-2"])
 
         head = devnet.call("dark-0", "seq_queryClient", rollup="dark")["head"]
-        new_key = private.create_secret(secrets, first_block=head["number"] + 1)
+        new_key = private_rollups.create_secret(secrets, first_block=head["number"] + 1)
         devnet.kill_client("dark-0")
         devnet.restart("dark-1")
         pay(new_key, informed)

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from sequencer.sdk import private
-from sequencer.sdk.private.entries import open_entry
-from sequencer.sdk.private.keys import Secret
+from sequencer.sdk import private_rollups
+from sequencer.sdk.private_rollups.entries import open_entry
+from sequencer.sdk.private_rollups.keys import Secret
 from sequencer.testing import ledger
 from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY
 from tests.support.devnet import start_devnet
@@ -121,7 +121,7 @@ def test_sealed_entry_opens_in_python_and_one_from_python_is_disclosed(package: 
         assert.throws(() => disclose(entry, sealed.opening), VerificationError);
         console.log(sealed.entry.slice(2));"""
     )
-    arguments = (secret.public_key, *private.seal(transaction, secret.public_key))
+    arguments = (secret.public_key, *private_rollups.seal(transaction, secret.public_key))
     entry = run_node(package, "seal.js", *(f"0x{argument.hex()}" for argument in arguments))
     assert open_entry(bytes.fromhex(entry), [secret]) == transaction
 

@@ -13,7 +13,7 @@ from sequencer.node.runtime.publisher import Publisher
 from sequencer.ordering.lanes.own_lane import OwnLane
 from sequencer.ordering.mempool.window import BYTES_PER_WEIGHT
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
-from sequencer.replica.executors.speculation import Speculation
+from sequencer.replica.executors.speculative_execution import Speculation
 from sequencer.testing import Checker, Devnet, ViolationError
 from tests.support.waiting import pass_virtual_time
 

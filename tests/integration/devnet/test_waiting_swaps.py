@@ -13,7 +13,7 @@ from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.replica.executors.speculation import RUNS_PER_SLICE
+from sequencer.replica.executors.speculative_execution import RUNS_PER_SLICE
 from sequencer.testing import Devnet, ledger, wait_until
 from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner
 from tests.support.geth import needs_geth

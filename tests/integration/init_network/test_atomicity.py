@@ -11,7 +11,7 @@ from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import AccessMode, BundleHeader
 from sequencer.protocol.items.client_item import SignedBundle
-from sequencer.replica.executors.speculation import Speculation
+from sequencer.replica.executors.speculative_execution import Speculation
 from sequencer.replica.executors.verdict_pool import VerdictPool
 from sequencer.sdk.evm.wrappers import draft_wrapper
 from tests.support.init_network import ATTACKER, ETHEREUM_KEYS, FOREVER, HONEST, OTHER, InitNetwork, make_leg

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.outcome import Status
-from sequencer.replica.executors.speculation import Speculation
+from sequencer.replica.executors.speculative_execution import Speculation
 from sequencer.replica.executors.verdict_pool import VerdictPool
 from tests.support.core.executors import make_list
 from tests.support.init_network import ATTACKER, HONEST, OTHER, InitNetwork

@@ -17,7 +17,7 @@ from sequencer.protocol.primitives import Instant
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.executors import attester, root_schedule
 from sequencer.replica.executors.attestation_exchange import AttestationExchange
-from sequencer.replica.executors.speculation import CertifiedVerdicts, Speculation
+from sequencer.replica.executors.speculative_execution import CertifiedVerdicts, Speculation
 from sequencer.testing.byzantine.executors import invert
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.checkers.liveness import run_until_nothing_is_owed

@@ -32,7 +32,7 @@ from examples.clients.solana.overhead import PRECOMPILES
 from examples.clients.solana.owners import describe_own_account
 from examples.clients.solana.transactions import LEGACY_MEMO_PROGRAM, MEMO_PROGRAM, encode_sequence
 from sequencer.api.execution import ExecutionBlock, ExecutionBundle, ExecutionLeg
-from sequencer.sdk.private import QueryRefusedError, create_secret, seal
+from sequencer.sdk.private_rollups import QueryRefusedError, create_secret, seal
 from sequencer.testing.conformance.client.samples import BINDING, Samples
 from tests.support.client_conformance import check_client
 

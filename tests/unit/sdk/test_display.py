@@ -13,8 +13,8 @@ import pytest
 from sequencer import sdk
 from sequencer.api.results.state import DevAccount
 from sequencer.protocol import light
-from sequencer.sdk import bridge, evm, private
-from sequencer.sdk.private.entries import SealedTransaction
+from sequencer.sdk import bridge, evm, private_rollups
+from sequencer.sdk.private_rollups.entries import SealedTransaction
 
 SECRET = bytes(range(200, 232))
 
@@ -28,7 +28,7 @@ def list_classes(annotation: Any) -> Iterator[type]:
 
 def list_results() -> Iterator[type]:
     """Yield the classes that the SDK's public functions and methods return."""
-    for package in (sdk, evm, bridge, private, light):
+    for package in (sdk, evm, bridge, private_rollups, light):
         for name in package.__all__:
             exported = getattr(package, name)
             members = vars(exported).values() if isinstance(exported, type) else [exported]

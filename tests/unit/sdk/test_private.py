@@ -12,12 +12,12 @@ from examples.clients.private_ledger import SignedLedger, sign_payment
 from sequencer.api.execution import ExecutionBlock, ExecutionBundle, ExecutionFailure, ExecutionHead, ExecutionLeg
 from sequencer.sdk import Ed25519Signer, LocalError, VerificationError, make_binding
 from sequencer.sdk.execution_server import Chain
-from sequencer.sdk.private import QueryRefusedError, SealedQuery, create_secret, disclose, seal
-from sequencer.sdk.private.chain import PrivateChain
-from sequencer.sdk.private.entries import ENTRY_INFO, MAX_TRANSACTION_BYTES, open_entry
-from sequencer.sdk.private.keys import Secret, SecretUsage, encrypt, read_secrets
-from sequencer.sdk.private.padding import pad
-from sequencer.sdk.private.queries import QUERY_INFO, answer_query
+from sequencer.sdk.private_rollups import QueryRefusedError, SealedQuery, create_secret, disclose, seal
+from sequencer.sdk.private_rollups.chain import PrivateChain
+from sequencer.sdk.private_rollups.entries import ENTRY_INFO, MAX_TRANSACTION_BYTES, open_entry
+from sequencer.sdk.private_rollups.keys import Secret, SecretUsage, encrypt, read_secrets
+from sequencer.sdk.private_rollups.padding import pad
+from sequencer.sdk.private_rollups.queries import QUERY_INFO, answer_query
 from sequencer.testing.ledger import INITIAL_BALANCE, PAYMENT_GAS, Ledger, make_payment
 
 SECRET = Secret(b"a" * 32)

@@ -11,7 +11,7 @@ import pytest
 
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.replica.executors.speculation import Speculation
+from sequencer.replica.executors.speculative_execution import Speculation
 from sequencer.vm import run_cache
 from sequencer.vm.extensions.ethereum.external import ExternalEvmVM
 from sequencer.vm.interface import BlockContext

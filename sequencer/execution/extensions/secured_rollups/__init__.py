@@ -4,7 +4,7 @@
 
 1. `bonds` decides whose signatures count, and slashes.
 2. `segments` hashes each committed step.
-3. `assertions` admits the results of a segment, and `challenges` replays a step that `uploads` has received.
+3. `assertions` admits the results of a segment, and `fraud_proofs` replays a step that `uploads` has received.
    On a validity rollup, `validity` records each step as a payment and verifies the proofs.
 4. `finality` releases the transfers of a segment.
 

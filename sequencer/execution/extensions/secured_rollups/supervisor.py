@@ -6,7 +6,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from sequencer.execution.extensions.secured_rollups import assertions, bonds, challenges, segments, validity
+from sequencer.execution.extensions.secured_rollups import assertions, bonds, fraud_proofs, segments, validity
 from sequencer.execution.extensions.secured_rollups.context import RollupContext
 from sequencer.execution.extensions.secured_rollups.step_log import StepLog
 from sequencer.execution.extensions.secured_rollups.uploads import Uploads
@@ -155,7 +155,7 @@ class Supervisor:
                     return None
             case Challenge():
                 context = self.contexts.get(content.assertion.rollup)
-                if context is not None and challenges.find_target(context, content):
+                if context is not None and fraud_proofs.find_target(context, content):
                     position = self._uploads.enqueue(account, place)
                     assertions.hold(context, content.assertion.segment, position)
                     _count_challenges(context, 1)
@@ -208,7 +208,7 @@ class Supervisor:
                 case Challenge():
                     context = self.contexts[content.assertion.rollup]
                     _count_challenges(context, -1)
-                    if challenges.find_target(context, content) is not None:
+                    if fraud_proofs.find_target(context, content) is not None:
                         yield from self._verify_challenge(context, account, content)
                         return
                 case ValidityProof():
@@ -224,7 +224,7 @@ class Supervisor:
     def _verify_challenge(self, context: RollupContext, account: Address, challenge: Challenge) -> Sliced[None]:
         vm = self._vm_factories[context.rollup.id](StateTree())
         assert isinstance(vm, StepVM)
-        is_fraud = yield from challenges.decide_challenge(context, challenge, account, vm)
+        is_fraud = yield from fraud_proofs.decide_challenge(context, challenge, account, vm)
         self._uploads.settle(account, is_refunded=is_fraud)
         if is_fraud and context.progress.queued_challenges:
             yield from self._cancel_stale_challenges(context)
@@ -239,7 +239,7 @@ class Supervisor:
             if (
                 isinstance(content, Challenge)
                 and content.assertion.rollup == context.rollup.id
-                and challenges.find_target(context, content) is None
+                and fraud_proofs.find_target(context, content) is None
             ):
                 self._uploads.cancel(position, account)
                 _count_challenges(context, -1)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.execution.atomicity import decisions
+from sequencer.execution.atomicity import decision_records
 from sequencer.protocol.items.bundle import Leg, Operation, OutputReference
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import MAX_REASON_BYTES, Status
@@ -61,7 +61,7 @@ def test_A15_violated_cross_rollup_condition_aborts_and_reports_the_sum() -> Non
 def test_A16_dep_expires_after_many_outcomes_at_later_heights(
     outcomes_between: int, is_known: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", 3)
+    monkeypatch.setattr(decision_records, "DEPENDENCY_OUTCOMES", 3)
     harness = EngineHarness()
     first = [harness.make_bundle(GOOD) for _ in range(5)]
     harness.execute(*first)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.execution.atomicity import decisions
+from sequencer.execution.atomicity import decision_records
 from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.startup import restore_engine
@@ -126,7 +126,7 @@ def test_R1_truncated_snapshot_is_rejected() -> None:
 def test_R1_A16_snapshot_must_hold_exactly_the_unexpired_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
     snapshots = {}
     for limit in (2, 5, 4):  # Each block has two outcomes, so these limits retain one, three and two heights.
-        monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", limit)
+        monkeypatch.setattr(decision_records, "DEPENDENCY_OUTCOMES", limit)
         harness = make_harness(5)
         snapshots[limit] = take_snapshot(harness.engine.state)
     assert take_snapshot(restore(harness, snapshots[4]).state) == snapshots[4]

@@ -15,7 +15,7 @@ from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest
-from sequencer.replica.executors.speculation import Speculation
+from sequencer.replica.executors.speculative_execution import Speculation
 from sequencer.sdk.builder import declare_access
 from tests.support.core.execution import ALPHA, BALANCE, BETA, BOB, GAMMA, get_transfer_id, make_leg, transfer
 from tests.support.core.external_rollups import (

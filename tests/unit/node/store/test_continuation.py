@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.execution.atomicity.decisions import DecidedHeight
+from sequencer.execution.atomicity.decision_records import DecidedHeight
 from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.startup import start_engine
 from sequencer.node.store.archive import Archive

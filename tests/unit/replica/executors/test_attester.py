@@ -22,11 +22,16 @@ from sequencer.protocol.items.attestation import (
 from sequencer.protocol.items.bundle import AtLeast, Operation, OutputReference
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.executors import attester, speculation
+from sequencer.replica.executors import attester, speculative_execution
 from sequencer.replica.executors.attester import HEARTBEAT_HEIGHTS, Attester, pack_votes
 from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.replica.executors.root_schedule import REFRESH_SECONDS
-from sequencer.replica.executors.speculation import MAX_SLICED_REPEATS, RUNS_PER_SLICE, CertifiedVerdicts, Speculation
+from sequencer.replica.executors.speculative_execution import (
+    MAX_SLICED_REPEATS,
+    RUNS_PER_SLICE,
+    CertifiedVerdicts,
+    Speculation,
+)
 from sequencer.replica.executors.verdict_lists import INITIAL_ALLOWANCE, concerns_other_rollups
 from sequencer.replica.executors.verdict_pool import VerdictPool
 from sequencer.testing.byzantine.executors import invert
@@ -298,7 +303,7 @@ def test_A14j_executors_that_pause_at_different_bundles_certify_what_both_have_r
     gamma: AttesterHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     queue, votes = order_queue(gamma, 2 * RUNS_PER_SLICE)
-    monkeypatch.setattr(speculation, "RUNS_PER_SLICE", 5)
+    monkeypatch.setattr(speculative_execution, "RUNS_PER_SLICE", 5)
     _, other_votes = order_queue(AttesterHarness(seat=0), len(queue))
     for vote in votes + other_votes:
         gamma.pool.add(vote)
@@ -411,7 +416,7 @@ def test_votes_are_packed_in_order_within_the_size_limit(
     gamma: AttesterHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bundles = [gamma.chain.sign(put(GAMMA, f"x{number}")) for number in range(2 * MAX_LISTED_VERDICTS + 1)]
-    monkeypatch.setattr(speculation, "RUNS_PER_SLICE", len(bundles))
+    monkeypatch.setattr(speculative_execution, "RUNS_PER_SLICE", len(bundles))
     votes = gamma.on_block(gamma.chain.order(*bundles))
     monkeypatch.setattr(attester, "MAX_PUBLICATION_BYTES", 12_000)
     packed = pack_votes(votes)

@@ -13,7 +13,7 @@ from typing import TypeAlias
 from msgspec import structs
 
 from sequencer.api import ethereum as api
-from sequencer.execution.atomicity.outcome import STATE_FULL
+from sequencer.execution.atomicity.commit_rule import STATE_FULL
 from sequencer.node.rpc.eth.calls import guess_gas_limit
 from sequencer.node.rpc.eth.simulation.outcome import BundleSimulation
 from sequencer.node.rpc.eth.sources.interface import ChainSource

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from sequencer.execution.atomicity import decisions
+from sequencer.execution.atomicity import decision_records
 from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.engine.startup import restore_engine
@@ -177,7 +177,7 @@ def test_A44d_restored_engine_reverts_to_a_snapshot_from_before_the_restart(harn
 def test_A44d_transaction_that_runs_again_after_a_revert_leaves_the_outcome_window_twice(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(decisions, "MAX_DEPENDENCY_HEIGHTS", 3)
+    monkeypatch.setattr(decision_records, "MAX_DEPENDENCY_HEIGHTS", 3)
     harness.apply(controls.TakeSnapshot(1))
     (first,) = harness.run(item := encode_plain(harness.make())).results
     harness.apply(controls.RevertToSnapshot(1))

@@ -9,14 +9,14 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS
+from sequencer.execution.atomicity.decision_records import DEPENDENCY_HEIGHTS
 from sequencer.execution.engine.capture import take_snapshot
 from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.bundle import AtLeast, Operation, OutputReference
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
-from sequencer.replica.executors.speculation import Speculation
+from sequencer.replica.executors.speculative_execution import Speculation
 from tests.support.core.executors import ALPHA, DELTA, GAMMA, GENESIS, LogHarness, make_leg, put
 
 NEVER = AtLeast("kv/never", 1)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from sequencer.execution.atomicity.outcome import (
+from sequencer.execution.atomicity.commit_rule import (
     BundleOutcome,
     make_embedded_verdicts,
     make_verdicts,

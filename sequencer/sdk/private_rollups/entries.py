@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError, VerificationError
-from sequencer.sdk.private.keys import Secret, encrypt
-from sequencer.sdk.private.padding import pad, unpad
+from sequencer.sdk.private_rollups.keys import Secret, encrypt
+from sequencer.sdk.private_rollups.padding import pad, unpad
 
 ENTRY_INFO = b"sequencer private entry 1"
 _HASH_BYTES = 32

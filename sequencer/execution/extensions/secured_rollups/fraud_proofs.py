@@ -1,4 +1,4 @@
-"""Decide a challenge by replaying one step on its witness (W12)."""
+"""Decide a challenge, which is a fraud proof, by replaying one step on its witness (W12)."""
 
 from __future__ import annotations
 

@@ -21,9 +21,9 @@ from sequencer.sdk.execution_server import (
     get_data_directory,
     serve,
 )
-from sequencer.sdk.private.entries import open_entry
-from sequencer.sdk.private.keys import Secret, SecretUsage, read_secrets
-from sequencer.sdk.private.queries import SEALED_QUERY, answer_query
+from sequencer.sdk.private_rollups.entries import open_entry
+from sequencer.sdk.private_rollups.keys import Secret, SecretUsage, read_secrets
+from sequencer.sdk.private_rollups.queries import SEALED_QUERY, answer_query
 
 _ACCEPTED_SECRETS = 2
 """A block also accepts the previous secret, so that senders have time to change keys."""

@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from sequencer.api.encoding import Hex32, encode_json, from_json, parse_json, read_hex, to_hex
 from sequencer.protocol.crypto.signatures import SIGNATURE_BYTES, Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError, VerificationError
-from sequencer.sdk.private.keys import Secret, encrypt
-from sequencer.sdk.private.padding import pad, unpad
+from sequencer.sdk.private_rollups.keys import Secret, encrypt
+from sequencer.sdk.private_rollups.padding import pad, unpad
 
 SEALED_QUERY = "query_sealed"
 """The only query that a private rollup can have. Its parameter is `SealedQuery.request`."""

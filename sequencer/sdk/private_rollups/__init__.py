@@ -7,17 +7,17 @@ co-signer or an auditor check that one transaction. Users read the rollup with a
 The guide on encryption says who learns what, and the specification of the execution protocol has the formats.
 
 Example:
-    from sequencer.sdk import private
+    from sequencer.sdk import private_rollups
 
-    sealed = private.seal(transaction, public_key)
+    sealed = private_rollups.seal(transaction, public_key)
     builder.add_transactions("dark", signer, [sealed.entry], gas=50_000)
-    assert private.disclose(sealed.entry, sealed.opening) == transaction
+    assert private_rollups.disclose(sealed.entry, sealed.opening) == transaction
 """
 
-from sequencer.sdk.private.chain import serve_private
-from sequencer.sdk.private.entries import SealedTransaction, disclose, seal
-from sequencer.sdk.private.keys import create_secret
-from sequencer.sdk.private.queries import SEALED_QUERY, QueryRefusedError, SealedQuery
+from sequencer.sdk.private_rollups.chain import serve_private
+from sequencer.sdk.private_rollups.entries import SealedTransaction, disclose, seal
+from sequencer.sdk.private_rollups.keys import create_secret
+from sequencer.sdk.private_rollups.queries import SEALED_QUERY, QueryRefusedError, SealedQuery
 
 __all__ = [
     "SEALED_QUERY",
