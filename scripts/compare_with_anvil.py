@@ -23,6 +23,7 @@ from itertools import islice
 from random import Random
 from typing import Any, NamedTuple, TypeAlias
 
+from scripts.support.hostile_programs import GAS, MAX_WORD, TARGET, op, push, store_code
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.hashing import keccak
@@ -30,7 +31,6 @@ from sequencer.protocol.ethereum.signatures import sign_digest
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.testing.bench.hostile_programs import GAS, MAX_WORD, TARGET, op, push, store_code
 from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.rpc import call_batch
 from sequencer.vm.extensions.ethereum.engine import Engine

@@ -20,12 +20,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from examples.solana import BUILT_IN, OVERDRAFT, load_demo
+from scripts.support.tables import Row, format_table
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.items.extensions.client_legs import make_client_leg
 from sequencer.sdk import Account, SignedBundle, SyncClient, make_binding
 from sequencer.sdk.evm import derive_key
 from sequencer.testing import Devnet
-from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.devnet.traffic.legs import Draft, Legs
 from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner
 

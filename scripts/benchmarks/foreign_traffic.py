@@ -21,6 +21,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
+from scripts.support import hostile_programs
+from scripts.support.network_model import START_SECONDS, ModelNetwork, Node
+from scripts.support.tables import Row, format_table
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -31,10 +34,9 @@ from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account, operation
-from sequencer.testing.bench import erc20, external, hostile_programs
+from sequencer.testing.bench import erc20, external
 from sequencer.testing.bench.failures import NO_FAILURES
 from sequencer.testing.bench.replicas import list_replica_configs
-from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.signer import (
     EthereumSender,
@@ -43,7 +45,6 @@ from sequencer.testing.devnet.traffic.signer import (
     TrafficSigner,
     make_plain_item,
 )
-from sequencer.testing.simulation.network_model import START_SECONDS, ModelNetwork, Node
 
 MAX_COST_RATIO = 1.15
 """The most that a load may add to the executor's cost, relative to the validator's. It allows for noise."""

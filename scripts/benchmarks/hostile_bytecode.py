@@ -13,12 +13,12 @@ import argparse
 import gc
 from collections.abc import Iterable
 
+from scripts.support.hostile_programs import PROGRAMS
+from scripts.support.slices import measure_slices
+from scripts.support.tables import Row, format_table
 from sequencer.node.process import GC_THRESHOLDS
 from sequencer.protocol.parameters import Parameters
-from sequencer.testing.bench.hostile_programs import PROGRAMS
 from sequencer.testing.bench.interpreter import describe_interpreter
-from sequencer.testing.bench.slices import measure_slices
-from sequencer.testing.bench.tables import Row, format_table
 
 NAMES = (*PROGRAMS, "full_block")
 DEFAULT_GAS = Parameters().evm_max_item_gas

@@ -19,11 +19,11 @@ from urllib.parse import urlsplit
 import psutil
 
 from scripts.benchmarks.anvil_baseline import read_cpu_seconds
+from scripts.support.tables import Row
 from sequencer.api.contracts import load_contract
 from sequencer.protocol.errors import LocalError
 from sequencer.sdk.abi import encode_call
 from sequencer.testing.bench import erc20
-from sequencer.testing.bench.tables import Row
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.l1.anvil import run_anvil
 

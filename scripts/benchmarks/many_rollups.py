@@ -25,6 +25,14 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
+from scripts.support.network_model import (
+    MESSAGE_CPU_SECONDS,
+    START_SECONDS,
+    IdleExecutors,
+    ModelNetwork,
+    Node,
+)
+from scripts.support.tables import Row, format_table
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -38,17 +46,9 @@ from sequencer.testing.bench.chart import COLOURS, draw_series
 from sequencer.testing.bench.failures import DEFAULT_FAILURES, LEGS_BY_SIDE, Failures
 from sequencer.testing.bench.idle_rollups import add_idle_rollups, list_busy_rollups
 from sequencer.testing.bench.replicas import list_replica_configs
-from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.bench.workloads import prepare_builtin
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.load.traffic import LoadTx, Traffic
-from sequencer.testing.simulation.network_model import (
-    MESSAGE_CPU_SECONDS,
-    START_SECONDS,
-    IdleExecutors,
-    ModelNetwork,
-    Node,
-)
 
 DRAIN_SECONDS = 8.0
 REQUESTS_PER_SECOND = 100

@@ -33,6 +33,7 @@ from typing import TypeAlias
 import trio
 
 from scripts.benchmarks import cometbft
+from scripts.support.tables import Row, format_table
 from sequencer.api.mnemonic import derive_accounts
 from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction, sign_transaction
@@ -43,7 +44,6 @@ from sequencer.sdk.errors import ClientError, RejectedError
 from sequencer.sdk.restarts import tolerate_restarts
 from sequencer.testing import Devnet
 from sequencer.testing.bench.network import measure_verify_us
-from sequencer.testing.bench.tables import Row, format_table
 
 ROLLUPS = "alpha,gamma:transfer:executors=1,blobs:data"
 EVM_ROLLUP = "evm-a"

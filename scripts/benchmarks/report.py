@@ -29,6 +29,7 @@ from scripts.benchmarks.hostile_bytecode import measure_programs
 from scripts.benchmarks.inner_loop import compare_with_anvil
 from scripts.benchmarks.overload import measure_overload
 from scripts.benchmarks.stages import measure_stages
+from scripts.support.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.testing.bench.chart import draw_chart, draw_series
@@ -36,7 +37,6 @@ from sequencer.testing.bench.failures import Failures
 from sequencer.testing.bench.interpreter import describe_interpreter
 from sequencer.testing.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, BenchReport, bench_network
 from sequencer.testing.bench.sweep import find_peak, run_sweep
-from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.devnet.l1.anvil import find_anvil
 from sequencer.testing.load.generator import Phase
 

@@ -27,6 +27,7 @@ from pathlib import Path
 import trio
 
 from p2p.network import Network, NetworkConfig
+from scripts.support.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.node.home.home import read_home
 from sequencer.node.hooks import NodeHooks, make_libp2p_network
@@ -42,7 +43,6 @@ from sequencer.sdk.transport import MAX_CONNECTIONS, Endpoint
 from sequencer.testing.bench import external
 from sequencer.testing.bench.failures import Failures
 from sequencer.testing.bench.network import ACCEPT_SECONDS, BenchNetwork, bench_network, measure_verify_us
-from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.bench.workloads import make_bundle_workload
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.faults.links import Interface

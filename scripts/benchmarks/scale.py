@@ -21,6 +21,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import asdict, astuple, dataclass
 
+from scripts.support.tables import Row, format_table
 from sequencer.cli.output import print_result
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.host.effects import Effect
@@ -31,7 +32,6 @@ from sequencer.protocol.primitives import Digest, Height, Instant
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.bench.chart import draw_series
 from sequencer.testing.bench.network import measure_verify_us
-from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.simulation.fault_free import FaultFreeNetwork
 from sequencer.testing.simulation.latency import get_delay_us
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode

@@ -24,6 +24,7 @@ from typing import NoReturn, TypeAlias
 
 import trio
 
+from scripts.support.tables import Row, format_table
 from sequencer.node.home.home import read_home
 from sequencer.node.hooks import NodeHooks
 from sequencer.node.node import NodeAddresses
@@ -37,7 +38,6 @@ from sequencer.protocol.primitives import Digest, Instant
 from sequencer.replica.replica import Replica
 from sequencer.sdk.finality import FinalBlock
 from sequencer.testing.bench.network import BenchReport, bench_network
-from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.devnet.temporary import temporary_directory
 from sequencer.testing.load.generator import Phase
 from sequencer.testing.load.tracker import LoadReport, TxTracker

@@ -7,8 +7,8 @@ import pytest
 from sequencer.ordering.consensus import block_tree, state
 from sequencer.replica.certification import certifier
 from sequencer.testing.simulation.checkers.bounds import BoundsChecker
-from sequencer.testing.simulation.floods.registry import FLOODS, Flood, run_flood
 from tests.support.core.checkers import CheckerHarness
+from tests.support.floods.registry import FLOODS, Flood, run_flood
 
 pytestmark = pytest.mark.release
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from sequencer.testing.simulation.twins import (
+from scripts.twins.scenarios import (
     BOTH,
     FIRST_TWIN,
     SECOND_TWIN,

@@ -3,6 +3,5 @@
 The simulator runs real replicas in one thread. Time is virtual, the network and disks are simulated, and keyed hashes
 replace Ed25519 signatures. A seed and a set of options determine every action of a run.
 
-Start at `simulator.py`, which assembles one run, and `runner.py`, which runs many seeds. `network_model.py` is a
-separate, smaller network in which work takes time. It serves benchmarks and the tests of queues.
+Start at `simulator.py`, which assembles one run, and `runner.py`, which runs many seeds.
 """

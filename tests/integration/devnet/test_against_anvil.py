@@ -23,9 +23,9 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
+from scripts.support.hostile_programs import op
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_accounts
-from sequencer.testing.bench.hostile_programs import op
 from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.rpc import call_batch

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import trio
 
+from scripts.support.hostile_programs import op
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_accounts
-from sequencer.testing.bench.hostile_programs import op
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.forks import ForkOptions, pin_forks
 from sequencer.testing.devnet.l1.anvil import run_anvil

@@ -18,6 +18,7 @@ import pytest
 import trio
 
 from scripts.compare_with_anvil import BALANCE, CONTRACTS, STATE_TRACER, Generator, apply
+from scripts.support.hostile_programs import TARGET, op
 from sequencer.api.contracts import MULTICALL_ADDRESS, SUPERCHAIN_PREDEPLOYS
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_key
@@ -28,7 +29,6 @@ from sequencer.protocol.ethereum.transaction import Transaction, get_address, si
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.builder import Account
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.bench.hostile_programs import TARGET, op
 from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.devnet.errors import DevnetError

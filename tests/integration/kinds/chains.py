@@ -10,13 +10,13 @@ from typing import Any, TypeAlias, TypeVar
 
 from msgspec import structs
 
+from scripts.support.hostile_programs import op
 from sequencer.api.encoding import encode_json
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.sdk import Account
 from sequencer.sdk.evm import Call, SignedItem, SyncEvmClient
 from sequencer.testing import wait_until
-from sequencer.testing.bench.hostile_programs import op
 from sequencer.testing.rpc import call_batch
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from scripts.support.hostile_programs import GAS, op
 from sequencer.api.contracts import CREATE2_DEPLOYER
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode
@@ -14,7 +15,6 @@ from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import LEGACY, SET_CODE
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call
-from sequencer.testing.bench.hostile_programs import GAS, op
 from sequencer.testing.rpc import call
 from tests.integration.kinds.chains import KEY, RECIPIENT, SENDER, Chain, make_reader
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 import pytest
 
 from scripts.compare_with_anvil import CLZ, Generator, apply
+from scripts.support.hostile_programs import op
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode
 from sequencer.api.min_height import add_min_height
@@ -18,7 +19,6 @@ from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.evm import Call
 from sequencer.testing import rpc
-from sequencer.testing.bench.hostile_programs import op
 from tests.integration.kinds.chains import KEY, RECIPIENT, SENDER, Chain, Json, make_reader, poll, run_on_each
 from tests.integration.kinds.differences import AUTHORIZATIONS, DIFFERENCES, Difference, lacks_method, list_differences
 from tests.integration.kinds.mismatches import find_mismatches

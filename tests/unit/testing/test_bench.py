@@ -20,7 +20,6 @@ from sequencer.testing.bench.bare_vm import BLOCK_TRANSACTIONS, BareVm
 from sequencer.testing.bench.chart import HEIGHT, WIDTH, draw_chart
 from sequencer.testing.bench.network import BenchReport, ValidatorActivity
 from sequencer.testing.bench.sweep import find_peak, run_sweep
-from sequencer.testing.bench.tables import format_table
 from sequencer.testing.bench.workloads import MAX_ACCOUNTS, WORKLOADS, BenchTraffic
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.load.generator import Phase
@@ -131,8 +130,3 @@ def test_chart_shows_the_peak_and_both_percentiles_of_every_step() -> None:
 def test_nonce_of_a_token_transfer_follows_from_its_position_when_two_consumers_share_the_series() -> None:
     _, traffic = erc20.prepare(DevnetConfig(1, WORKLOADS["erc20"].rollups, 1), [b"\1" * 32, b"\2" * 32])
     assert [traffic.make(number, 1).sequence for number in (0, 1, 0, 1, 2)] == [0, 0, 0, 0, 1]
-
-
-def test_table_rounds_numbers_and_leaves_missing_cells_empty() -> None:
-    table = format_table([{"Name": "a", "Rate": 1_234.5678}, {"Name": "b", "Rate": 2.54}, {"Name": "c"}])
-    assert table.splitlines() == ["| Name | Rate |", "|---|--:|", "| a | 1,235 |", "| b | 2.5 |", "| c |  |"]

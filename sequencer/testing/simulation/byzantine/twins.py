@@ -1,7 +1,7 @@
 """A validator that runs two unmodified replicas, called twins, with the same key and separate disks.
 
 The twins see different messages and therefore equivocate. This behaviour assigns peers to them at random.
-`simulation.twins` enumerates the assignments systematically.
+`scripts/twins` enumerates the assignments systematically.
 """
 
 from __future__ import annotations

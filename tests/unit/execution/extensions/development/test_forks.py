@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from scripts.support.hostile_programs import op
 from sequencer.execution.engine.startup import start_engine
 from sequencer.execution.engine.state_proofs import prove_state
 from sequencer.protocol.chain.genesis import Genesis, Predecessor
@@ -15,7 +16,6 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.pin import PIN_KEY, Pin
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.testing.bench.hostile_programs import op
 from sequencer.vm.discovery import load_node_vms
 from sequencer.vm.extensions.ethereum.upstream import ForkedJournal, NotLoadedError, Upstream
 from tests.support.core.evm import ALICE, CHAIN_A, CHAIN_B, EvmHarness, encode_plain, make_evm_genesis

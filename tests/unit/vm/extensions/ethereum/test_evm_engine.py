@@ -11,17 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import Prehashed, decode_dss_signature
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum import rlp
-from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.block import MIN_BASE_FEE
-from sequencer.protocol.ethereum.console import CONSOLE_ADDRESS, MAX_CONSOLE_BYTES, MAX_CONSOLE_CALLS
-from sequencer.protocol.ethereum.hashing import compute_portable_keccak, keccak
-from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.ethereum.trie import compute_list_root, compute_trie_root
-from sequencer.protocol.state.journal import Journal
-from sequencer.protocol.state.state_tree import build_tree
-from sequencer.testing.bench.hostile_programs import (
+from scripts.support.hostile_programs import (
     GAS,
     HELPER,
     LARGE,
@@ -36,7 +26,17 @@ from sequencer.testing.bench.hostile_programs import (
     store,
     store_code,
 )
-from sequencer.testing.bench.slices import measure_slices
+from scripts.support.slices import measure_slices
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.console import CONSOLE_ADDRESS, MAX_CONSOLE_BYTES, MAX_CONSOLE_CALLS
+from sequencer.protocol.ethereum.hashing import compute_portable_keccak, keccak
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.ethereum.trie import compute_list_root, compute_trie_root
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import build_tree
 from sequencer.vm.extensions.ethereum.engine import Engine
 from sequencer.vm.extensions.ethereum.execution import GAS_PER_SLICE, Environment, Execution, Sliced, Tracer, run_to_end
 from tests.support.core.evm import MAX_ITEM_GAS

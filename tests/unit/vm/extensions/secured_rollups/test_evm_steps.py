@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from scripts.support.hostile_programs import GAS, HELPER, PROGRAMS, TARGET, call, op, repeat, store
 from sequencer.protocol.chain.kinds import Security
 from sequencer.protocol.errors import InvariantViolation, LocalError
 from sequencer.protocol.ethereum import rlp
@@ -38,7 +39,6 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import Writes
 from sequencer.protocol.state.witness import measure_witness
 from sequencer.sdk.abi import encode_call
-from sequencer.testing.bench.hostile_programs import GAS, HELPER, PROGRAMS, TARGET, call, op, repeat, store
 from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.extensions.ethereum import engine

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer.protocol.host.events import ItemsGossiped
-from sequencer.testing.simulation.floods.harness import ACCOUNTS, FloodHarness
+from tests.support.floods.harness import ACCOUNTS, FloodHarness
 
 NONCE_KEYS = 16
 """The number of independent sequences of transactions per account."""

@@ -26,7 +26,7 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.protocol.primitives import Digest, Tip
 from sequencer.testing.byzantine.behaviour import Behaviour, get_own_proposal
 from sequencer.testing.byzantine.host import Effect, Event
-from sequencer.testing.simulation.floods.harness import FloodHarness
+from tests.support.floods.harness import FloodHarness
 
 EMPTY_PAYLOAD = encode_payload(())
 LARGE_PAYLOAD = encode_payload(tuple(bytes(60_000) for _ in range(4)))

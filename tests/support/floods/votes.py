@@ -15,7 +15,7 @@ from sequencer.protocol.signing import SignatureKind
 from sequencer.replica.certification import certifier
 from sequencer.replica.executors.early_votes import EARLY_HEIGHTS, MAX_EARLY_WEIGHT
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
-from sequencer.testing.simulation.floods.harness import FloodHarness
+from tests.support.floods.harness import FloodHarness
 
 FUTURE_VIEWS = 40
 """The number of future views to flood. Most lie beyond the window for which a validator buffers messages."""

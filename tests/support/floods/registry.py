@@ -9,8 +9,8 @@ from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.simulation.checkers.history import RuleViolation
-from sequencer.testing.simulation.floods import clients, data, votes
-from sequencer.testing.simulation.floods.harness import PARAMETERS, FloodHarness
+from tests.support.floods import clients, data, votes
+from tests.support.floods.harness import PARAMETERS, FloodHarness
 
 FULL_SHARE = 0.9
 """The fraction of its bound that a targeted table must reach."""

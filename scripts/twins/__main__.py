@@ -1,8 +1,8 @@
 """Run Twins scenarios, in which each Byzantine validator is a pair of replicas that share a key.
 
-    uv run python scripts/twins.py [--sample N] [--views N] [--workers N] [--json]
+    uv run python -m scripts.twins [--sample N] [--views N] [--workers N] [--json]
 
-A scenario fixes the leader and the network partition of each view (see `sequencer.testing.simulation.twins`). Small
+A scenario fixes the leader and the network partition of each view (see `scripts.twins.scenarios`). Small
 scenario spaces are enumerated and larger ones are sampled. The exit status is 1 if an invariant is violated with
 tolerated Byzantine power, or if the control with two Byzantine validators in four never violates agreement (I1).
 """
@@ -17,7 +17,7 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict, dataclass
 from itertools import repeat
 
-from sequencer.testing.simulation.twins import (
+from scripts.twins.scenarios import (
     FIRST_TWIN,
     SECOND_TWIN,
     ScenarioSpace,

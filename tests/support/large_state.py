@@ -26,12 +26,14 @@ from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.sdk.transport import Endpoint
-from sequencer.testing.bench import erc20, slots
+from sequencer.testing.bench import erc20
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.process import NodeProcess, require_running, spawn_node, stop_nodes, wait_until_listening
 from sequencer.testing.devnet.traffic.signer import EthereumSender
+from tests.support import slots
+from tests.support.waiting import sleep_between_polls
 
 WRITTEN_SLOTS = 700
 _ENTRIES_PER_UPDATE = 500_000
@@ -104,7 +106,7 @@ class LargeNetwork:
     async def wait_for_status(self, node: NodeProcess, field: str, minimum: int) -> None:
         while (await self.call(node, "seq_status"))[field] < minimum:
             require_running([node])
-            await trio.sleep(0.2)
+            await sleep_between_polls()
 
     async def read(self, node: NodeProcess, numbers: range) -> int:
         """Return the sum of some slots."""
@@ -127,7 +129,7 @@ class LargeNetwork:
                 if int(count, 16) >= nonce:
                     return
             require_running([node])
-            await trio.sleep(0.05)
+            await sleep_between_polls()
 
     async def count_lost_writes(self, validator: NodeProcess, rounds: int) -> int:
         """Kill the validator while it saves or prunes, and the new full node while it syncs, `rounds` times each.
@@ -164,7 +166,8 @@ async def _kill_while_writing(node: NodeProcess) -> None:
     lowest = measure()
     while (size := measure()) < (lowest := min(lowest, size)) + 16_384:
         require_running([node])
-        await trio.sleep(0.002)
-    await trio.sleep(random.uniform(0, 0.05))
+        await sleep_between_polls()
+    with trio.move_on_after(random.uniform(0, 0.05)):  # The delay varies the point at which the write is interrupted.
+        await node.wait()
     node.kill()
     await node.wait()

@@ -7,7 +7,7 @@ twins, the second twins or both. Two correct validators can communicate if they 
 The partition for view v applies to that view's proposals, votes and certificates until time v * `SLOT_US`. Afterwards
 all connections are reset, so that the handshake recovers lost messages (F5), and the network must make progress.
 
-Two scenarios are equivalent if they differ only by renumbering validators or swapping the twins. `scripts/twins.py`
+Two scenarios are equivalent if they differ only by renumbering validators or swapping the twins. The script
 runs one scenario from each equivalence class.
 """
 

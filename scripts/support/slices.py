@@ -7,6 +7,7 @@ from dataclasses import replace
 from time import process_time
 from typing import NamedTuple
 
+from scripts.support.hostile_programs import TARGET
 from sequencer.api.mnemonic import derive_key
 from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.block import BlockHeader
@@ -17,7 +18,6 @@ from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
 from sequencer.protocol.items.item import check_item
-from sequencer.testing.bench.hostile_programs import TARGET
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 _BLOCK_MS = 100
