@@ -23,6 +23,7 @@ from typing import NamedTuple
 
 from scripts.support import hostile_programs
 from scripts.support.network_model import START_SECONDS, ModelNetwork, Node
+from scripts.support.replicas import list_replica_configs
 from scripts.support.tables import Row, format_table
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
@@ -36,7 +37,6 @@ from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account, operation
 from sequencer.testing.bench import erc20, external
 from sequencer.testing.bench.failures import NO_FAILURES
-from sequencer.testing.bench.replicas import list_replica_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.signer import (
     EthereumSender,

@@ -25,6 +25,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
+from scripts.support import hot_pools
 from scripts.support.network_model import (
     MESSAGE_CPU_SECONDS,
     START_SECONDS,
@@ -32,6 +33,7 @@ from scripts.support.network_model import (
     ModelNetwork,
     Node,
 )
+from scripts.support.replicas import list_replica_configs
 from scripts.support.tables import Row, format_table
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
@@ -41,11 +43,10 @@ from sequencer.protocol.host import effects, events
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.bench import external, hot_pools
+from sequencer.testing.bench import external
 from sequencer.testing.bench.chart import COLOURS, draw_series
 from sequencer.testing.bench.failures import DEFAULT_FAILURES, LEGS_BY_SIDE, Failures
 from sequencer.testing.bench.idle_rollups import add_idle_rollups, list_busy_rollups
-from sequencer.testing.bench.replicas import list_replica_configs
 from sequencer.testing.bench.workloads import prepare_builtin
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.load.traffic import LoadTx, Traffic

@@ -37,7 +37,6 @@ FEATURES = {
     "init_economics": Feature(0.25),
     "hostile_registrant": Feature(0.17, "epochs", is_native=True),
     "paying_attacker": Feature(0.2),
-    "traffic_trial": Feature(0.17),
     "unreliable": Feature(0.17),
 }
 """The features by their field names in `SimulationOptions`. The rarest pair occurs about nine times in 300 seeds."""

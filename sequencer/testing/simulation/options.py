@@ -121,8 +121,6 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """An account that registers rollups in order to harm the others."""
     paying_attacker: Selection = "never"
     """A rich account that raises the prices of shared resources."""
-    traffic_trial: Selection = "never"
-    """Conflicting and failing bundles on a separate network without faults, which runs afterwards."""
     unreliable: Selection = "never"
     """A validator with unreliable hardware, even if it has to take the place of a Byzantine one."""
 

@@ -37,7 +37,6 @@ from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, Parameters
 from sequencer.protocol.pricing import MIN_PRICE
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.version import PROTOCOL_VERSION
-from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.genesis import GENESIS_TIME_MS
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.workload import FOREVER
@@ -271,12 +270,3 @@ def _run_trial(behaviour: Behaviour, trial: PriceTrial) -> str | None:
     if is_honest or has_risen:
         return None
     return "has kept a resource without raising its price"
-
-
-def run_price_trials(seed: int, history: RunHistory) -> None:
-    """Run one heavy user and one attacker, and report a violation to `history`."""
-    rng = random.Random(f"{seed}/price trials")
-    for behaviour in (rng.choice(HEAVY_USERS), rng.choice(ATTACKERS)):
-        if problem := find_unfairness(behaviour, rng):
-            detail = f"in the price trial {behaviour.__name__}, a client who pays only the lowest price {problem}"
-            history.report_shared("I31", max(history.log, default=0), detail)

@@ -17,7 +17,8 @@ from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx
 from sequencer.testing.simulation.executors.behaviours import MisleadingExecutor
 from sequencer.testing.simulation.executors.node import Executor
-from sequencer.testing.simulation.traffic_trials import Conditions, TrafficTrial
+from tests.support.seeds import with_seeds
+from tests.support.traffic_trials import RATES_BY_VM, Conditions, TrafficTrial
 
 HONEST_BUNDLES = 10
 CHAIN_LENGTH = 60
@@ -81,6 +82,12 @@ def test_I32_failures_on_alternating_rollups_take_about_as_long_as_on_one(condit
 )
 def test_I32_steady_load_on_a_distant_network_pays_the_ordinary_fee(conditions: Conditions) -> None:
     run_without_harm(conditions)
+
+
+@with_seeds(12, default=0)
+@pytest.mark.parametrize("vm", RATES_BY_VM)
+def test_I32_random_load_with_random_failures_and_delay_does_no_harm(vm: str, seed: int) -> None:
+    run_without_harm(Conditions.draw(seed, vm))
 
 
 def run_failures_before_honest_bundles(executors: int, *, is_chain: bool) -> TrafficTrial:

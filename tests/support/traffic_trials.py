@@ -1,8 +1,8 @@
 """Check that failing bundles and distance harm nobody while all nodes are correct (I32).
 
-The network of a seed has faults, a light load and unusual timers, so it can promise neither fees nor the absence of
-timeouts. A *traffic trial* therefore runs a separate network with the default timers and no faults. All of its bundles
-conflict with each other on two external rollups.
+The networks of `sequencer simulate` have faults, a light load and unusual timers, so they can promise neither fees nor
+the absence of timeouts. A *traffic trial* therefore runs the simulator's nodes with the default timers and no faults.
+All of its bundles conflict with each other on two external rollups.
 """
 
 from __future__ import annotations
@@ -12,6 +12,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 
+from scripts.support import hot_pools
+from scripts.support.replicas import list_replica_configs
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import SequencerError
@@ -20,21 +22,19 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.sdk.builder import Account
-from sequencer.testing.bench import external, hot_pools
+from sequencer.testing.bench import external
 from sequencer.testing.bench.failures import DEFAULT_FAILURES, LEGS_BY_SIDE, Failures
-from sequencer.testing.bench.replicas import list_replica_configs
 from sequencer.testing.byzantine.executors import ExecutorBehaviour
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.load.traffic import LoadTx
-from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.executors.node import Executor, connect_faulty_executors, make_executor
 from sequencer.testing.simulation.genesis import GENESIS_TIME_MS
-from sequencer.testing.simulation.ledgers import traffic as ledger_traffic
 from sequencer.testing.simulation.runtime.gossip import SimulatedGossip
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Observer, SharedServices, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.scratch import remove_new_directories
+from tests.support import ledger_traffic
 
 START_US = 2 * SECOND
 """The nodes have this long to connect before the first bundle is sent."""
@@ -68,9 +68,9 @@ class Conditions:
     seed: int = 0
 
     @classmethod
-    def draw(cls, seed: int, vms: Sequence[str]) -> Conditions:
-        rng = random.Random(f"{seed}/traffic trial")
-        vm = rng.choice(vms)
+    def draw(cls, seed: int, vm: str) -> Conditions:
+        """Draw the delay, the executors, the rate and the failures for two rollups with this VM."""
+        rng = random.Random(f"{seed}/traffic trial/{vm}")
         rate = rng.choice(RATES_BY_VM[vm])
         return cls(
             vm=vm,
@@ -207,13 +207,3 @@ def _is_expected(bundle: LoadTx, decision: Decision) -> bool:
     if bundle.expected is Status.COMMIT:
         return decision.status is Status.COMMIT
     return decision.reason.startswith("NO:")
-
-
-def run_traffic_trial(seed: int, features: Sequence[str], history: RunHistory) -> None:
-    """Run the seed's trial, and report a violation to `history`. A VM other than `amm` needs its feature."""
-    conditions = Conditions.draw(seed, [vm for vm in RATES_BY_VM if vm == "amm" or vm in features])
-    trial = TrafficTrial(conditions)
-    trial.run()
-    if harms := list(trial.list_harms(trial.bundles)):
-        detail = f"in a traffic trial without faults, {'; '.join(harms)}, under {conditions}"
-        history.report_shared("I32", max(history.log, default=0), detail)
