@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import fields
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.testing.simulation.report import format_command
 from tests.support.cli import parse_arguments
+from tests.support.repository import ROOT
 from tests.support.tools import needs_engine
 
 FIELDS = {
@@ -52,13 +54,12 @@ FIELDS = {
 
 def read_options(arguments: list[str], defaults: SimulationOptions | None) -> SimulationOptions:
     parameters = parse_arguments(arguments)
-    features = {name: parameters[name] for name in FEATURES}
-    return NetworkFlags(*(parameters[field.name] for field in fields(NetworkFlags))).to_options(defaults, features)
+    return NetworkFlags(*(parameters[field.name] for field in fields(NetworkFlags))).to_options(defaults)
 
 
 @pytest.mark.release
 def test_passing_run_prints_one_json_object_with_stable_fields(capsys: pytest.CaptureFixture[str]) -> None:
-    status = main(["simulate", "--evm", "--external", "never", "--seeds", "3:4", "--faults", "none", "--json"])
+    status = main(["simulate", "--evm", "--features", "external=never", "--seeds", "3:4", "--faults", "none", "--json"])
     lines = capsys.readouterr().out.splitlines()
     result = json.loads(lines[-1])
     assert (status, len(lines), set(result), result["seeds"]) == (ExitCode.OK, 1, FIELDS, 1)
@@ -119,17 +120,33 @@ def test_default_seeds_have_every_feature_that_needs_no_engine() -> None:
     assert {feature for seed in range(20) for feature in options.list_features(seed)} == portable
 
 
+def test_named_features_are_forced_on_or_off_and_the_others_are_drawn() -> None:
+    options = read_options(["simulate", "--features", "l1,encrypted=always,client=never"], None)
+    assert (options.l1, options.encrypted, options.client, options.external) == ("always", "always", "never", "mixed")
+
+
+def test_unknown_feature_is_rejected_with_the_names_of_all_features(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["simulate", "--features", "light-client"]) == ExitCode.ERROR
+    assert ", ".join(FEATURES) in capsys.readouterr().err
+
+
+def test_guide_lists_every_feature() -> None:
+    guide = (ROOT / "docs/guides/fault-injection.md").read_text()
+    table = guide.partition("| Feature |")[2].partition("\n\n")[0]
+    assert re.findall(r"^\| `(\w+)`", table, flags=re.MULTILINE) == list(FEATURES)
+
+
 @pytest.mark.parametrize(
     ("flags", "has_evm"),
     [
         ("", False),
-        ("--geth never --l1 always", False),
+        ("--features geth=never,l1", False),
         ("--faults none", False),
         ("--evm", True),
-        ("--evm --evm-rollups never", True),
+        ("--evm --features evm=never", True),
         ("--evm --faults none", True),
-        ("--geth always", True),
-        ("--validity mixed", True),
+        ("--features geth", True),
+        ("--features validity=mixed", True),
     ],
 )
 def test_printed_command_has_the_evm_option_if_the_options_imply_it(
@@ -210,8 +227,13 @@ def test_mutant_that_only_vectors_catch_is_rejected_with_the_command_that_runs_i
         ("--seeds", "0:1", "--mutant", "old_epoch_wal"),
         ("--evm", "--latency"),
         ("--evm", "--mutant", "fee_not_burned"),
-        ("--evm-rollups", "always", "--replay", "replay.json"),
-        ("--evm-rollups", "never", "--geth", "always"),
+        ("--features", "evm", "--replay", "replay.json"),
+        ("--features", "evm=never,geth"),
+        ("--features", "l1=sometimes"),
+        ("--features", "l1="),
+        ("--features", "l1,l1=never"),
+        ("--features", "l1", "--latency"),
+        ("--features", "unreliable", "--faults", "none"),
         ("--faults", "power_cut,lost_fsync", "--validators", "3"),
         ("--faults", "bit_rot", "--byzantine", "1"),
     ],

@@ -13,7 +13,7 @@ from sequencer.testing.behaviours import Behaviour, Effect, ExecutorBehaviour, g
 from sequencer.testing.byzantine.core import ByzantineCore
 from sequencer.testing.byzantine.registry import BEHAVIOURS, find_behaviour
 from sequencer.testing.simulation.behaviour_registry import list_untested
-from sequencer.testing.simulation.features import FEATURES, format_option
+from sequencer.testing.simulation.features import FEATURES
 from tests.support.core.replicas import ReplicaCluster
 
 
@@ -86,7 +86,7 @@ def test_simulation_passes_only_if_the_behaviour_acts(
     name: str, status: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     arguments = ["simulate", "--seeds=0:1", "--faults=none", "--byzantine=1", f"--behaviours={__name__}:{name}"]
-    arguments += [f"{format_option(feature)}=never" for feature in FEATURES]
+    arguments += ["--features", ",".join(f"{feature}=never" for feature in FEATURES)]
     assert main(arguments) == status
     output = capsys.readouterr()
     assert name in (output.err if status else output.out)
@@ -98,7 +98,7 @@ def test_simulation_adds_executors_for_their_behaviour_and_passes_only_if_it_act
     name: str, status: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     arguments = ["simulate", "--seeds=0:1", "--faults=none", f"--behaviours={__name__}:{name}"]
-    arguments += [f"{format_option(feature)}=never" for feature in FEATURES]
+    arguments += ["--features", ",".join(f"{feature}=never" for feature in FEATURES)]
     assert main(arguments) == status
     output = capsys.readouterr()
     assert name in (output.err if status else output.out)

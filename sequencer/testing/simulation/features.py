@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import random
 from collections.abc import Mapping
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias, get_args
 
 Selection: TypeAlias = Literal["never", "mixed", "always"]
 """Which seeds of a campaign have a feature. With "mixed", each seed draws it."""
+SELECTIONS: tuple[Selection, ...] = get_args(Selection)
 
 
 class Feature(NamedTuple):
@@ -53,18 +54,11 @@ def draw_features(seed: int, selections: Mapping[str, Selection]) -> set[str]:
     return names
 
 
-def selects_evm(selections: Mapping[str, Selection | None]) -> bool:
+def selects_evm(selections: Mapping[str, Selection]) -> bool:
     """Return whether a feature that needs the EVM engine is "mixed" or "always"."""
-    return any(selections[name] in ("mixed", "always") for name, feature in FEATURES.items() if feature.is_native)
+    return any(FEATURES[name].is_native for name, selection in selections.items() if selection != "never")
 
 
 def make_default_selections(*, has_evm: bool) -> dict[str, Selection]:
     """Return the selections of `sequencer simulate`, with or without `--evm`."""
     return {name: "mixed" if has_evm or not feature.is_native else "never" for name, feature in FEATURES.items()}
-
-
-def format_option(feature: str) -> str:
-    """Return the option of `sequencer simulate` that selects a feature."""
-    if feature == "evm":
-        return "--evm-rollups"  # `--evm` turns on all features that need the engine.
-    return "--" + feature.replace("_", "-")

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from sequencer.testing.simulation.behaviour_registry import select_executor_behaviours
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS
-from sequencer.testing.simulation.features import format_option, make_default_selections, selects_evm
+from sequencer.testing.simulation.features import make_default_selections, selects_evm
 from sequencer.testing.simulation.options import SimulationOptions
 
 
@@ -29,13 +29,14 @@ def format_command(seed: int, options: SimulationOptions, mutant: str | None = N
     has_evm = selects_evm(selections)
     defaults = make_default_selections(has_evm=has_evm)
     evm_flag = " --evm" if has_evm and not mutant else ""
-    kinds = "".join(
-        f" {format_option(name)} {selection}"
+    entries = [
+        name if selection == "always" else f"{name}={selection}"
         for name, selection in selections.items()
         if selection != defaults[name] or is_custom
-    )
+    ]
+    features = f" --features {','.join(entries)}" if entries else ""
     mutant_flag = f" --mutant {mutant}" if mutant else ""
-    return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{evm_flag}{kinds}{mutant_flag}"
+    return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{evm_flag}{features}{mutant_flag}"
 
 
 def _join(numbers: Iterable[int]) -> str:

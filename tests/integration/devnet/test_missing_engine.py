@@ -145,7 +145,7 @@ def test_without_rust_each_command_that_needs_the_engine_fails_with_the_remedy(t
         ("devnet", "--port", "0", "--accounts", "3"),
         ("node", "--home", str(tmp_path / "val0")),
         ("simulate", "--evm", "--seeds", "0:1"),
-        ("simulate", "--validity", "always", "--seeds", "0:1"),
+        ("simulate", "--features", "validity", "--seeds", "0:1"),
         ("conformance", "--handler", "execution_wrappers"),
         ("bench",),
         ("chaos", "--evm"),
