@@ -697,9 +697,7 @@ def lost_shares(harness: ScenarioHarness) -> bool:
     """
     harness.reset(SIMULATION_PARAMETERS, has_encrypted=True)
     simulation = harness.simulation
-    checker = harness.simulation.decryption
     senders = set[int]()
-    assert checker is not None
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         if not isinstance(message, DecryptionShares):
@@ -715,7 +713,7 @@ def lost_shares(harness: ScenarioHarness) -> bool:
     for first, second in combinations(range(4), 2):
         simulation.network.break_connection(first, second)
     simulation.wait_for_progress()
-    return is_lost and harness.advance_until(lambda: "committed" in checker.count_outcomes(), 10)
+    return is_lost and harness.advance_until(lambda: "committed" in simulation.count_outcomes("encrypted"), 10)
 
 
 def make_batch(harness: ScenarioHarness, lane: int, position: int, parent: Digest, label: int) -> Batch:
