@@ -20,7 +20,7 @@ AREAS = {
     ],
     "executors": ["replica/executors/*.py"],
     "consensus": ["ordering/*.py", "ordering/consensus/*.py"],
-    "engine": ["execution/*.py", "execution/engine/*.py", "execution/upgrades/*.py"],
+    "engine": ["execution/*.py", "execution/extensions/*.py", "execution/engine/*.py", "execution/upgrades/*.py"],
     "lanes": ["ordering/lanes/*.py", "ordering/mempool/*.py", "ordering/mempool/pacers/*.py"],
     "objects": [
         "protocol/*.py",
@@ -47,7 +47,13 @@ AREAS = {
         "vm/extensions/secured_rollups/*.py",
     ],
     "staking": ["execution/extensions/staking/*.py"],
-    "vms": ["vm/*.py", "vm/builtin/*.py", "vm/extensions/ethereum/*.py", "vm/extensions/execution_clients/*.py"],
+    "vms": [
+        "vm/*.py",
+        "vm/extensions/*.py",
+        "vm/builtin/*.py",
+        "vm/extensions/ethereum/*.py",
+        "vm/extensions/execution_clients/*.py",
+    ],
 }
 """The modules of the pure core, as patterns under `sequencer/`, grouped into the rows of the result table."""
 CRITICAL_MODULES = (
