@@ -133,7 +133,7 @@ VARIANTS = {
         "submission_steps", set_constants("ordering.mempool", {"limits.MAX_SUCCESSORS": 1, "occupancy.MAX_ENTRIES": 2})
     ),
     "keeps no early shares": Variant(
-        "flood_steps", set_constants("replica.certification", {"share_exchange.MAX_EARLY_MESSAGES": 0})
+        "flood_steps", set_constants("replica.extensions", {"share_exchange.MAX_EARLY_MESSAGES": 0})
     ),
     "shares less evidence": Variant(
         "member_steps",
