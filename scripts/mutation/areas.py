@@ -55,7 +55,7 @@ AREAS = {
         "vm/extensions/execution_clients/*.py",
     ],
 }
-"""The modules of the pure core, as patterns under `sequencer/`, grouped into the rows of the result table."""
+"""The modules of the pure core, as patterns under `sequencer/`, grouped into the areas that a run reports."""
 CRITICAL_MODULES = (
     "ordering/consensus/voting_rules.py",
     "ordering/consensus/finality.py",

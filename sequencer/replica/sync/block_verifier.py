@@ -44,7 +44,7 @@ class BlockVerifier:
     def leaves_gap(self, response: SyncResponse, head: BlockHeader) -> bool:
         """Return whether a response begins too far above `head` to be verified. It must have a block above `head`."""
         first = list_blocks_above(response, head)[0]
-        return first.header.height > head.height + 1 and not self._is_backward(response, head)
+        return first.header.height > head.height + 1 and not self._is_backward(response, first, head)
 
     def verify(self, response: SyncResponse, head: BlockHeader) -> tuple[FinalizedBlock, ...] | None:
         """Return the final blocks with which a response extends `head`. It must have a block above `head`.
@@ -56,7 +56,7 @@ class BlockVerifier:
             PeerError: The response has a broken header chain, an invalid finalization or incorrect batches.
         """
         blocks = list_blocks_above(response, head)
-        if self._is_backward(response, head):
+        if self._is_backward(response, blocks[0], head):
             proven = self._prove_backwards(blocks, head, response.epoch_change)
             if not proven:
                 return proven
@@ -70,8 +70,8 @@ class BlockVerifier:
             self._verify_batch_signatures(block)
         return blocks
 
-    def _is_backward(self, response: SyncResponse, head: BlockHeader) -> bool:
-        first = list_blocks_above(response, head)[0]
+    def _is_backward(self, response: SyncResponse, first: FinalizedBlock, head: BlockHeader) -> bool:
+        """Return whether a response, whose first block above `head` is `first`, belongs to a backward sync."""
         return self.backward_sync.applies_to(response.blocks) and first.header.epoch <= head.epoch
 
     def _prove_backwards(

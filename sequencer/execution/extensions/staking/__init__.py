@@ -1,1 +1,1 @@
-"""Stakes, and the committees that they elect. Both are part of the system state (specs/extensions/staking.md)."""
+"""Hold stakes in the system state, and elect the committees from them (specs/extensions/staking.md)."""
