@@ -152,10 +152,15 @@ def test_search_finds_a_block_by_height_and_by_hash(network: DevnetProcess, page
 
 
 @pytest.mark.release
-def test_encrypted_bundle_links_to_its_plaintext(network: DevnetProcess, page: Page, tmp_path: Path) -> None:
+def test_encrypted_bundle_is_listed_once_and_links_to_its_plaintext(
+    network: DevnetProcess, page: Page, tmp_path: Path
+) -> None:
     (file := tmp_path / "bundle.json").write_text(EXAMPLE_DRAFT)
     result = network.run_json("bundle", "send", str(file), "--encrypt")
-    page.goto(f"{network.ready['dashboard']}#{result['encrypted_id']}")
+    page.goto(network.ready["dashboard"])
+    expect(page.locator("#transactions tr", has_text=result["id"][:10])).to_contain_text("(decrypted)")
+    expect(page.locator("#transactions")).not_to_contain_text(result["encrypted_id"][:10])
+    search(page, result["encrypted_id"])
     expect(page.get_by_role("heading", name="Encrypted bundle")).to_be_visible()
     expect(page.locator("#details .lines")).to_contain_text("decrypt(")
     page.locator("#details").get_by_role("link", name=result["id"][:10]).click()

@@ -41,7 +41,10 @@ class BlockSummary(msgspec.Struct, frozen=True, tag=True):
     items_by_rollup: tuple[tuple[str, int], ...]
     """The number of legs that each rollup has in the items that this block admitted."""
     committed: int
-    """Bundles and message deliveries committed in this block, including those ordered earlier."""
+    """Bundles and message deliveries committed in this block, including those ordered earlier.
+
+    An encrypted bundle and its plaintext count once.
+    """
     aborted: int
     inadmissible: int
     """Bundles and message deliveries that were ordered but failed the admission checks.
@@ -94,6 +97,9 @@ def summarize_block(genesis: Genesis, block: ExecutedBlock) -> BlockSummary:
             certificates += result.status is Status.COMMIT
         else:
             statuses[result.status] += 1
+    # An encrypted bundle commits whenever its plaintext is admitted (H9), so only the plaintext's outcome is counted.
+    plaintexts = block.results[: len(block.plaintexts)]
+    statuses[Status.COMMIT] -= sum(result.status is not Status.INADMISSIBLE for result in plaintexts)
     if statuses[Status.INADMISSIBLE]:
         leaves = _select_admitted_legs(block, leaves)
     bundles = islice((decision for decision in block.decisions if len(decision.verdicts) > 1), MAX_BUNDLES_DESCRIBED)

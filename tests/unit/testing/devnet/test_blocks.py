@@ -5,14 +5,20 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
+from sequencer.protocol.items.extensions.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.items.leaves import encode_envelope_leaf, encode_leg_leaf
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.results.executed import Decision, NamespaceList, RollupVerdict
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.supervision.blocks import BlockLog, BlockSummary, format_block, summarize_block
+from tests.support.core.encryption import SEED, DecryptingHarness, add_encryption_keys
+from tests.support.core.evm import make_evm_genesis
+from tests.support.core.execution import ALPHA, BALANCE, BOB, make_leg, transfer
 from tests.support.store import ChainBuilder, make_executed
+from tests.support.tools import needs_engine
 
 TIMESTAMP = "12:00:00"
 
@@ -70,6 +76,25 @@ def test_copy_before_or_after_the_block_that_admits_a_bundle_is_not_logged(reaso
     summary = summarize([(1, Status.INADMISSIBLE, reason)], {1: [1, 2]})
     assert BlockLog().on_block(summary, 0.0, TIMESTAMP) == []
     assert summary.items_by_rollup == ()
+
+
+@needs_engine
+@pytest.mark.parametrize(
+    ("amount", "valid_from", "counts"),
+    [
+        pytest.param(1, 0, (1, 0), id="commit"),
+        pytest.param(BALANCE + 1, 0, (0, 1), id="abort"),
+        pytest.param(1, 2, (0, 1), id="inadmissible plaintext"),
+    ],
+)
+def test_encrypted_bundle_and_its_plaintext_count_once(amount: int, valid_from: int, counts: tuple[int, int]) -> None:
+    harness = DecryptingHarness(add_encryption_keys(make_evm_genesis()))
+    bundle = harness.make_bundle(make_leg(ALPHA, transfer(BOB, amount)), valid_from=valid_from)
+    plaintext, _ = harness.check(bundle)
+    header = structs.replace(bundle, valid_from=0)
+    block = harness.execute(make_encrypted_bundle(plaintext, header, [harness.recipients], SEED))
+    summary = summarize_block(harness.genesis, block)
+    assert (summary.committed, summary.aborted) == counts
 
 
 def test_bundle_decided_in_a_later_block_is_shown_with_its_rollups() -> None:

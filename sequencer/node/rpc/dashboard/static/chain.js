@@ -177,16 +177,18 @@ export class Chain {
     this.advancedAt = performance.now();
     pushBounded(this.blocks, { height, epoch, view }, MAX_VIEWS);
     this.rememberDigests(block);
-    // An admitted plaintext and its encrypted bundle have an outcome each, but are one transaction.
-    const admitted = block.results.slice(0, block.plaintext_count).filter(({ status }) => status !== "inadmissible");
-    this.#countThroughput(Math.floor(block.time_ms / 1000), block.outcomes.length - admitted.length);
+    // An admitted plaintext and its encrypted bundle have an outcome each, but are one transaction (H9).
+    const decryptedCount = transactions.filter(({ isDecrypted }) => isDecrypted).length;
+    this.#countThroughput(Math.floor(block.time_ms / 1000), block.outcomes.length - decryptedCount);
     this.#applyOutcomes(block.outcomes);
     if (!transactions.length) return;
+    // Such an encrypted bundle looks like any committed system item, so only the block's own page lists these.
+    const listed = transactions.filter(({ status, rollups }) => !decryptedCount || status !== "committed" || rollups.length);
     // Of a large block, keep the aborts and the bundles that span rollups.
     const rank = ({ status, rollups }) => 2 * (status === "aborted") + (rollups.length > 1);
-    const kept = transactions.sort((a, b) => rank(b) - rank(a)).slice(0, MAX_TRANSACTIONS_PER_BLOCK);
+    const kept = listed.sort((a, b) => rank(b) - rank(a)).slice(0, MAX_TRANSACTIONS_PER_BLOCK);
     const legCounts = countLegs(block, transactions);
-    pushBounded(this.activeBlocks, { height, count: transactions.length, legCounts, transactions: kept }, MAX_ACTIVE_BLOCKS);
+    pushBounded(this.activeBlocks, { height, count: transactions.length - decryptedCount, legCounts, transactions: kept }, MAX_ACTIVE_BLOCKS);
     if (!onChains.length) return;
     const aborts = new Map();
     for (const { status, reason } of onChains) {
