@@ -5,9 +5,9 @@ from __future__ import annotations
 from sequencer.protocol.codec import peek_first_field
 from sequencer.protocol.errors import DecodeError
 
-PROTOCOL_VERSION = 22
+PROTOCOL_VERSION = 23
 """It rises with every change to a rule or an encoding. A node runs only a genesis of this version."""
-OLDEST_PREDECESSOR_VERSION = 22
+OLDEST_PREDECESSOR_VERSION = 23
 """The earliest version whose networks this program can continue."""
 
 
