@@ -161,7 +161,7 @@ class Scenario:
         first_sequence = account.sequences[0]
         signed = []
         for sequence in range(first_sequence, first_sequence + PAYMENTS):
-            bundle = builder.build(payer, sequence, account.height, decide_within=0)
+            bundle = builder.build(payer, sequence, account.height, no_verdict=True)
             signed.append(sign_bundle(bundle, [payer]))
         await self.client.send_many(signed)
         await self.client.wait_for_final(signed[-1].id, WAIT_SECONDS)

@@ -24,6 +24,7 @@ from typing import Any, NamedTuple, TypeAlias
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.extensions.staking.unbonding import StakingRules
+from sequencer.protocol.chain.deadlines import make_deadline_rules
 from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.chain.rollup_table import RollupTable
@@ -54,8 +55,7 @@ CONFIG = ExecutionConfig(
     names={},
     vm_factories={},
     parameters=Parameters(),
-    grace_ticks=0,
-    blocking_ticks=0,
+    deadlines=make_deadline_rules(timeout_ticks=1, faulty_run=1),
     staking=StakingRules(1, 1, has_l1=False),
     state_quotas={ROLLUP.id: MAX_STATE_QUOTA},
 )

@@ -8,7 +8,6 @@ from fractions import Fraction
 
 from examples.markets.routing import VALID_SECONDS, Holding, Order, Quote
 from sequencer.sdk import (
-    DEFAULT_DECIDE_WITHIN,
     U64_MAX,
     Account,
     Address,
@@ -121,8 +120,6 @@ class Solver:
         # A trader who can delay the outcome can watch the price first, and then make the bundle abort.
         if bundle.deps or not bundle.no_wait:
             raise DeclinedError("no_wait: must be set, and the bundle must have no dependencies; use build_fill")
-        if bundle.decide_within > DEFAULT_DECIDE_WITHIN:
-            raise DeclinedError(f"decide_within: must be at most {DEFAULT_DECIDE_WITHIN}")
         if bundle.valid_from:
             raise DeclinedError("valid_from: must be 0; use build_fill")
         max_valid_until = timestamp + VALID_SECONDS + MAX_LAG_SECONDS

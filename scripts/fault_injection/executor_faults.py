@@ -9,6 +9,8 @@ import time
 from sequencer.testing import Checker, Devnet, wait_until
 
 ROLLUPS = "alpha,gamma:transfer:executors=3,delta:transfer:executors=1"
+OPTIONS = ["--param", "timeout_ticks=12"]
+"""With this timeout, executors that are away for six to nine seconds get their rollup suspended."""
 WAIT_SECONDS = 120
 DELAYED_SECONDS = 10
 
@@ -19,7 +21,7 @@ def is_suspended(devnet: Devnet) -> bool:
 
 
 def main() -> None:
-    devnet = Devnet(validators=1, rollups=ROLLUPS, byzantine={"gamma-1": "false_attestations"})
+    devnet = Devnet(validators=1, rollups=ROLLUPS, options=OPTIONS, byzantine={"gamma-1": "false_attestations"})
     with devnet, Checker(devnet) as checker:
         print("Committing with one Byzantine executor.")
         checker.wait_for_commits()

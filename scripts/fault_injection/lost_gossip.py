@@ -9,12 +9,14 @@ import time
 from sequencer.testing import Checker, Devnet
 
 ROLLUPS = "alpha,gamma:transfer:executors=1,delta:transfer:executors=1"
+OPTIONS = ["--param", "timeout_ticks=12"]
+"""With this timeout, a verdict that is six to nine seconds late aborts its bundle."""
 OUTAGE_SECONDS = 6
 """This is long enough to lose the first retransmissions too."""
 
 
 def main() -> None:
-    with Devnet(rollups=ROLLUPS, full_nodes=1, time="virtual") as devnet, Checker(devnet) as checker:
+    with Devnet(rollups=ROLLUPS, full_nodes=1, options=OPTIONS, time="virtual") as devnet, Checker(devnet) as checker:
         followers = [*devnet.executors, *devnet.full_nodes]
 
         print("Losing the verdicts of one second.")

@@ -158,13 +158,14 @@ class TransactionObject(StrictStruct, frozen=True):
     sequence: Nonce
     valid_from: U64
     valid_until: U64
-    decide_within: Annotated[int, Meta(ge=0, le=bundles.MAX_DECIDE_WITHIN)]
     deps: Annotated[tuple[Hex32, ...], Meta(max_length=bundles.MAX_DEPS)]
     legs: Annotated[list[LegObject], Meta(min_length=1, max_length=MAX_LEGS)]
     signatures: Annotated[tuple[Hex64, ...], Meta(min_length=1, max_length=MAX_LEGS + 1)] = ()
     """May be omitted only in a simulation."""
     no_wait: bool = False
     """Whether to abort with `CONTENDED` instead of waiting for another item (A26)."""
+    no_verdict: bool = False
+    """Whether the bundle is plain or an escape, and so commits without a verdict (A21)."""
     max_price: bundles.MaxPrice = bundles.DEFAULT_MAX_PRICE
     """The highest multiple of a resource's lowest fee that the payer accepts (A54c)."""
 
@@ -230,10 +231,10 @@ def _to_bundle(transaction: TransactionObject, genesis: Genesis) -> Bundle:
         sequence=transaction.sequence,
         valid_from=transaction.valid_from,
         valid_until=transaction.valid_until,
-        decide_within=transaction.decide_within,
         deps=transaction.deps,
         legs=tuple(_to_leg(leg, genesis, f"$.legs[{index}]") for index, leg in enumerate(transaction.legs)),
         no_wait=transaction.no_wait,
+        no_verdict=transaction.no_verdict,
         max_price=transaction.max_price,
     )
 
@@ -313,11 +314,11 @@ def make_transaction_object(bundle: Bundle, genesis: Genesis, signatures: tuple[
         sequence=bundle.sequence,
         valid_from=bundle.valid_from,
         valid_until=bundle.valid_until,
-        decide_within=bundle.decide_within,
         deps=bundle.deps,
         legs=[_from_leg(leg, genesis) for leg in bundle.legs],
         signatures=signatures,
         no_wait=bundle.no_wait,
+        no_verdict=bundle.no_verdict,
         max_price=bundle.max_price,
     )
 

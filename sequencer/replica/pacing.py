@@ -28,7 +28,7 @@ MIN_WAITING_ITEMS = 64
 TOLERATED_LAG_TICKS = 2
 """The lag of execution beyond which new blocks are marked as lagging.
 
-Even the shortest deadline leaves validators and executors this long to execute a block (A21).
+Even the grace period leaves validators and executors this long to execute a block (A8f).
 """
 MAX_LAG_MS = 60_000
 """A longer lag means that this node was suspended or is catching up, which says nothing about executors."""

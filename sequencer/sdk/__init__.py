@@ -86,7 +86,6 @@ from sequencer.protocol.version import ProtocolVersionError
 from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.builder import (
-    DEFAULT_DECIDE_WITHIN,
     Account,
     BundleBuilder,
     choose_valid_until,
@@ -120,7 +119,6 @@ from sequencer.vm.builtin.conditions import make_account_nonce_key
 from sequencer.vm.discovery import find_standard_operations
 
 __all__ = [
-    "DEFAULT_DECIDE_WITHIN",
     "MAX_NONCE_KEY",
     "U64_MAX",
     "AccessMode",

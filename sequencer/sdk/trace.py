@@ -133,8 +133,8 @@ def explain(receipt: BundleReceiptResponse) -> str:
         case "pending" if receipt.ordered_at is None:
             return "The bundle is waiting to be ordered."
         case "pending":
-            deadline = "" if receipt.deadline is None else f" at least until height {receipt.deadline}"
-            return f"The bundle is waiting for a verdict{deadline}."
+            deadline = "" if receipt.deadline is None else f" It cannot time out before height {receipt.deadline}."
+            return f"{describe_wait(receipt)}.{deadline}"
         case _:
             pass
     if list_ethereum_legs(receipt):
@@ -142,6 +142,18 @@ def explain(receipt: BundleReceiptResponse) -> str:
     else:
         cost = "the fee was charged"
     return f"{explain_abort(reason, receipt.late_rollups)} No leg took effect, but {cost}."
+
+
+def describe_wait(receipt: BundleReceiptResponse) -> str:
+    """Say whose verdict an ordered, undecided bundle needs next, in a sentence without its full stop."""
+    if not receipt.awaited_rollups:
+        return "The bundle is waiting for a verdict"
+    names = escape(" and ".join(receipt.awaited_rollups))
+    own_rollups = {leg.rollup for leg in receipt.legs or ()}
+    needs_verdict = receipt.deadline is not None
+    if needs_verdict and own_rollups.issuperset(receipt.awaited_rollups):
+        return f"The bundle is waiting for a verdict from {names}"
+    return f"The bundle is behind an earlier one, and so is waiting for a verdict from {names}"
 
 
 def _is_abort_reason(receipt: BundleReceiptResponse, rollup: str, reason: str) -> bool:

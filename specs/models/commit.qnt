@@ -1,4 +1,4 @@
-// The atomic commit of atomicity.md: A8, A9, A13, A15, A55 and the bound of A25. README.md states the bounds.
+// The atomic commit of the core: A8, A9, A13, A15, A16, A25 and A55. README.md states the bounds.
 // Each rollup has one counter. Executors compute honestly, but under any prediction and at any time.
 // The names i and j stand for positions in the log l, k for the index of a leg g in a bundle b, and r for a rollup.
 module commit {
@@ -6,9 +6,9 @@ module commit {
   pure val ROUTES = Set([1], [4], [1, 4], [4, 1], [4, 5], [5, 4], [5, 1], [5, 1, 4], [1, 5, 4])
   pure val MAX_BUNDLES = 7
   pure val GRACE = 6
-  pure val BLOCKING = 7
-  pure val BLOCKING_PERIODS = 3
-  pure val EXTENDED_LIMIT = BLOCKING_PERIODS * BLOCKING - GRACE
+  pure val TIMEOUT = 2 * GRACE
+  pure val MAX_WAIT = 2 * (TIMEOUT + GRACE)
+  pure val SILENCE = (TIMEOUT + GRACE) / 3
   pure val IDLE_MS = 500
   pure val CATCH_UP = 3
 
@@ -21,13 +21,18 @@ module commit {
     verdict: str,         // "YES" or "NO" once a verdict counts, and "" before.
     output: int,          // The counter after the leg.
     known: int,           // The tick since which the final assumption is known, or 0.
-    early: Set[str],      // The verdicts that were certified before that.
   }
   /// The time is in milliseconds. The last two fields are the system keys `clock_delay` and `clock_backlog`.
-  type Block = { height: int, time: int, lagging: bool, delay: int, uncountedTime: int }
-  /// The status is "PENDING", "COMMIT" or the reason of an abort. `within` is `decide_within`.
-  /// An expired bundle times out together with one of its ancestors.
-  type Bundle = { legs: List[Leg], ordered: Block, within: int, deadline: int, expired: bool, status: str }
+  type Block = { height: int, time: int, lagging: bool, beginsTick: bool, delay: int, uncountedTime: int }
+  type Bundle = {
+    legs: List[Leg],
+    deps: Set[int],       // It has at most one element.
+    ordered: Block,
+    status: str,          // "PENDING", "COMMIT" or the reason of an abort.
+    wasPending: bool,     // Whether it was still undecided after its own position.
+    used: int,            // The ticks that it has used.
+    foreign: int -> int,  // The ticks in which it has awaited only this rollup, without touching it. No rule reads them.
+  }
   /// What a verdict assumes about one ancestor.
   type Fact = { bundle: int, commits: bool, input: int }
   /// The hash of A9c is taken to be injective, so the model keeps the facts themselves.
@@ -40,6 +45,7 @@ module commit {
   var block: Block           // The block that is being executed.
   var suspended: int -> int  // The height at which each external rollup was suspended, or 0.
   var lastAnswer: int -> int // The latest tick at which a verdict of each external rollup was stored, or 0.
+  var down: Set[int]         // The rollups whose executors certify nothing at present.
   var event: Event           // The last step, which the replay gives to the node.
 
   pure def tick(b: Block): int = b.height - b.delay / 1000
@@ -52,9 +58,10 @@ module commit {
     val uncounted = lesser(parent.uncountedTime + 1000 * ms / IDLE_MS, 1000 * CATCH_UP)
     val counted = if (lagging) 0 else lesser(uncounted, 1000)
     val units = if (counted < 4) 4 else counted
-    { height: parent.height + 1, time: parent.time + ms, lagging: lagging,
-      delay: parent.delay + (if (isWaiting) 1000 - units else 0),
-      uncountedTime: if (isWaiting) uncounted - counted else 0 }
+    val following = { ...parent, height: parent.height + 1, time: parent.time + ms, lagging: lagging,
+                 delay: parent.delay + (if (isWaiting) 1000 - units else 0),
+                 uncountedTime: if (isWaiting) uncounted - counted else 0 }
+    { ...following, beginsTick: following.tick() > parent.tick() }
 
   pure def legOn(b: Bundle, r: int): int = b.legs.indices().fold(-1, (a, k) => if (b.legs[k].rollup == r) k else a)
   pure def leg(b: Bundle, r: int): Leg = b.legs[b.legOn(r)]
@@ -89,18 +96,6 @@ module commit {
       val answered = found.fold(asked, (a, c) => { ...a, verdict: c.verdict, output: c.output })
       l.replaceAt(i, { ...b, legs: b.legs.replaceAt(k, answered) })
 
-  /// Change each undecided bundle that needs a verdict and has bundle i as an ancestor.
-  pure def updateQueue(l: List[Bundle], i: int, change: Bundle => Bundle): List[Bundle] =
-    l.foldl([], (updated, b) =>
-      val isQueued = b.legs.select(g => i.in(g.ancestors)) != []
-      updated.append(if (isQueued and b.status == "PENDING" and b.within > 0) change(b) else b))
-
-  /// A25d: The blocking limit starts again at tick h.
-  pure def renew(b: Bundle, h: int): Bundle =
-    val latest = b.ordered.tick() + lesser(b.within, BLOCKING_PERIODS * BLOCKING)
-    val deadline = lesser(h + BLOCKING, latest)
-    if (not(b.expired) and deadline > b.deadline) { ...b, deadline: deadline } else b
-
   /// A8d: Re-evaluate the undecided bundles in log order.
   pure def settle(start: List[Bundle], cs: Set[Certificate], current: Block): List[Bundle] =
     val h = current.tick()
@@ -109,54 +104,64 @@ module commit {
       else
         val b = range(0, l[i].legs.length()).foldl(l, (a, k) => a.collect(cs, h, i, k))[i]
         val verdicts = b.legs.indices().map(k => b.legs[k].verdict)
-        val status = if ("NO".in(verdicts)) "NO" else if ("".in(verdicts)) "PENDING" else "COMMIT"
+        val deps = b.deps.map(j => l[j].status)
+        val status =
+          if ("NO".in(verdicts)) "NO"
+          else if (not(deps.subseteq(Set("PENDING", "COMMIT")))) "DEP"
+          else if ("".in(verdicts) or "PENDING".in(deps)) "PENDING"
+          else "COMMIT"
         l.replaceAt(i, { ...b, status: status }))
 
-  /// A25d: Abort bundle i at tick h. Those behind it get time for new verdicts, or expire if they would lack it too.
-  pure def timeOut(l: List[Bundle], i: int, h: int, suspensions: int -> int): List[Bundle] =
-    val hasLackedTime = l[i].legs.select(g => g.verdict == "" and g.known > 0 and (h - g.known).in(1.to(GRACE - 1))) != []
-    def hasAnswered(g) =
-      not(g.rollup.in(EXTERNAL)) or (suspensions.get(g.rollup) == 0 and (g.verdict != "" or g.early != Set()))
-    l.replaceAt(i, { ...l[i], status: "TIMEOUT" }).updateQueue(i, queued =>
-      val b = if (queued.legs.select(g => not(hasAnswered(g))) == []) queued.renew(h) else queued
-      if (hasLackedTime and b.deadline < h + GRACE) { ...b, deadline: h, expired: true } else b)
-
-  /// A9b: An item that aborts at its own position has no deadline and is never an ancestor.
+  /// A9b: An item that is decided at its own position is never an ancestor.
   pure def makeLeg(l: List[Bundle], r: int, op: str, limit: int): Leg =
     val open = l.before(l.length(), r).filter(j =>
-      l[j].deadline > 0 and not(l.allDecided(l[j].leg(r).ancestors.union(Set(j)))))
+      l[j].wasPending and not(l.allDecided(l[j].leg(r).ancestors.union(Set(j)))))
     val writer = open.fold(-1, (a, j) => if (l[j].leg(r).op != "read" and j > a) j else a)
     val direct = open.filter(j => j == writer or (j > writer and op != "read"))
-    { rollup: r, op: op, limit: limit, direct: direct, verdict: "", output: 0, known: 0, early: Set(),
+    { rollup: r, op: op, limit: limit, direct: direct, verdict: "", output: 0, known: 0,
       ancestors: direct.union(direct.map(j => l[j].leg(r).ancestors).flatten()) }
 
-  /// The external rollups that a bundle needs and its descendant does not. If there are any, that is a bystander.
-  pure def unshared(b: Bundle, descendant: Bundle): Set[int] =
-    EXTERNAL.filter(r => b.legOn(r) >= 0 and descendant.legOn(r) < 0)
+  pure def externalRollups(b: Bundle): Set[int] = EXTERNAL.filter(r => b.legOn(r) >= 0)
+  pure def allAncestors(b: Bundle): Set[int] = b.legs.foldl(Set(), (a, g) => a.union(g.ancestors))
 
-  /// A25: A new bundle shortens the deadlines of the ancestors whose bystander it is.
-  pure def shorten(start: List[Bundle], b: Bundle): List[Bundle] =
-    b.legs.foldl(start, (outer, g) => g.ancestors.fold(outer, (l, j) =>
-      val limit = b.ordered.tick() + EXTENDED_LIMIT
-      if (l[j].unshared(b) != Set() and l[j].deadline > limit) l.replaceAt(j, { ...l[j], deadline: limit }) else l))
+  /// A25: The rollups that each bundle awaits. A decided one awaits none.
+  pure def awaited(l: List[Bundle]): List[Set[int]] =
+    l.foldl([], (earlier, b) =>
+      val owing = b.externalRollups().filter(r => b.leg(r).known > 0 and b.leg(r).verdict == "")
+      val inherited = b.allAncestors().union(b.deps).map(j => earlier[j]).flatten()
+      earlier.append(if (b.status == "PENDING") owing.union(inherited) else Set()))
 
-  /// A25c: A bundle is due at tick h if it keeps a bystander waiting for a stalled rollup beyond the blocking limit.
-  pure def expireStalled(start: List[Bundle], h: int, answers: int -> int, suspensions: int -> int): List[Bundle] =
-    def lacks(b, r) = b.status == "PENDING" and b.legOn(r) >= 0 and b.leg(r).verdict == ""
-    val stalled = EXTERNAL.filter(r => h - answers.get(r) >= BLOCKING and (suspensions.get(r) > 0 or
-      start.select(b => lacks(b, r) and b.leg(r).known > 0 and h - b.leg(r).known >= BLOCKING) != []))
-    start.select(b => b.deadline > 0).foldl(start, (outer, b) =>
-      val ancestors = b.legs.foldl(Set(), (a, g) => a.union(g.ancestors))
-      ancestors.fold(outer, (l, j) =>
-        val isDue = l[j].deadline <= h + EXTENDED_LIMIT - BLOCKING and
-          l[j].unshared(b).intersect(stalled).exists(r => lacks(l[j], r))
-        if (isDue) l.replaceAt(j, { ...l[j], deadline: h }) else l))
+  /// A25: Bundle i delays others if it has a bystander, or if it or one of its descendants is a dep.
+  pure def delaysOthers(l: List[Bundle], i: int): bool =
+    l.select(b =>
+      val isBystander = b.wasPending and i.in(b.allAncestors()) and
+        not(l[i].externalRollups().subseteq(b.externalRollups()))
+      val isDependent = b.status == "PENDING" and b.deps.exists(j => j == i or i.in(l[j].allAncestors()))
+      isBystander or isDependent) != []
+
+  /// A25: A bundle uses a tick if it delays others and awaits one of its own rollups.
+  pure def countTick(start: List[Bundle]): List[Bundle] =
+    val rollups = start.awaited()
+    range(0, start.length()).foldl(start, (l, i) =>
+      val b = l[i]
+      if (rollups[i].intersect(b.externalRollups()) != Set())
+        l.replaceAt(i, { ...b, used: b.used + (if (start.delaysOthers(i)) 1 else 0) })
+      else if (rollups[i].size() == 1)
+        l.replaceAt(i, { ...b, foreign: rollups[i].fold(b.foreign, (m, r) => m.setBy(r, ticks => ticks + 1)) })
+      else l)
+
+  /// A8e: Only a bundle that needs a verdict can be overdue at tick h.
+  pure def isOverdue(b: Bundle, h: int): bool = and {
+    b.status == "PENDING", b.externalRollups() != Set(),
+    b.used >= TIMEOUT or h - b.ordered.tick() >= MAX_WAIT - GRACE,
+  }
 
   action init =
-    val genesis = { height: 0, time: 0, lagging: false, delay: 0, uncountedTime: 0 }
+    val genesis = { height: 0, time: 0, lagging: false, beginsTick: false, delay: 0, uncountedTime: 0 }
+    nondet failed = EXTERNAL.powerset().oneOf()
     all {
       log' = [], certificates' = Set(), suspended' = EXTERNAL.mapBy(_ => 0), lastAnswer' = EXTERNAL.mapBy(_ => 0),
-      block' = genesis.child(IDLE_MS, false, false), event' = EndBlock(genesis),
+      block' = genesis.child(IDLE_MS, false, false), down' = failed, event' = EndBlock(genesis),
     }
 
   /// A client's bundle gets the next position.
@@ -166,20 +171,20 @@ module commit {
     nondet route = ROUTES.oneOf()
     nondet ops = 0.to(2).setOfMaps(Set("read", "add", "copy")).oneOf()
     nondet limits = 0.to(2).setOfMaps(Set(0, 1, 3, 99)).oneOf()
-    nondet wait = Set(6, 7, 24).oneOf()
+    nondet dep = 0.to(3 * log.length()).oneOf()  // About one bundle in three has a dep.
     val legs = range(0, route.length()).foldl([], (a, k) =>
       a.append(log.makeLeg(route[k], if (k == 0 and ops.get(k) == "copy") "add" else ops.get(k), limits.get(k))))
-    val within = if (route == [1]) 0 else wait
     val refused = route.select(r => r.in(EXTERNAL) and suspended.get(r) > 0) != []
-    val b = log.append({ legs: legs, ordered: block, within: within, deadline: now + within, expired: false,
-                         status: if (refused) "SUSPENDED" else "PENDING" }).settle(certificates, block)[log.length()]
-    log' = if (b.status == "PENDING") log.shorten(b).append(b) else log.append({ ...b, deadline: 0 }),
+    val admitted = { legs: legs, deps: log.indices().intersect(Set(dep)), ordered: block, wasPending: false, used: 0,
+                     foreign: EXTERNAL.mapBy(_ => 0), status: if (refused) "SUSPENDED" else "PENDING" }
+    val b = log.append(admitted).settle(certificates, block)[log.length()]
+    log' = log.append({ ...b, wasPending: b.status == "PENDING" }),
     event' = Order(log.length()), certificates' = certificates, block' = block, suspended' = suspended,
-    lastAnswer' = lastAnswer,
+    lastAnswer' = lastAnswer, down' = down,
   }
 
   val waiting = tuples(log.indices(), 0.to(2)).filter(((i, k)) => and {
-    log[i].status == "PENDING", k < log[i].legs.length(), log[i].legs[k].rollup.in(EXTERNAL),
+    log[i].status == "PENDING", k < log[i].legs.length(), log[i].legs[k].rollup.in(EXTERNAL.exclude(down)),
     log[i].legs[k].verdict == "", certificates.filter(c => c.bundle == i and c.leg == k).size() < 8,
   })
 
@@ -197,42 +202,47 @@ module commit {
     val input = if (hasInput) log[target._1].inputOf(target._2) else guess(target._1)
     val c = log.execute(target._1, target._2, { facts: facts, input: input })
     val cs = certificates.union(Set(c))
-    val b = log[target._1]
-    val stored = if (g.known == 0) { ...g, early: g.early.union(Set(c.verdict)) } else g
-    val updated = log.replaceAt(target._1, { ...b, legs: b.legs.replaceAt(target._2, stored) }).settle(cs, block)
+    val updated = log.settle(cs, block)
     // A9d: The log stores neither a duplicate nor a verdict whose assumption is known to be false.
     val isStored = not(c.in(certificates)) and (g.known == 0 or updated[target._1].legs[target._2].verdict != "")
     all {
       certificates' = cs, log' = updated, event' = Certify(c),
       lastAnswer' = if (isStored) lastAnswer.set(g.rollup, now) else lastAnswer,
     },
-    block' = block, suspended' = suspended,
+    block' = block, suspended' = suspended, down' = down,
   }
 
   /// A13c: A heartbeat for the previous height lifts an earlier suspension.
   action heartbeat =
     nondet r = EXTERNAL.oneOf()
     all {
-      suspended.get(r) > 0, suspended.get(r) < block.height - 1, suspended' = suspended.set(r, 0),
+      not(r.in(down)), suspended.get(r) > 0, suspended.get(r) < block.height - 1,
+      suspended' = suspended.set(r, 0), down' = down,
       event' = Heartbeat(r), log' = log, certificates' = certificates, block' = block, lastAnswer' = lastAnswer,
     }
 
-  /// A8f and A13: Time out in log order, and suspend the rollups that have been silent for the blocking limit.
+  /// A8f and A13: At every sixth tick, time out in log order, and suspend the rollups that have been silent.
   action endBlock =
-    val result = range(0, log.length()).foldl((log.expireStalled(now, lastAnswer, suspended), suspended), (s, i) =>
+    val result = range(0, log.length()).foldl((log, suspended), (s, i) =>
       val b = s._1[i]
-      if (b.status != "PENDING" or b.within == 0 or b.deadline > now) s
+      if (not(block.beginsTick and now % GRACE == 0 and b.isOverdue(now))) s
       else
-        val late = b.legs.select(g =>
-          g.verdict == "" and g.known > 0 and now - g.known >= BLOCKING and now - lastAnswer.get(g.rollup) >= BLOCKING)
-        val suspensions = late.foldl(s._2, (m, g) => m.set(g.rollup, block.height))
-        Tup(s._1.timeOut(i, now, suspensions).settle(certificates, block), suspensions))
-    // Most blocks take a whole tick, so that short traces reach their deadlines.
-    nondet pace = 0.to(9).oneOf()
+        val missing = b.legs.select(g => g.verdict == "")
+        val silent = missing.select(g =>
+          g.known > 0 and now - g.known >= SILENCE and now - lastAnswer.get(g.rollup) >= SILENCE)
+        val aborted = { ...b, status: if (missing == []) "DEP" else "TIMEOUT" }
+        Tup(s._1.replaceAt(i, aborted).settle(certificates, block),
+            silent.foldl(s._2, (m, g) => m.set(g.rollup, block.height))))
+    // Most blocks take a whole tick and most outages are long, so that short traces reach timeouts.
+    nondet pace = 0.to(15).oneOf()
+    nondet outage = 0.to(11).oneOf()
+    nondet failed = EXTERNAL.powerset().oneOf()
     val ms = if (pace == 0) 2 else if (pace == 1) 300 else if (pace == 2) 60000 else IDLE_MS
+    val following = block.child(ms, pace == 3, not(result._1.allDecided(log.indices())))
     all {
-      log' = result._1, suspended' = result._2, certificates' = certificates, event' = EndBlock(block),
-      block' = block.child(ms, pace == 3, not(result._1.allDecided(log.indices()))), lastAnswer' = lastAnswer,
+      log' = if (following.beginsTick) result._1.countTick() else result._1, block' = following, suspended' = result._2,
+      down' = if (outage == 0) failed else down,
+      certificates' = certificates, lastAnswer' = lastAnswer, event' = EndBlock(block),
     }
 
   action step = any { order, certify, heartbeat, endBlock }
@@ -245,21 +255,19 @@ module commit {
       if (value <= g.limit) g.verdict == "YES" and g.output == value + g.effect(log[i].inputOf(k)) else g.verdict == "NO"
     }))
 
-  /// Every bundle is decided within `decide_within` ticks, or three blocking limits if it needs no executors.
-  /// Few traces last that long, so this also checks the deadlines of the ancestors of such a bundle.
-  val bounded = log.select(b =>
-    val limit = b.ordered.tick() + (if (b.within == 0) BLOCKING_PERIODS * BLOCKING else b.within)
-    val hasLateAncestor = b.within == 0 and b.legs[0].ancestors.exists(j =>
-      log[j].status == "PENDING" and log[j].within > 0 and log[j].deadline > limit)
-    b.status == "PENDING" and (now > limit or hasLateAncestor)) == []
+  /// I18: Every bundle is decided in fewer than MAX_WAIT ticks.
+  val bounded = log.select(b => b.status == "PENDING" and now - b.ordered.tick() >= MAX_WAIT) == []
 
-  /// Neither fast blocks nor a halt bring a deadline closer than GRACE blocks and GRACE - 1 times IDLE_MS,
-  /// less the uncounted time of the bundle's block. Only a stall or the timeout of an ancestor can abort it earlier.
+  /// I18: A bundle awaits a rollup that it does not touch, and no other, in fewer than TIMEOUT + GRACE ticks.
+  val isolated = log.select(b => EXTERNAL.exists(r => b.foreign.get(r) >= TIMEOUT + GRACE)) == []
+
+  /// Neither fast blocks nor a halt make a bundle overdue in fewer than TIMEOUT blocks, or within TIMEOUT - 1 times
+  /// IDLE_MS, less the uncounted time of the bundle's block.
   val enoughTime = log.select(b => and {
-    b.status == "PENDING", b.within > 0, b.deadline <= now,
-    block.height - b.ordered.height < GRACE or
-      block.time - b.ordered.time + b.ordered.uncountedTime * IDLE_MS / 1000 <= (GRACE - 1) * IDLE_MS,
+    b.isOverdue(now),
+    block.height - b.ordered.height < TIMEOUT or
+      block.time - b.ordered.time + b.ordered.uncountedTime * IDLE_MS / 1000 <= (TIMEOUT - 1) * IDLE_MS,
   }) == []
 
-  val safe = serial and bounded and enoughTime
+  val safe = serial and bounded and isolated and enoughTime
 }

@@ -39,7 +39,7 @@ class BlockRecord(NamedTuple):
 
 def describe_bundle(bundle: Bundle, rollup: RollupId) -> ClientBundle:
     """Return what the client of a rollup learns about a bundle (A58)."""
-    is_plain = bundle.decide_within == 0
+    is_plain = bundle.no_verdict
     legs = []
     for position, leg in enumerate(bundle.legs):
         if leg.rollup == rollup:

@@ -277,7 +277,8 @@ def _check_plaintext_bundle(plaintext: Bundle, encrypted: Bundle, genesis: Genes
     """Check a decrypted bundle against the payer, sequence number and gas of its encrypted one (H5, steps 4 and 5)."""
     check(not plaintext.is_system, Reason.UNKNOWN_ROLLUP)
     if _is_mixed(plaintext, genesis):
-        check(plaintext.decide_within == 0 and plaintext.no_wait, Reason.UNKNOWN_ROLLUP)
+        is_embedded = _get_external_rollups(genesis).isdisjoint(plaintext.rollups)
+        check(is_embedded and plaintext.no_wait, Reason.UNKNOWN_ROLLUP)
 
     check(plaintext.payer == encrypted.payer, Reason.BAD_BINDING)
     check(plaintext.nonce_key == encrypted.nonce_key, Reason.BAD_BINDING)
@@ -375,7 +376,7 @@ def _check_rollup_legs(bundle: Bundle, genesis: Genesis) -> None:
     check(rollup_ids.issuperset(bundle.rollups), Reason.UNKNOWN_ROLLUP)
 
     external = _get_external_rollups(genesis).intersection(bundle.rollups)
-    _check_decide_within(bundle, genesis, is_external=bool(external))
+    check(not bundle.no_verdict or _may_escape(bundle, genesis), Reason.MALFORMED)
     _check_references(bundle)
     _check_balance(bundle)
     check(not any(_flows_back(bundle, rollup) for rollup in external), Reason.BAD_REFERENCE)
@@ -387,19 +388,9 @@ def _check_rollup_legs(bundle: Bundle, genesis: Genesis) -> None:
     _check_secured_sends(bundle, genesis)
 
 
-def _check_decide_within(bundle: Bundle, genesis: Genesis, is_external: bool) -> None:
-    """Check that a bundle leaves external rollups the minimum time to decide, and otherwise has no timeout (A21)."""
-    if not is_external:
-        check(bundle.decide_within == 0, Reason.BAD_DECIDE_WITHIN)
-    elif not _is_escape(bundle, genesis):
-        check(bundle.decide_within >= genesis.min_decide_within, Reason.BAD_DECIDE_WITHIN)
-
-
-def _is_escape(bundle: Bundle, genesis: Genesis) -> bool:
-    """Return whether a bundle is an escape: it is on one secured rollup, and has no deps and no timeout (W3)."""
-    if bundle.deps or bundle.decide_within != 0:
-        return False
-    return len(bundle.rollups) == 1 and bundle.rollups[0] in genesis.secured_rollups
+def _may_escape(bundle: Bundle, genesis: Genesis) -> bool:
+    """Return whether a bundle may skip its verdict, because it is on one secured rollup and has no deps (A21, W3)."""
+    return not bundle.deps and len(bundle.rollups) == 1 and bundle.rollups[0] in genesis.secured_rollups
 
 
 def _check_references(bundle: Bundle) -> None:
@@ -440,7 +431,7 @@ def _is_plain_client_bundle(bundle: Bundle) -> bool:
     """Return whether a bundle is one client leg that commits without a verdict (A58)."""
     first = bundle.legs[0]
     is_alone = len(bundle.legs) == 1 and not bundle.deps
-    return is_alone and first.client_gas > 0 and first.signer == bundle.payer and bundle.decide_within == 0
+    return is_alone and first.client_gas > 0 and first.signer == bundle.payer and bundle.no_verdict
 
 
 def _check_secured_legs(bundle: Bundle, genesis: Genesis) -> None:
@@ -523,7 +514,7 @@ def check_control_rules(control: Control | Fragment, genesis: Genesis) -> None:
 def _check_system_item(bundle: Bundle) -> None:
     """Check that a system item is one operation of its payer, whose only conditions are windows (A27b)."""
     leg = bundle.legs[0]
-    check(len(bundle.legs) == 1 and not bundle.deps and bundle.decide_within == 0, Reason.MALFORMED)
+    check(len(bundle.legs) == 1 and not bundle.deps and not bundle.no_verdict, Reason.MALFORMED)
     check(leg.signer == bundle.payer and len(leg.operations) == 1 and leg.access is None, Reason.MALFORMED)
     check(all(isinstance(condition, HeightWindow | TimeWindow) for condition in leg.conditions), Reason.MALFORMED)
 
@@ -603,7 +594,7 @@ def _check_plain_wrapper(bundle: Bundle, genesis: Genesis, is_opaque: bool) -> N
 
     check(len(bundle.legs) == 1 and not bundle.deps, Reason.MALFORMED)
     check(leg.signer == bundle.payer and not leg.conditions and leg.access is None, Reason.MALFORMED)
-    check(bundle.decide_within == 0, Reason.BAD_DECIDE_WITHIN)
+    check(bundle.no_verdict, Reason.MALFORMED)
 
 
 def _check_opaque_legs(bundle: Bundle) -> None:

@@ -446,17 +446,18 @@ class CommittedBundle:
     sequence: U64
     valid_from: Height
     valid_until: U64
-    decide_within: U64
     deps: Deps
     legs: Annotated[tuple[Leg | Digest, ...], Range(0, MAX_LEGS)]
     no_wait: bool
+    no_verdict: bool
     max_price: Annotated[int, Range(1, 2**32 - 1)]
 
     def compute_id(self, network_id: Digest) -> Digest:
         """Return the bundle id, for which a leg's digest serves as well as the leg (A1, "Data proofs")."""
-        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
+        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.deps)
         digests = [leg.digest if isinstance(leg, Leg) else leg for leg in self.legs]
-        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, self.deps, digests, self.no_wait, self.max_price)))
+        options = (self.no_wait, self.no_verdict, self.max_price)
+        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, digests, *options)))
 
 
 @dataclass(frozen=True)

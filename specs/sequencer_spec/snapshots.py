@@ -104,7 +104,7 @@ class PendingRecord:
     index: U32
     time_ms: U64
     tick: U64
-    deadline: U64
+    used_ticks: tuple[U64, U64 | None]
     status: Status
     is_forced: bool
     fee: U64
@@ -112,8 +112,8 @@ class PendingRecord:
     participants: tuple[Any, ...]
 
     @property
-    def leaf(self) -> tuple[Digest, Height, Digest]:
-        """The item's id, its deadline unless it has aborted, and the record's digest ("Pending root")."""
+    def leaf(self) -> tuple[Digest, Digest]:
+        """The item's id and the record's digest ("Pending root")."""
         item = self.bundle or self.transfer
         assert item is not None
         body = item.id if self.transfer is None else self.transfer
@@ -123,15 +123,14 @@ class PendingRecord:
             self.index,
             self.time_ms,
             self.tick,
-            self.deadline,
+            self.used_ticks,
             self.status,
             self.is_forced,
             self.fee,
             self.deposit,
             self.participants,
         )
-        deadline = self.deadline if self.status is Status.PENDING else 0
-        return item.id, deadline, hash_tagged(Tag.PENDING, encode(record))
+        return item.id, hash_tagged(Tag.PENDING, encode(record))
 
     def validate(self) -> None:
         """Check that the record has a bundle or a transfer, but not both (commitment-roots.md, "Pending root")."""

@@ -34,15 +34,39 @@ BROKEN_COMMIT = {
         "c.assumption.input == assumption.input and "
         "c.assumption.facts.map(f => (f.bundle, f.commits)) == assumption.facts.map(f => (f.bundle, f.commits))",
         "serial",
-        0x1393,
+        0x1AF0,
     ),
-    "A25 deadlines are never shortened": ("log.shorten(b)", "log", "bounded", 0x1930),
-    "A55 every block is a tick": ("b.height - b.delay / 1000", "b.height", "enoughTime", 0x1DE),
+    "A8e no bundle is too old": (" or h - b.ordered.tick() >= MAX_WAIT - GRACE", "", "bounded", 0xC55),
+    "A25 a bystander does not count": ("isBystander or isDependent", "isDependent", "isolated", 0x95E),
+    "A25 a dependent does not count": ("isBystander or isDependent", "isBystander", "isolated", 0xC78),
+    "A25 only the front of a queue uses ticks": (
+        "start.delaysOthers(i)",
+        "start.delaysOthers(i) and start.allDecided(b.allAncestors())",
+        "isolated",
+        0x2AC,
+    ),
+    "A55 every block is a tick": ("b.height - b.delay / 1000", "b.height", "enoughTime", 0x280A),
 }
 """A text in the model, its replacement, the invariant that then fails, and the seed at which the search starts.
 
 These seeds fail in their first trace. After a change to the model, `pytest -rP` shows the new ones.
 """
+
+BROKEN_COORDINATORS = (
+    "ancestors_untracked",
+    "timeout_late",
+    "timeout_early",
+    "overdue_a_tick_late",
+    "age_limit_a_tick_late",
+    "any_awaited_rollup_uses_ticks",
+    "ancestors_not_awaited",
+    "bystander_ignored",
+    "ancestors_of_dep_use_no_ticks",
+    "pause_resets_used_ticks",
+    "suspension_not_lifted",
+    "suspension_without_grace",
+)
+"""The mutants of the node that the replay must notice."""
 
 
 def write_variant(name: str, old: str, new: str, directory: Path) -> Path:
@@ -68,7 +92,7 @@ def run_spin(model: Path, directory: Path, *gcc_options: str) -> str:
 
 
 def run_quint(model: Path, directory: Path, *options: str, status: int = 0) -> str:
-    common = ("--backend=typescript", "--max-steps=40", "--verbosity=1")
+    common = ("--backend=typescript", "--max-steps=80", "--verbosity=1")
     return run(directory, QUINT, "run", model, *common, *options, status=status)
 
 
@@ -100,14 +124,12 @@ def traces(tmp_path_factory: pytest.TempPathFactory) -> list[Trace]:
 
 @needs_quint
 def test_A8_the_coordinator_agrees_with_traces_of_the_commit_model(traces: list[Trace]) -> None:
-    assert {outcome for trace in traces for outcome in replay(trace)} == {"COMMIT", "NO", "TIMEOUT", "SUSPENDED"}
+    outcomes = {outcome for trace in traces for outcome in replay(trace)}
+    assert outcomes == {"COMMIT", "NO", "DEP", "TIMEOUT", "SUSPENDED"}
 
 
 @needs_quint
-@pytest.mark.parametrize(
-    "name",
-    ["ancestors_untracked", "blocking_unbounded", "suspension_not_lifted", "suspension_without_grace", "timeout_late"],
-)
+@pytest.mark.parametrize("name", BROKEN_COORDINATORS)
 def test_a_broken_coordinator_diverges_from_a_trace(name: str, traces: list[Trace]) -> None:
     with MUTANTS[name].apply(), pytest.raises(DivergenceError):
         list(map(replay, traces))

@@ -15,22 +15,21 @@ from sequencer.testing import Devnet
 
 EMBEDDED = "alpha"
 EXTERNAL = "gamma"
-DECIDE_WITHIN = 256
-"""A deadline, in ticks, that no test reaches."""
 MAX_SECONDS = 60
 
 
-def make_devnet(*, validators: int, executors: int, byzantine: Mapping[str, str] | None = None) -> Devnet:
-    """Describe a network with the genesis and the limits of a public one."""
+def make_devnet(
+    *, validators: int, executors: int, byzantine: Mapping[str, str] | None = None, options: Sequence[str] = ()
+) -> Devnet:
+    """Describe a network with the genesis and the limits of a public one, unless the `options` change them."""
     rollups = f"{EMBEDDED},{EXTERNAL}:key_value:executors={executors}"
-    return Devnet(validators, rollups, byzantine=byzantine, time="virtual", seed=1)
+    return Devnet(validators, rollups, byzantine=byzantine, options=options, time="virtual", seed=1)
 
 
 class User:
     """Signs and sends alice's bundles, and reads their effects."""
 
-    def __init__(self, devnet: Devnet, decide_within: int = DECIDE_WITHIN) -> None:
-        self._decide_within = decide_within
+    def __init__(self, devnet: Devnet) -> None:
         self._devnet = devnet
         with devnet.client() as client:
             self._genesis = client.fetch_genesis()
@@ -57,10 +56,7 @@ class User:
                 conditions=[Equals(key, 7)] if rollup == failing_rollup else [],
                 access=((key, AccessMode.WRITE),),
             )
-        decide_within = self._decide_within if EXTERNAL in rollups else 0
-        bundle = builder.build(
-            self._account, sequence=0, valid_from=0, nonce_key=nonce_key, decide_within=decide_within
-        )
+        bundle = builder.build(self._account, sequence=0, valid_from=0, nonce_key=nonce_key)
         return sign_bundle(bundle, [self._account])
 
     def sign_move(self, gold: int, *, nonce_key: int) -> SignedBundle:
@@ -68,9 +64,7 @@ class User:
         builder = BundleBuilder(self._genesis)
         builder.add_leg(EXTERNAL, self._account, [operation("burn", "gold", gold)])
         builder.add_leg(EMBEDDED, self._account, [operation("mint", "gold", self._account.address, gold)])
-        bundle = builder.build(
-            self._account, sequence=0, valid_from=0, nonce_key=nonce_key, decide_within=self._decide_within
-        )
+        bundle = builder.build(self._account, sequence=0, valid_from=0, nonce_key=nonce_key)
         return sign_bundle(bundle, [self._account])
 
     def read_gold(self, rollup: str, node: str) -> int:

@@ -31,7 +31,7 @@ async def test_A24_A12_false_burn_leaves_pool_and_reserves_intact_and_is_logged(
     builder.add_leg("beta", alice, [operation("mint", "gold", alice.address, amount), swap])
 
     async with homes.client("val0") as client:
-        receipt = await client.send_and_wait(sign_bundle(builder.build(alice, 0, 0, decide_within=256), [alice]), 60)
+        receipt = await client.send_and_wait(sign_bundle(builder.build(alice, 0, 0), [alice]), 60)
         pool = await client.call("seq_getState", {"rollup": "beta", "key": "pool/gold-silver/silver"})
         proof = await client.call("seq_getProof", {"kind": "state", "rollup": "system", "key": "reserve/3/gold"})
         await trio.to_thread.run_sync(main, ["query", "reserves", "gold", "--rpc", client.endpoint.url, "--json"])

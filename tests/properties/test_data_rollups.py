@@ -15,6 +15,9 @@ from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarnes
 from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BOB, make_leg, transfer
 from tests.support.core.external_rollups import DELTA, Item, write_leg
 
+GENESIS = replace(DATA_GENESIS, parameters=replace(DATA_GENESIS.parameters, timeout_ticks=12))
+"""Each block is a tick, so the first bundles can time out in block 18."""
+
 
 def draw_data_leg(random: Random) -> Leg:
     entries = [random.randbytes(random.choice((1, 512, 7_000))) for _ in range(random.randrange(4))]
@@ -42,8 +45,8 @@ def draw_bundle(random: Random, chain: DataHarness, earlier: list[Bundle]) -> Bu
 def run_log(seed: int) -> Counter[str]:
     """Compare the engine with the reference after every block, and count the situations that occurred."""
     random = Random(seed)
-    chain = DataHarness()
-    reference = ReferenceInterpreter(DATA_GENESIS)
+    chain = DataHarness(genesis=GENESIS)
+    reference = ReferenceInterpreter(GENESIS)
     verdict_chance = random.choice((0.05, 0.5, 1))
     bundles: list[Bundle] = []
     seen: Counter[str] = Counter()

@@ -47,8 +47,8 @@ from tests.support.waiting import wait_until
 
 DIRECTORY = Path(__file__).parent
 COMMITMENT_FILE = "last_commitment"
-DECIDE_WITHIN = 256
-"""The blocks after which the waiting bundle times out."""
+TIMEOUT_TICKS = 128
+"""It keeps the waiting bundle pending until the upgrade, and lets it time out within the scenario."""
 ROLLUPS = "alpha:executors=1,beta,chain:evm,silent:executors=1"
 NODES = ("val0", "alpha-0")
 PAYEE = b"\x59" * 20
@@ -123,7 +123,7 @@ class ContinuedNode:
     def run_scenario(self) -> list[ExecutedBlock]:
         """Execute the transfers, the blocks until the waiting bundle times out, and the epochs that release stake."""
         blocks = [self.run_transfers()]
-        blocks += [self.run_block() for _ in range(DECIDE_WITHIN)]
+        blocks += [self.run_block() for _ in range(self.engine.state.config.deadlines.max_wait_ticks)]
         # The two committees that are already elected still rely on the unbonding stake.
         epochs = self.engine.state.amended_genesis.parameters.unbonding_epochs + 2
         blocks += [self.run_block(is_closing=True) for _ in range(epochs)]
@@ -133,7 +133,8 @@ class ContinuedNode:
 async def record(recording: Path, scratch: Path) -> None:
     """Run the network in `scratch`, and write its files to the new directory `recording`."""
     async with trio.open_nursery() as nursery:
-        homes = Homes(scratch, nursery, NODES[:1], rollups=ROLLUPS, epoch_ms=3_000, parameters={"unbonding_ms": 30_000})
+        parameters = {"unbonding_ms": 30_000, "timeout_ticks": TIMEOUT_TICKS}
+        homes = Homes(scratch, nursery, NODES[:1], rollups=ROLLUPS, epoch_ms=3_000, parameters=parameters)
         await homes.start(*NODES)
         await commit_transfer(homes, AMOUNT)
         async with homes.client("val0") as client:
@@ -145,7 +146,7 @@ async def record(recording: Path, scratch: Path) -> None:
             builder = BundleBuilder(homes.genesis).add_leg(
                 "silent", carol, [operation("transfer", "gold", bytes(32), 1)]
             )
-            await client.send(sign_bundle(builder.build(carol, 0, 0, decide_within=DECIDE_WITHIN), [carol]))
+            await client.send(sign_bundle(builder.build(carol, 0, 0), [carol]))
             last_epoch = (await client.get_status()).epoch + 1
         plan = PlanFile(
             genesis_hash=homes.genesis.hash,

@@ -409,7 +409,7 @@ def test_O5_accepted_item_that_is_in_no_batch_is_reported_unless_its_block_is_du
 
 def test_O5_well_formed_bundle_rejected_as_malformed_is_reported() -> None:
     harness = CheckerHarness()
-    bundle = Bundle(harness.genesis.network_id, A, 0, 0, 0, 100, 0, (), ())
+    bundle = Bundle(harness.genesis.network_id, A, 0, 0, 0, 100, (), ())
     rejection = Rejection(Reason.MALFORMED, "item")
     harness.observers.add(SubmissionChecker(harness.history, 4, {A: bundle}, lambda _: rejection))
     harness.nodes[0].boot()
@@ -426,7 +426,7 @@ def test_O5_bundle_rejected_as_underpriced_is_reported_unless_one_of_its_prices_
     monkeypatch: pytest.MonkeyPatch, namespace: int, excess: int, expected: list[str]
 ) -> None:
     harness = CheckerHarness()
-    bundle = Bundle(harness.genesis.network_id, A, 0, 0, 0, 100, 0, (), ())
+    bundle = Bundle(harness.genesis.network_id, A, 0, 0, 0, 100, (), ())
     rejection = Rejection(Reason.UNDERPRICED, "item.body.max_price")
     harness.observers.add(SubmissionChecker(harness.history, 4, {A: bundle}, lambda _: rejection))
     harness.nodes[0].boot()

@@ -120,7 +120,6 @@ class InitNetwork:
             sequence=sequence,
             valid_from=0,
             valid_until=FOREVER,
-            decide_within=0,
             deps=(),
             legs=legs,
         )

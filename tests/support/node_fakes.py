@@ -213,7 +213,6 @@ def make_driver(
         network_id=bytes(32),
         genesis_hash=bytes(32),
         executor_sets={},
-        min_decide_within=6,
     )
     return Driver(
         core=core,

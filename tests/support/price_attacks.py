@@ -16,7 +16,7 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.attestation import BundleVerdict, RootAttestation, Verdict, compute_assumption
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Argument, Bundle, Leg, Operation, OutputReference
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.extensions.wrapper import make_plain_leg
@@ -81,11 +81,10 @@ class Network(InitNetwork):
         ether = read_account(self.engine.state.latest.get_state(EVM_A), ATTACKER).balance
         return self.engine.state.system.get_fee_balance(self.attacker.public_key) + held + ether // 10**9
 
-    def pay(self, rollup: int, to: bytes = b"") -> SignedBundle:
+    def pay(self, rollup: int, to: bytes = b"", *, no_verdict: bool = False) -> SignedBundle:
         """Return the user's transfer of one gold, by default to the attacker."""
-        return self.bundle(
-            self.user, make_leg(rollup, self.user, "transfer", "gold", to or self.attacker.public_key, 1)
-        )
+        leg = make_leg(rollup, self.user, "transfer", "gold", to or self.attacker.public_key, 1)
+        return self.bundle(self.user, leg, no_verdict=no_verdict)
 
     def encrypted(self, payer: Ed25519Signer, gas: int) -> Leg:
         """Return the leg of an encrypted bundle that declares this gas and cannot be decrypted."""
@@ -103,27 +102,18 @@ class Network(InitNetwork):
 
     def refuse(self, min_age_ms: int) -> Items:
         """Return the verdicts with which the attacker's executor ends its bundles of this age."""
-        old = (
-            item.bundle
-            for item in self.engine.state.latest.pending
-            if self.engine.state.time_ms - item.time_ms >= min_age_ms
-        )
-        return [self._refuse(bundle) for bundle in old if bundle and bundle.decide_within]
+        state = self.engine.state
+        old = {item.id for item in state.latest.pending if state.time_ms - item.time_ms >= min_age_ms}
+        return [self.refuse_one(bundle) for bundle in self.list_waiting() if bundle.id in old]
 
     def refuse_due(self) -> Items:
         """Return the verdicts that end bundles just before they would time out."""
-        return [self._refuse(bundle) for bundle in self.list_waiting() if self._is_due(bundle)]
-
-    def attest_root(self) -> bytes:
-        """Return a root with which the attacker's executor shows that it is running, so that it never stalls (A25c)."""
-        state = self.engine.state
-        entry = state.latest.get_committed_entry(ATTESTED)
-        root = RootAttestation(ATTESTED, state.height, entry.resolved_height, entry.state_root, entry.receipt_root)
-        return self.certify(root)
+        return [self.refuse_one(bundle) for bundle in self.list_waiting() if self._is_due(bundle)]
 
     def list_waiting(self) -> list[Bundle]:
         """Return the bundles that wait for a verdict, oldest first."""
-        return [item.bundle for item in self.engine.state.latest.pending if item.bundle and item.bundle.decide_within]
+        bundles = [item.bundle for item in self.engine.state.latest.pending if item.bundle]
+        return [bundle for bundle in bundles if bundle.needs_verdict(self.genesis.item_rules.external_rollups)]
 
     def count_missing(self, goal: int) -> int:
         """Return how many bundles the attacker sends to keep `goal` waiting. At a raised price, it tries only one."""
@@ -132,10 +122,11 @@ class Network(InitNetwork):
         return min(missing, 1) if self.engine.state.describe_prices() else missing
 
     def _is_due(self, bundle: Bundle) -> bool:
-        deadline = self.engine.state.items.get_deadline(bundle.id)
+        deadline = self.engine.state.get_deadline(bundle.id)
         return deadline is not None and deadline <= self.engine.state.height + 1
 
-    def _refuse(self, bundle: Bundle) -> bytes:
+    def refuse_one(self, bundle: Bundle) -> bytes:
+        """Return the certificate of a NO on a bundle that has no ancestor on the attested rollup."""
         verdict = BundleVerdict(ATTESTED, bundle.id, Verdict.NO, "REVERT@legs[1]", (), compute_assumption((), ()))
         return self.certify(verdict)
 
@@ -153,14 +144,16 @@ def declare_mixed_gas(net: Network) -> Items:
 
 def declare_external_gas(net: Network) -> Items:
     """Declare gas on an external EVM rollup for a sender without ether."""
-    attacks = [net.attack(net.plain(net.attacker, EXTERNAL_EVM, PENNILESS, 7_400_000)) for _ in range(2)]
-    return [*attacks, net.bundle(net.user, net.plain(net.user, EXTERNAL_EVM, HONEST, 21_000))]
+    attacks = [
+        net.attack(net.plain(net.attacker, EXTERNAL_EVM, PENNILESS, 7_400_000), no_verdict=True) for _ in range(2)
+    ]
+    return [*attacks, net.bundle(net.user, net.plain(net.user, EXTERNAL_EVM, HONEST, 21_000), no_verdict=True)]
 
 
 def declare_optimistic_gas(net: Network) -> Items:
     """Declare gas on an optimistic EVM rollup for a sender without ether."""
-    attack = net.attack(net.plain(net.attacker, OPTIMISTIC_EVM, PENNILESS, 8_000_000))
-    return [attack, net.bundle(net.user, net.plain(net.user, OPTIMISTIC_EVM, HONEST, 21_000))]
+    attack = net.attack(net.plain(net.attacker, OPTIMISTIC_EVM, PENNILESS, 8_000_000), no_verdict=True)
+    return [attack, net.bundle(net.user, net.plain(net.user, OPTIMISTIC_EVM, HONEST, 21_000), no_verdict=True)]
 
 
 def declare_encrypted_gas(net: Network) -> Items:
@@ -177,14 +170,14 @@ def fill_decryptions(net: Network) -> Items:
 def send_void_escapes(net: Network) -> Items:
     """Send escapes with many unknown operations to an optimistic rollup."""
     leg = Leg(OPTIMISTIC, net.attacker.public_key, (), (Operation("x", ()),) * 64, None)
-    return [*(net.attack(leg, leg, leg) for _ in range(3)), net.pay(OPTIMISTIC)]
+    return [*(net.attack(leg, leg, leg, no_verdict=True) for _ in range(3)), net.pay(OPTIMISTIC, no_verdict=True)]
 
 
 def send_to_validity_rollup(net: Network) -> Items:
     """Send a validity rollup many transfers that it has to prove."""
     leg = make_leg(ALPHA, net.attacker, "send", VALIDITY, "gold", net.attacker.public_key, 1)
     exit_leg = make_leg(VALIDITY, net.user, "send", ALPHA, "gold", net.user.public_key, 1)
-    return [*(net.attack(leg) for _ in range(8)), net.bundle(net.user, exit_leg)]
+    return [*(net.attack(leg) for _ in range(8)), net.bundle(net.user, exit_leg, no_verdict=True)]
 
 
 def grow_rollup(net: Network) -> Items:
@@ -221,9 +214,7 @@ def fill_slots(net: Network) -> Items:
     """Keep almost as many bundles waiting on alpha as one partner may have."""
     verdicts = net.refuse_due()
     free = net.share - 2 - len(net.engine.state.latest.pending) + len(verdicts)
-    attacks = [
-        net.attack(*net.hold(net.attacker, f"kv/{next(net.names).hex()}"), decide_within=256) for _ in range(free)
-    ]
+    attacks = [net.attack(*net.hold(net.attacker, f"kv/{next(net.names).hex()}")) for _ in range(free)]
     return [*verdicts, *attacks, net.pay(ALPHA)]
 
 
@@ -233,8 +224,8 @@ def hold_key(net: Network) -> Items:
     verdicts = net.refuse_due()
     is_free = bool(verdicts) or not net.engine.state.latest.pending
     leg = Leg(ALPHA, net.attacker.public_key, (), (), ((key, AccessMode.WRITE),))
-    attacks = [net.attack(leg, net.hold(net.attacker, key)[1], decide_within=256)] if is_free else []
-    return [*verdicts, net.attest_root(), *attacks, net.pay(ALPHA)]
+    attacks = [net.attack(leg, net.hold(net.attacker, key)[1])] if is_free else []
+    return [*verdicts, *attacks, net.pay(ALPHA)]
 
 
 def restart_uploads(net: Network) -> Items:
@@ -249,14 +240,14 @@ def restart_uploads(net: Network) -> Items:
 
 
 def fill_share_of_partner(net: Network) -> Items:
-    """Keep all the bundles that one partner may have waiting until their deadlines."""
+    """Keep all the bundles that one partner may have waiting until just before they time out."""
 
     def make_legs(payer: Ed25519Signer) -> tuple[Leg, Leg]:
         return net.hold(payer, f"kv/{next(net.names).hex()}")
 
     verdicts = net.refuse_due()
-    attacks = [net.attack(*make_legs(net.attacker), decide_within=256) for _ in range(net.count_missing(net.share))]
-    return [*verdicts, *attacks, net.bundle(net.user, *make_legs(net.user), decide_within=10)]
+    attacks = [net.attack(*make_legs(net.attacker)) for _ in range(net.count_missing(net.share))]
+    return [*verdicts, *attacks, net.bundle(net.user, *make_legs(net.user))]
 
 
 def fill_room_for_mixed_bundles(net: Network) -> Items:
@@ -264,7 +255,7 @@ def fill_room_for_mixed_bundles(net: Network) -> Items:
 
     def wrap(payer: Ed25519Signer, gas: int, **changes: Any) -> SignedBundle:
         slow = Leg(ATTESTED, payer.public_key, (), (), ())
-        return net.wrap(payer, slow, net.transaction(EVM_A, PENNILESS, gas=gas), decide_within=10, **changes)
+        return net.wrap(payer, slow, net.transaction(EVM_A, PENNILESS, gas=gas), **changes)
 
     attacks = [wrap(net.attacker, 2_100_000, max_price=net.max_price) for _ in range(net.count_missing(8))]
     return [*net.refuse_due(), *attacks, wrap(net.user, 100_000)]
@@ -279,8 +270,8 @@ def fill_room_for_sends(net: Network) -> Items:
         sends = tuple(Operation("send", (BETA, "gold", payer.public_key, amount)) for amount in amounts)
         return Leg(ATTESTED, payer.public_key, (), (), ()), Leg(ALPHA, payer.public_key, (), sends, ())
 
-    attacks = [net.attack(*make_legs(net.attacker, 64), decide_within=256) for _ in range(net.count_missing(12))]
-    return [*net.refuse_due(), *attacks, net.bundle(net.user, *make_legs(net.user, 1), decide_within=10)]
+    attacks = [net.attack(*make_legs(net.attacker, 64)) for _ in range(net.count_missing(12))]
+    return [*net.refuse_due(), *attacks, net.bundle(net.user, *make_legs(net.user, 1))]
 
 
 def hold_keys_in_turn(net: Network) -> Items:
@@ -289,5 +280,5 @@ def hold_keys_in_turn(net: Network) -> Items:
     if waiting:
         attacks = [net.attack(waiting[0].legs[0])]
     else:
-        attacks = [net.attack(*net.hold(net.attacker, f"kv/{number}"), decide_within=256) for number in range(24)]
-    return [*attacks, *net.refuse_due(), net.attest_root(), net.pay(ALPHA)]
+        attacks = [net.attack(*net.hold(net.attacker, f"kv/{number}")) for number in range(24)]
+    return [*attacks, *net.refuse_due(), net.pay(ALPHA)]

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from itertools import count
 from typing import TypeAlias
 
-from sequencer.execution.atomicity.config import MAX_BLOCKING_PERIODS
 from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
@@ -21,7 +20,6 @@ from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.items.attestation import (
     BundleVerdict,
     ExecutorVote,
-    RootAttestation,
     Verdict,
     VerdictList,
     compute_assumption,
@@ -33,7 +31,7 @@ from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.extensions.secured_bundle import STEP_GAS_PER_WORK
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, Parameters
+from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import MIN_PRICE
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.version import PROTOCOL_VERSION
@@ -53,9 +51,13 @@ _LARGE, _SMALL, _SLOW, _SECURED = range(1, 5)
 class PriceTrial:
     """A network with one client, who accepts only the lowest price. Each block takes one tick of half a second."""
 
-    def __init__(self, rng: random.Random, blocking_periods: int) -> None:
-        """Create a network whose executor keeps a bystander waiting for up to so many blocking limits."""
-        self.blocking_periods = blocking_periods
+    def __init__(self, rng: random.Random, *, exhausts_timeout: bool) -> None:
+        """Create a network whose executor answers just before a bundle would time out.
+
+        Without `exhausts_timeout`, it answers sooner once a bystander has waited for the silence limit. That is the
+        longest time for which a bundle pays for its keys (A25e).
+        """
+        self._exhausts_timeout = exhausts_timeout
         scheme = SimulatedScheme()
         self.rng = rng
         self._signer = scheme.make_signer("client")
@@ -100,12 +102,13 @@ class PriceTrial:
             rollups=rollups,
             fee_balances=((self._account, 10**13),),
             parameters=Parameters(
-                max_pending_items_per_rollup=self.rng.randint(24, 40),
-                max_blocking_ticks=self.rng.randint(8, 10),
+                # One item per tick must not fill the slots behind a bundle that waits until its timeout.
+                max_pending_items_per_rollup=self.rng.randint(30, 46),
+                timeout_ticks=self.rng.randint(18, 24),
             ),
         )
 
-    def sign(self, *legs: Leg, decide_within: int = 0) -> bytes:
+    def sign(self, *legs: Leg, no_verdict: bool = False) -> bytes:
         """Return the client's next bundle."""
         network_id = self.engine.state.amended_genesis.network_id
         bundle = Bundle(
@@ -115,9 +118,9 @@ class PriceTrial:
             sequence=self._sequence,
             valid_from=0,
             valid_until=FOREVER,
-            decide_within=decide_within,
             deps=(),
             legs=legs,
+            no_verdict=no_verdict,
             max_price=1,
         )
         self._sequence += 1
@@ -129,15 +132,15 @@ class PriceTrial:
         return self.sign(Leg(rollup, self._account, (), writes, None))
 
     def use_gas(self, share: float) -> bytes:
-        """Return a bundle that takes about this share of the secured rollup's gas for one tick."""
+        """Return an escape that takes about this share of the secured rollup's gas for one tick."""
         work = int(share * MIN_GAS_PER_SECOND / 2 / STEP_GAS_PER_WORK)
         leg = Leg(_SECURED, self._account, (), (Operation("read", ("kv/a",)),) * work, None)
-        return self.sign(leg, leg, leg, leg)  # Four operations are one unit of work.
+        return self.sign(leg, leg, leg, leg, no_verdict=True)  # Four operations are one unit of work.
 
     def hold_key(self) -> bytes:
-        """Return a bundle that holds a new key while it waits for a verdict, with the longest deadline."""
+        """Return a bundle that holds a new key while it waits for a verdict."""
         held = Leg(_LARGE, self._account, (), (), ((f"kv/{next(self._numbers)}", AccessMode.WRITE),))
-        return self.sign(held, Leg(_SLOW, self._account, (), (), ()), decide_within=MAX_DECIDE_WITHIN)
+        return self.sign(held, Leg(_SLOW, self._account, (), (), ()))
 
     def fill_slots(self, share: float = 3 / 4) -> list[bytes]:
         """Return the bundles that are missing from a share of the slots. The default is what one partner may take."""
@@ -146,7 +149,9 @@ class PriceTrial:
 
     def list_waiting(self) -> list[Bundle]:
         """Return the bundles that wait for a verdict, oldest first."""
-        return [item.bundle for item in self.engine.state.latest.pending if item.bundle and item.bundle.decide_within]
+        return [
+            item.bundle for item in self.engine.state.latest.pending if item.bundle and _SLOW in item.bundle.rollups
+        ]
 
     def run_block(self, items: list[bytes]) -> bool:
         """Execute the items, and return whether all of them have committed or are waiting."""
@@ -162,32 +167,28 @@ class PriceTrial:
             flags=0,
             cut=parent.cut,
         )
-        ordered = [*items, *map(self._certify, self._list_attestations())]
+        ordered = [*items, *map(self._certify, self._list_verdicts())]
         self.engine.begin(header, [(item, check_item(item, genesis.item_rules, self._verifier)) for item in ordered])
         results = self.engine.complete().results
         self._sequence = self.engine.admission.get_sequence(self._account, 0)
         return all(result.status in (Status.COMMIT, Status.PENDING) for result in results)
 
-    def _list_attestations(self) -> Iterator[VerdictList | RootAttestation]:
-        """Yield a YES for each bundle that may wait no longer, and the roots that show a running executor (A25c)."""
+    def _list_verdicts(self) -> Iterator[VerdictList]:
+        """Yield a YES for each bundle that the executor keeps waiting no longer."""
         state = self.engine.state
-        waiting = self.list_waiting()
-        blocked_since = state.height + 1 - self.blocking_periods * state.amended_genesis.blocking_ticks
+        blocked_since = state.height + 1 - state.amended_genesis.deadline_rules.silence_ticks
         blockers = {
             ancestor.id
             for item in state.latest.pending
-            if item.height <= blocked_since
+            if item.height <= blocked_since and not self._exhausts_timeout
             for ancestor in item.participants[0].ancestors
         }
-        for bundle in waiting:
-            if bundle.id in blockers or state.items.get_deadline(bundle.id) == state.height + 1:
+        for bundle in self.list_waiting():
+            if bundle.id in blockers or state.get_deadline(bundle.id) == state.height + 1:
                 verdict = BundleVerdict(_SLOW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
                 yield VerdictList(_SLOW, state.height, group=0, revision=0, verdicts=(verdict,))
-        if waiting:
-            entry = state.latest.get_committed_entry(_SLOW)
-            yield RootAttestation(_SLOW, state.height, entry.resolved_height, entry.state_root, entry.receipt_root)
 
-    def _certify(self, attestation: VerdictList | RootAttestation) -> bytes:
+    def _certify(self, attestation: VerdictList) -> bytes:
         message = compute_attestation_signing_bytes(self.engine.state.amended_genesis.hash, attestation)
         return make_executor_certificate([ExecutorVote(attestation, 0, self._signer.sign(message))]).item_bytes
 
@@ -233,11 +234,11 @@ def occupy_slots(trial: PriceTrial) -> Blocks:
 
 def occupy_keys(trial: PriceTrial) -> Blocks:
     """Have many slow bundles admitted at once, and then let one after the other block an item."""
-    for _ in range(100 * trial.blocking_periods):
+    for _ in range(300):
         waiting = trial.list_waiting()
-        # More items would congest the rollup, which shortens all their deadlines whatever the prices are.
+        # With a quarter of the slots, all the bundles would use up their time together (A25).
         if not waiting:
-            yield trial.fill_slots(share=2 / 5)
+            yield trial.fill_slots(share=1 / 5)
         elif len(trial.engine.state.latest.pending) == len(waiting):
             yield [trial.sign(waiting[0].legs[0])]
         else:
@@ -249,10 +250,10 @@ ATTACKERS: tuple[Behaviour, ...] = (occupy_state, occupy_gas, occupy_slots, occu
 
 
 def find_unfairness(behaviour: Behaviour, rng: random.Random) -> str | None:
-    """Run a behaviour, and describe the first unfair price, if any. Keys are held for both limits in turn (A25)."""
-    problem = _run_trial(behaviour, PriceTrial(rng, blocking_periods=1))
+    """Run a behaviour, and describe the first unfair price, if any. Keys are held for both lengths in turn."""
+    problem = _run_trial(behaviour, PriceTrial(rng, exhausts_timeout=False))
     if problem is None and behaviour in (contend_for_key, occupy_keys):
-        return _run_trial(behaviour, PriceTrial(rng, MAX_BLOCKING_PERIODS))
+        return _run_trial(behaviour, PriceTrial(rng, exhausts_timeout=True))
     return problem
 
 

@@ -79,4 +79,4 @@ class Executor:
 def make_bundle(amount: int) -> Bundle:
     payment = ledger.make_payment("alice", "bob", amount, make_binding(SIGNER))
     leg = make_client_leg(ROLLUP, SIGNER, [payment], ledger.PAYMENT_GAS)
-    return Bundle(bytes(32), SIGNER, 0, 0, 0, 2**40, decide_within=64, deps=(), legs=(leg,))
+    return Bundle(bytes(32), SIGNER, 0, 0, 0, 2**40, deps=(), legs=(leg,))

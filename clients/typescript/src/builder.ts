@@ -13,9 +13,8 @@ import { check, checkFields } from "./codec.js";
 import { getNamespace, type Genesis } from "./genesis.js";
 
 const DEFAULT_VALID_SECONDS = 600n;
-const DEFAULT_DECIDE_WITHIN = 64;
 const BUILT_IN_VMS = ["key_value", "transfer", "amm", "data"];
-const HEADER_FIELDS = ["payer", "nonceKey", "sequence", "validFrom", "validUntil", "decideWithin", "deps"];
+const HEADER_FIELDS = ["payer", "nonceKey", "sequence", "validFrom", "validUntil", "deps"];
 
 export interface LegRequest {
   /** A rollup's name, or `system` for a system item (A27). */
@@ -39,10 +38,10 @@ export interface BundleRequest {
   validFrom: bigint;
   /** The last block timestamp, in Unix seconds. The default is ten minutes from now. */
   validUntil?: bigint;
-  /** The timeout in blocks. For a bundle that touches an external rollup, it defaults to 64 or the minimum (A21). */
-  decideWithin?: number;
   deps?: Hex[];
   noWait?: boolean;
+  /** Commit without the executors, as plain transactions on a client rollup and escapes from a secured one do (A21). */
+  noVerdict?: boolean;
   /** The highest multiple of the lowest fees to pay. A client defaults to `suggestMaxPrice` (A54c). */
   maxPrice?: number;
 }
@@ -85,8 +84,9 @@ export function chooseValidUntil(blockTimeMs = 0n): bigint {
 
 /** Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field. */
 export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
-  checkFields(request, "bundle", [...HEADER_FIELDS, "legs", "noWait", "maxPrice"]);
-  const { payer, sequence, validFrom, nonceKey = 0, deps = [], noWait = false, maxPrice = DEFAULT_MAX_PRICE } = request;
+  checkFields(request, "bundle", [...HEADER_FIELDS, "legs", "noWait", "noVerdict", "maxPrice"]);
+  const { payer, sequence, validFrom, nonceKey = 0, deps = [] } = request;
+  const { noWait = false, noVerdict = false, maxPrice = DEFAULT_MAX_PRICE } = request;
   const rollups = request.legs.map((leg) => genesis.rollups.find(({ name }) => name === leg.rollup));
   const touchesExternal = rollups.some((rollup) => rollup?.kind === "external");
   const legs = request.legs.map((leg, i) => {
@@ -100,8 +100,6 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
     return { rollup, signer, conditions, operations, access: access && mergeAccess(access), entries };
   });
   const validUntil = request.validUntil ?? chooseValidUntil();
-  const decideWithin =
-    request.decideWithin ?? (touchesExternal ? Math.max(DEFAULT_DECIDE_WITHIN, genesis.minDecideWithin) : 0);
   const bundle = {
     networkId: genesis.networkId,
     payer,
@@ -109,10 +107,10 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
     sequence,
     validFrom,
     validUntil,
-    decideWithin,
     deps,
     legs,
     noWait,
+    noVerdict,
     maxPrice,
   };
   return bundleCodec.read(bundleCodec.write(bundle, "bundle"), "bundle");

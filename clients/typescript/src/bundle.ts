@@ -73,10 +73,9 @@ export const bundleHeader = {
   sequence: counter,
   validFrom: c.u64,
   validUntil: c.u64,
-  decideWithin: c.uint(256),
   deps: c.list(c.digest, 16),
 };
-export const bundleOptions = { noWait: c.bool, maxPrice: c.uint(0xffff_ffff, 1) };
+export const bundleOptions = { noWait: c.bool, noVerdict: c.bool, maxPrice: c.uint(0xffff_ffff, 1) };
 export const bundleCodec = c.struct({ networkId: c.digest, ...bundleHeader, legs: c.list(leg, 16, 1), ...bundleOptions });
 const idPreimage = c.struct({ ...bundleHeader, legs: c.list(c.digest), ...bundleOptions });
 export type Bundle = c.Decoded<typeof bundleCodec>;

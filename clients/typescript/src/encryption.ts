@@ -91,10 +91,10 @@ async function seal(
     sequence,
     validFrom,
     validUntil,
-    decideWithin: 0,
     deps: [],
     legs,
     noWait: false,
+    noVerdict: false,
     maxPrice: fields.maxPrice ?? DEFAULT_MAX_PRICE,
   };
   return { signed: await signBundle(bundle, accounts), plaintext };
@@ -102,10 +102,12 @@ async function seal(
 
 /** Signs a bundle and encrypts it for verified committees. `accounts` are those of `signBundle`. */
 export async function encryptBundle(genesis: Genesis, bundle: Bundle, accounts: Account[], committees: Committee[]) {
+  const external = genesis.rollups.filter(({ kind }) => kind === "external").map(({ id }) => id);
+  const touchesExternal = bundle.legs.some(({ rollup }) => external.includes(rollup));
   bundle.legs.forEach(({ rollup }, i) => {
     // The network would charge for the encrypted bundle before it could find this fault.
     const target = genesis.rollups.find(({ id }) => id === rollup);
-    const runsLate = target?.evmChainId && target.kind === "embedded" && (bundle.decideWithin > 0 || !bundle.noWait);
+    const runsLate = target?.evmChainId && target.kind === "embedded" && (touchesExternal || !bundle.noWait);
     c.check(target && !runsLate, `bundle.legs[${i}].rollup`, "neither system nor an embedded EVM rollup if it can wait");
   });
   const operations = bundle.legs.flatMap((leg) => (leg.entries.length > 0 ? leg.operations : []));

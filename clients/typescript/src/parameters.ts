@@ -33,7 +33,7 @@ export const parameters = c.refine(
     feePerStateByte: c.u64,
     systemStateQuota: range(1, 2 ** 40),
     maxPendingItemsPerRollup: range(1, 65_535),
-    maxBlockingTicks: range(1, 256),
+    timeoutTicks: range(1, 256),
     maxPriceExponent: range(0, 22),
     evmGasPerSecond: range(1, 1_000_000_000),
     evmGasBurst: range(1, 1_000_000_000),

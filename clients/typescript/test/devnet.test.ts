@@ -335,7 +335,7 @@ test("a payer's wrapper has noWait only on request", async (t) => {
   }
 });
 
-test("an encrypted wrapper without a deadline commits", async () => {
+test("an encrypted wrapper with a prepared header commits", async () => {
   const { networkId, ...header } = await client.prepareBundle({ payer: alice.address, legs: [{ rollup: "outer" }] });
   const nonce = Number(await client.requestChain("outer", "eth_getTransactionCount", account.address, "pending"));
   const legs = [{ rollup: "outer", account, to: newAddress(20), gas: 100_000n, nonce }];
@@ -350,7 +350,7 @@ test("a leg on a client rollup commits with other legs, aborts them, and can be 
   assert.equal((await send(pay("alpha", bob.address, 1n), onBook(1e9))).reason, "NO:book:REVERT@legs[1]");
   const mixed = await client.sendBundle([{ rollup: "evm-a", account, to: account.address }, onBook(1)], { payer: alice });
   assert.equal(mixed.status, "committed");
-  const plain = await client.prepareBundle({ payer: alice.address, legs: [onBook(1, "unbound")], decideWithin: 0 });
+  const plain = await client.prepareBundle({ payer: alice.address, legs: [onBook(1, "unbound")], noVerdict: true });
   assert.equal((await client.sendAndWait(await signBundle(plain, [alice]))).status, "committed");
   const encrypted = await client.encryptBundle({ payer: alice.address, legs: [onBook(1)] }, [alice]);
   assert.equal((await client.sendEncrypted(encrypted)).status, "committed");
@@ -361,7 +361,7 @@ test("a query of a client rollup includes the payment that has just committed", 
   executor.minHeights.include(client.minHeights.get());
   const legs = [clientLeg({ rollup: "book", transactions: [toHex("dave erin 5")], gas: 50_000n })];
   for (const balance of [1_000_005, 1_000_010]) {
-    const bundle = await executor.prepareBundle({ payer: alice.address, legs, decideWithin: 0 });
+    const bundle = await executor.prepareBundle({ payer: alice.address, legs, noVerdict: true });
     await executor.sendAndWait(await signBundle(bundle, [alice]));
     assert.equal(await executor.query("book", "query_balance", "erin"), balance);
   }

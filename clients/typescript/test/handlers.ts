@@ -82,7 +82,7 @@ export const HANDLERS: Record<string, Handler> = {
 
   genesis: verifier((input) => {
     const genesis = genesisOf(input);
-    const { genesisHash, firstEpoch, timeMs, members, validatorsHash, minDecideWithin } = genesis;
+    const { genesisHash, firstEpoch, timeMs, members, validatorsHash } = genesis;
     const height = genesis.predecessor?.commitment.height ?? 0n;
     const cut = members.map(() => [0n, hexToBytes(zeroHash)]);
     const header = encode([firstEpoch, 0n, height, 0n, hexToBytes(hash("GENESIS_BLOCK", genesisHash)), timeMs, 0n, cut]);
@@ -91,7 +91,6 @@ export const HANDLERS: Record<string, Handler> = {
       network_id: genesis.networkId,
       validators_hash: validatorsHash,
       block_digest: hash("BLOCK", header),
-      min_decide_within: minDecideWithin,
     };
   }),
 

@@ -33,7 +33,7 @@ class RollupStatus(Struct, frozen=True):
     certified_resolved_height: int | None
     """The resolved height that the executors last certified. None for an embedded rollup."""
     is_suspended: bool
-    """Whether its bundles abort immediately because its executors missed a deadline (A13b)."""
+    """Whether its bundles abort immediately because its executors let one time out (A13b)."""
     is_frozen: bool
     """Whether this executor stopped executing it after failing to apply a committed bundle (A12)."""
     evm_chain_id: int | None = None

@@ -111,7 +111,7 @@ class BundleReceiptResponse(Struct, frozen=True):
     ordered_at: LogPosition | None
     decided_at: LogPosition | None
     deadline: int | None
-    """The last height at which an ordered, undecided bundle can be decided."""
+    """The earliest height at which a bundle that waits for a verdict can time out."""
     reason: str | None
     fee: Amount | None
     replaced_by: Hex32 | None
@@ -142,3 +142,5 @@ class BundleReceiptResponse(Struct, frozen=True):
     """The validator in whose batch the bundle was ordered."""
     late_rollups: tuple[str, ...] | None = None
     """After a timeout, the rollups whose executors owed a verdict. The reason also lists those that only waited."""
+    awaited_rollups: tuple[str, ...] = ()
+    """The rollups whose verdicts an undecided bundle needs next. Behind another bundle, they are that one's."""

@@ -174,7 +174,7 @@ def _is_ready(participant: Participant, bundle: Bundle) -> bool:
     # Ethereum legs could block the node for too long, and an execution client runs only bundles that are ordered.
     if participant.rollup in bundle.declared_gas:
         return False
-    return participant.final_assumption is not None or participant.item.needs_no_verdict
+    return participant.final_assumption is not None or participant.item.skips_verdict
 
 
 def _certify(participant: Participant, result: RollupResult) -> None:

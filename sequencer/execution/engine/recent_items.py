@@ -5,22 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from itertools import islice
 
-from sequencer.execution.atomicity.clock import CLOCK_DELAY_KEY, count_delay
 from sequencer.execution.atomicity.decision_records import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import StateVersion
-from sequencer.execution.engine.system_reader import SystemReader
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.primitives import Digest, RollupId
 
 
 class RecentItems:
     """The pending items and the recent outcomes after the latest executed block, by item id."""
 
-    def __init__(self, version: StateVersion, decided: Iterable[DecidedHeight], system: SystemReader) -> None:
+    def __init__(self, version: StateVersion, decided: Iterable[DecidedHeight]) -> None:
         self._pending_by_id = version.pending_by_id
-        self._system = system
         self.outcomes = OutcomeWindow()
         for height in decided:
             self.outcomes.append(height)
@@ -39,13 +36,6 @@ class RecentItems:
         if record is not None and record.status is Status.PENDING:
             return record
         return None
-
-    def get_deadline(self, item_id: Digest) -> Height | None:
-        """Return the earliest height at which an undecided item can be due (A55), or None for any other item."""
-        record = self.get_pending(item_id)
-        if record is None:
-            return None
-        return record.deadline + count_delay(self._system.get(CLOCK_DELAY_KEY))
 
     def is_waiting_on(self, bundle_id: Digest, rollup: RollupId) -> bool:
         """Return whether an undecided bundle has a leg on the rollup."""

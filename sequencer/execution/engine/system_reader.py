@@ -38,7 +38,7 @@ class SystemReader:
         return self.journal.get_amount(make_size_key(namespace))
 
     def is_suspended(self, rollup: RollupId) -> bool:
-        """Return whether the rollup missed a deadline, so that new bundles on it abort immediately (A13b)."""
+        """Return whether the rollup let a bundle time out, so that new ones on it abort immediately (A13b)."""
         return self.journal.get_amount(system_state.make_suspended_key(rollup)) > 0
 
     def awaits_first_roots(self, rollup: RollupId) -> bool:

@@ -105,6 +105,7 @@ def add_in_memory_details(trace: BundleTrace, replica: Replica, node_name: str) 
     held = replica.get_held(trace.bundle_id) if trace.result is None else None
     bundle_id = trace.bundle_id if held is None else held.id
     record = replica.get_gossip_record(bundle_id)
+    awaited = replica.engine.admission.pending_view.find_awaited_rollups([trace.bundle_id])
     return dataclasses.replace(
         trace,
         bundle_id=bundle_id,
@@ -112,8 +113,10 @@ def add_in_memory_details(trace: BundleTrace, replica: Replica, node_name: str) 
         evm_bundle=held if isinstance(held, EvmBundle) else trace.evm_bundle,
         bundle=held.bundle if isinstance(held, SignedBundle) else trace.bundle,
         dropped=replica.get_dropped(trace.bundle_id) if held is None else None,
-        deadline=replica.engine.state.items.get_deadline(trace.bundle_id),
+        is_undecided=replica.engine.state.items.get_pending(trace.bundle_id) is not None,
+        deadline=replica.engine.state.get_deadline(trace.bundle_id),
         waits=replica.engine.state.items.get_waits(trace.bundle_id),
+        awaited_rollups=tuple(sorted(awaited.get(trace.bundle_id, ()))),
         late_rollups=replica.engine.state.items.explanations.get_late_rollups(trace.bundle_id),
         failures=replica.engine.state.items.explanations.get_failures(trace.bundle_id) or trace.failures,
     )
@@ -203,7 +206,6 @@ def _find_rules(amended_genesis: Genesis, predecessors: Sequence[Genesis], heigh
     return dataclasses.replace(
         amended_genesis.item_rules,
         genesis_hash=old.genesis_hash,
-        min_decide_within=old.min_decide_within,
         max_item_gas=old.max_item_gas,
     )
 

@@ -100,8 +100,3 @@ def decode_leg_leaf(leaf: bytes) -> LegLeaf:
 def encode_namespace_entry(namespace: RollupId, count: int, root: Digest) -> bytes:
     """Return the entry under the batch root for a namespace whose `count` leaves hash to `root`."""
     return encode((namespace, count, root))
-
-
-def encode_pending_leaf(item_id: Digest, deadline: int, entry_digest: Digest) -> bytes:
-    """Return a leaf under the pending root. Deadline 0 marks a decided item on which other items still depend."""
-    return encode((item_id, deadline, entry_digest))

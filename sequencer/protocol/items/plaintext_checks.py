@@ -30,7 +30,7 @@ def _check_decrypted_bundle(bundle: Bundle, encrypted: Bundle, rules: ItemRules)
     is_mixed = not bundle.declared_gas.keys().isdisjoint(rules.embedded_evm_rollups)
     if bundle.is_system:
         return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", "must not address the system to be encrypted")
-    if is_mixed and (bundle.decide_within or not bundle.no_wait):
+    if is_mixed and (bundle.needs_verdict(rules.external_rollups) or not bundle.no_wait):
         detail = "can be encrypted with an embedded EVM rollup only if no rollup is external and no_wait is set"
         return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
     if (bundle.payer, bundle.nonce_key, bundle.sequence) != (encrypted.payer, encrypted.nonce_key, encrypted.sequence):

@@ -29,10 +29,10 @@ class CommittedBundle(WireStruct, frozen=True, tag=1, tag_field="status"):
     sequence: U64
     valid_from: Height
     valid_until: U64
-    decide_within: U64
     deps: Annotated[tuple[Digest, ...], Meta(max_length=MAX_DEPS)]
     legs: Annotated[tuple[Leg | Digest, ...], Meta(max_length=MAX_LEGS)]
     no_wait: bool
+    no_verdict: bool
     max_price: MaxPrice
 
     @classmethod
@@ -45,18 +45,19 @@ class CommittedBundle(WireStruct, frozen=True, tag=1, tag_field="status"):
             sequence=bundle.sequence,
             valid_from=bundle.valid_from,
             valid_until=bundle.valid_until,
-            decide_within=bundle.decide_within,
             deps=bundle.deps,
             legs=legs,
             no_wait=bundle.no_wait,
+            no_verdict=bundle.no_verdict,
             max_price=bundle.max_price,
         )
 
     def compute_id(self, network_id: Digest) -> Digest:
         """Return the id of the whole bundle (A1)."""
         digests = [leg.digest if isinstance(leg, Leg) else leg for leg in self.legs]
-        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
-        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, self.deps, digests, self.no_wait, self.max_price)))
+        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.deps)
+        options = (self.no_wait, self.no_verdict, self.max_price)
+        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, digests, *options)))
 
 
 class AbortedBundle(WireStruct, frozen=True, tag=2, tag_field="status"):

@@ -140,7 +140,7 @@ class AttestationExchange:
     def _bound_by_pending(self, size: int, limit: int) -> tuple[int, int]:
         """Return the bound of a table about undecided bundles, which is a queue only while none is pending.
 
-        A bundle whose executors are silent may wait for minutes, until its deadline.
+        A bundle whose executors are silent keeps its entries until it times out.
         """
         return (size, limit) if self._engine.state.latest.pending else QueueBound(size, limit)
 

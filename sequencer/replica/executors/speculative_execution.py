@@ -300,7 +300,7 @@ class Speculation:
                 vm = state.vms[rollup]
                 if not (isinstance(vm, ExternalEvmVM) and vm.skip(entry.bundle, prediction.context)):
                     vm.journal.apply_writes(run.writes)
-        needs_verdict = entry.status is Status.PENDING and entry.bundle.decide_within > 0
+        needs_verdict = entry.status is Status.PENDING and not entry.bundle.no_verdict
         own_run = prediction.runs.get(self._rollup)
         return own_run.verdict if own_run and needs_verdict else None
 
@@ -428,7 +428,7 @@ class Speculation:
             for participant in prediction.entry.participants
             if participant.rollup not in prediction.verdicts
         ]
-        if prediction.bundle.decide_within and any(map(self._engine.state.system.is_suspended, open_rollups)):
+        if not prediction.bundle.no_verdict and any(map(self._engine.state.system.is_suspended, open_rollups)):
             return Status.ABORT
         # A dependency that is missing from this pass has already committed.
         deps = [state.statuses.get(dep) for dep in prediction.bundle.deps]

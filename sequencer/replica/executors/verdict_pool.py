@@ -92,9 +92,9 @@ class VerdictPool:
 
     def _expect(self, record: PendingRecord) -> None:
         bundle = record.bundle
-        if bundle is None or not bundle.decide_within or record.status is not Status.PENDING:
-            return
         executor_sets = self._engine.state.amended_genesis.item_rules.executor_sets
+        if bundle is None or not bundle.needs_verdict(executor_sets) or record.status is not Status.PENDING:
+            return
         list_ids = {rollup: find_list_id(record, rollup) for rollup in bundle.rollups if rollup in executor_sets}
         self._list_ids[bundle.id] = list_ids
         for rollup, list_id in list_ids.items():

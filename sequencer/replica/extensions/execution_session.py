@@ -257,7 +257,7 @@ class ExecutionSession:
             self._trial_gas = 0
         for bundle, failure in zip(bundles, trial.results, strict=False):
             self._trial_gas += TRIAL_GROWTH * bundle.declared_gas[self._rollup]
-            if bundle.decide_within and self._executed.items.get_pending(bundle.id) is not None:
+            if not bundle.no_verdict and self._executed.items.get_pending(bundle.id) is not None:
                 verdicts = self._verdicts.setdefault(bundle.id, {})
                 verdicts[history] = None if failure is None else LegFailure(self._rollup, *failure)
                 if len(verdicts) > MAX_RESULTS_PER_BUNDLE:
@@ -340,7 +340,7 @@ class ExecutionSession:
         for item, bundle in remaining:
             if item.status is Status.PENDING:
                 verdicts = self._verdicts.get(item.id, {})
-                if bundle.decide_within and history not in verdicts:
+                if not bundle.no_verdict and history not in verdicts:
                     unknown = self._select_for_trial(bundle, (later for _, later in remaining))
                     return _PlannedTrial(TryBlock(_make_block(head, block, known + unknown), len(known)), history)
                 if verdicts.get(history) or self._is_expected_to_abort(bundle):
@@ -359,7 +359,7 @@ class ExecutionSession:
             if gas > self._trial_gas or self._is_expected_to_abort(selected[-1]):
                 break
             selected.append(bundle)
-        while not selected[-1].decide_within:
+        while selected[-1].no_verdict:
             selected.pop()
         return selected
 

@@ -247,7 +247,6 @@ class Watcher:
                 sequence=sequence,
                 valid_from=0,
                 valid_until=U64_MAX,
-                decide_within=0,
                 deps=(),
                 legs=(leg,),
                 max_price=MAX_CHALLENGE_PRICE,

@@ -18,7 +18,7 @@ from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, OutputRef
 from sequencer.protocol.items.extensions.evm_bundle import compute_evm_bundle_id
 from sequencer.protocol.items.extensions.wrapper import compute_extra, get_valid_until, make_legs, read_wrapper
 from sequencer.protocol.primitives import Address, Digest, Height
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, choose_valid_until, declare_access
+from sequencer.sdk.builder import BundleBuilder, choose_valid_until, declare_access
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign
 from sequencer.sdk.evm.types import LegReport, SignedItem
 
@@ -35,17 +35,13 @@ class WrapperDraft:
 
     def build(self, sequence: int, height: Height, nonce_key: int = 0, *, block_time_ms: int = 0) -> Bundle:
         """Return the unsigned wrapper, which is valid from `height` until `choose_valid_until(block_time_ms)`."""
-        rules = self.genesis.item_rules
-        is_external = any(leg.rollup in rules.executor_sets for leg in self.legs)
-        within = max(DEFAULT_DECIDE_WITHIN, rules.min_decide_within) if is_external else 0
         return Bundle(
-            network_id=rules.network_id,
+            network_id=self.genesis.network_id,
             payer=self.payer,
             nonce_key=nonce_key,
             sequence=sequence,
             valid_from=height,
             valid_until=choose_valid_until(block_time_ms),
-            decide_within=within,
             deps=self.deps,
             legs=self.legs,
         )
@@ -93,7 +89,6 @@ def draft_wrapper(
             sequence=0,
             valid_from=0,
             valid_until=0,
-            decide_within=0,
             deps=(),
             legs=tuple(legs),
         ),
@@ -157,7 +152,7 @@ def open_wrapper(encoded: bytes, item: SignedItem, genesis: Genesis) -> Bundle:
         # Anyone can put a leg into a plain wrapper, which commits although executors skip that leg (A36f).
         is_carried = is_carried and get_valid_until(wrapper) == item.valid_until
     else:
-        is_carried = bool(wrapper.legs[0].gas) and not wrapper.decide_within and raws[0] in wrapper.legs[0].entries
+        is_carried = bool(wrapper.legs[0].gas) and wrapper.no_verdict and raws[0] in wrapper.legs[0].entries
     # Validators do not decode the transactions, so a hostile rollup could claim to have run those of another (A36g).
     chain_ids = [genesis.item_rules.chain_ids.get(leg.rollup) for leg in wrapper.legs]
     if not is_carried or chain_ids != [transaction.chain_id for transaction in item.transactions]:

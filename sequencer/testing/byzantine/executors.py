@@ -293,7 +293,7 @@ class WithheldLists(ExecutorBehaviour):
 
 
 class LateVerdicts(ExecutorBehaviour):
-    """Withholds each list until one to three blocks before the first deadline of its bundles."""
+    """Withholds each list until one to three ticks before one of its bundles could time out."""
 
     name = "late_verdicts"
     forges = False
@@ -317,5 +317,5 @@ class LateVerdicts(ExecutorBehaviour):
     def _is_early(self, vote: ExecutorVote) -> bool:
         if not isinstance(vote.attestation, VerdictList):
             return False
-        deadlines = (self.engine.state.items.get_deadline(verdict.bundle_id) for verdict in vote.attestation.verdicts)
+        deadlines = (self.engine.state.get_deadline(verdict.bundle_id) for verdict in vote.attestation.verdicts)
         return self.engine.state.height + 1 + vote.attestation.height % 3 < min(filter(None, deadlines), default=0)

@@ -212,7 +212,6 @@ class SandwichingValidator(Behaviour):
             sequence=sequence,
             valid_from=0,
             valid_until=self._replica.engine.state.time_ms // 1_000 + VALID_SECONDS,
-            decide_within=0,
             deps=deps,
             legs=(leg,),
         )

@@ -4,6 +4,7 @@
 bundles that compete for the same keys, which `contests` draws. `replay` runs all bundles in log order against `model`.
 A leg is *opaque* if it holds transactions that the model cannot read, so that the workload must say what they do.
 `dependencies` finds the fate of a bundle's dependencies, and `sizes` has the sizes to which bundles are padded.
+`predictions` has the bundles that make executors revise a verdict.
 
 While faults last, `progress` requires the service that `devnet.assumptions` derives. `vote_audit` searches for
 equivocation, `accusations` reads bans and evidence, and `committees` follows the validator set. `summary` describes a

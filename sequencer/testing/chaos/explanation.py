@@ -100,7 +100,12 @@ def _describe_contents(submission: ChaosBundle) -> Iterator[str]:
 
 
 def _describe_opaque_leg(leg: OpaqueLeg) -> str:
-    actions = {"mark": f"writes the marker {leg.key}", "deploy": f"deploys {leg.key}", "revert": "always reverts"}
+    actions = {
+        "mark": f"writes the marker {leg.key}",
+        "deploy": f"deploys {leg.key}",
+        "spend": f"spends a whole balance in {leg.key}",
+        "revert": "always reverts",
+    }
     return f"A transaction on {leg.rollup} {actions[leg.action]}."
 
 

@@ -50,11 +50,12 @@ class BuiltinLeg(NamedTuple):
 class OpaqueLeg(NamedTuple):
     """What a leg with an Ethereum transaction, or with a transaction of an execution client, is meant to do.
 
-    It writes the marker `key`, or deploys the contract `key` and fails if that exists, or always reverts.
+    It writes the marker `key`, or always reverts, or does something that succeeds only once. That is to deploy the
+    contract `key`, or to spend an account's whole balance in the payment `key`.
     """
 
     rollup: str
-    action: Literal["mark", "deploy", "revert"]
+    action: Literal["mark", "deploy", "spend", "revert"]
     key: str = ""
 
 

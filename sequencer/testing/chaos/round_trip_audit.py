@@ -52,7 +52,7 @@ FAR = 10**6
 AMOUNT_KEY = "kv/round_trip/amount"
 BYTES_KEY = "kv/round_trip/bytes"
 ABSENT_KEY = "kv/round_trip/absent"
-_INVALIDITY = (Reason.MALFORMED, Reason.BAD_SIGNATURE, Reason.BAD_REFERENCE, Reason.BAD_DECIDE_WITHIN)
+_INVALIDITY = (Reason.MALFORMED, Reason.BAD_SIGNATURE, Reason.BAD_REFERENCE)
 """The rejections of a valid bundle that no fault explains."""
 
 
@@ -154,7 +154,6 @@ class RoundTripAudit:
             sequence=account.sequences[self._nonce_key],
             valid_from=generator.choice([0, account.height]),
             valid_until=choose_valid_until(account.time_ms) - generator.randrange(100),
-            decide_within=0,
             deps=generator.choice([(), self._dependencies]),
             legs=tuple(self._draw_leg(index, rollup, account) for index, rollup in enumerate(rollups)),
             no_wait=generator.random() < 0.5,

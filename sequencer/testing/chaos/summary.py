@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from statistics import median
 from typing import get_args
 
 from sequencer.ordering.mempool.window import is_small
 from sequencer.protocol.items.bundle import Condition
 from sequencer.testing.chaos.dependencies import DependencyState
+from sequencer.testing.chaos.predictions import find_revising_executors
 from sequencer.testing.chaos.replay import Coverage
 from sequencer.testing.chaos.sizes import BOUNDARY_SIZES
 from sequencer.testing.chaos.workload import ChaosBundle, ChaosWorkload
@@ -65,6 +66,30 @@ def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverag
     if causes:
         listing = ", ".join(f"{cause} ({count})" for cause, count in sorted(causes.items()))
         devnet.unchecked.append(f"the reasons of some aborts, which the model cannot predict: {listing}")
+
+
+def summarize_predictions(devnet: Devnet, workload: ChaosWorkload, executors: Mapping[str, Collection[str]]) -> None:
+    """Say on which external rollups one of the honest `executors` has revised a verdict, and name all others."""
+    external = [rollup.name for rollup in workload.genesis.rollups if rollup.is_external]
+    # Only virtual time records the messages, and only there does the timeout of an outdated verdict fail a run.
+    messages = [] if devnet.seed is None else devnet.list_messages("verdicts")
+    revising = find_revising_executors(messages)
+    revised = [name for name in external if not revising.isdisjoint(executors.get(name, ()))]
+    if revised:
+        devnet.checked.append(f"new verdicts after a wrong prediction on {', '.join(revised)}")
+    paired = {rollup.name for pair in workload.pairs for rollup in pair}
+    for name in external:
+        if name in revised:
+            continue
+        if name not in executors or name not in workload.rollups:
+            cause = ""  # Another phrase says that it was untrusted or got no bundles.
+        elif name not in paired:
+            cause = ", which needs another external or EVM rollup"
+        elif devnet.seed is None:
+            cause = ", which the checker sees only in virtual time"
+        else:
+            cause = ", where none occurred"
+        devnet.unchecked.append(f"a wrong prediction on {name}{cause}")
 
 
 def _list_missing_dependencies(workload: ChaosWorkload, coverage: Coverage, external: Set[str]) -> list[str]:

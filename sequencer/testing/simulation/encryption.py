@@ -219,7 +219,7 @@ class EncryptingClients(Observer):
         leg = Leg(genesis.rollups[0].id, payer, (), (Operation("set", ("kv/poor", 1)),), None)
         for nonce_key, node in enumerate(self._nodes):
             for window in ((FOREVER, FOREVER), (0, 0), (0, FOREVER)):
-                bundle = Bundle(genesis.network_id, payer, nonce_key, 0, *window, 0, (), (leg,))
+                bundle = Bundle(genesis.network_id, payer, nonce_key, 0, *window, deps=(), legs=(leg,))
                 self._submit(node, self._sign_as_poor(self._encrypt(self._sign_as_poor(bundle))).item_bytes)
 
     def _sign_as_poor(self, bundle: Bundle) -> SignedBundle:

@@ -96,7 +96,6 @@ class FaultFreeNetwork:
             sequence=sequence,
             valid_from=0,
             valid_until=FOREVER,
-            decide_within=0,
             deps=(),
             legs=(leg,),
         )

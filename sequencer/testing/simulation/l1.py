@@ -184,7 +184,6 @@ class SimulatedL1(Observer):
             sequence=sequence,
             valid_from=FORCED_ONLY_HEIGHT,
             valid_until=FORCED_ONLY_HEIGHT,
-            decide_within=0,
             deps=(),
             legs=legs,
         )

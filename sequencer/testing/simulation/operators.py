@@ -146,7 +146,6 @@ class Operators:
             sequence=self._sequences[account],
             valid_from=0,
             valid_until=FOREVER,
-            decide_within=0,
             deps=(),
             legs=(leg,),
         )

@@ -35,10 +35,12 @@ SIMULATION_PARAMETERS = Parameters(
     max_batch_bytes=262_144,
     snapshot_interval_heights=16,
     commitment_interval_ms=2_000,
+    timeout_ticks=1,
 )
 """The protocol parameters that each seed varies.
 
-Long intervals keep the event count low, and frequent snapshots exercise recovery.
+Long intervals keep the event count low, and frequent snapshots exercise recovery. The timeout of bundles is the
+shortest that a committee allows, which is two grace periods, because a run has only a few dozen ticks.
 """
 EPOCH_LENGTHS_MS = (4_000, 6_000, 8_000)
 JAIL_MIN_VIEWS = (1, 1, 2)
@@ -56,6 +58,8 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool
     max_timeout_ms = 1_440 // (2 + max_faulty)
     # Attestations keep the chain busy, so the shortest timeout would double the cost of a run with executors.
     timeout_ms = min(rng.choice((250 if has_executors else 80, 250, 400)), max_timeout_ms)
+    # This is also the length of a tick. An outage of executors must be able to outlast a bundle's timeout.
+    idle_choices_ms = (600, 700, 900) if has_executors else (1_300, 1_600, 1_800)
     # Short retention forces lagging nodes to use state sync.
     retain_heights = rng.choice((6, 12, 10_000))
     return replace(
@@ -64,7 +68,7 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool
         max_view_timeout_ms=max_timeout_ms,
         # A pace above three timeouts would make every view time out.
         pace_ms=min(rng.choice((400, 800, 1_000)), 2 * timeout_ms),
-        idle_ms=rng.choice((1_300, 1_600, 1_800)) * 3 // (2 + max_faulty),
+        idle_ms=rng.choice(idle_choices_ms) * 3 // (2 + max_faulty),
         max_lane_advance=rng.choice((4, 8)),
         retain_heights=retain_heights,
         snapshot_interval_heights=min(retain_heights, 16),

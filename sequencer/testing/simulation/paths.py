@@ -37,7 +37,6 @@ class PathChecker:
                 sequence=0,
                 valid_from=0,
                 valid_until=FOREVER,
-                decide_within=0,
                 deps=(),
                 legs=(leg,),
             )

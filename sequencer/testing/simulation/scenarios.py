@@ -155,7 +155,6 @@ def make_item(harness: ScenarioHarness, sequence: int, nonce_key: int = 0) -> by
         sequence=sequence,
         valid_from=0,
         valid_until=2**40,
-        decide_within=0,
         deps=(),
         legs=(leg,),
     )

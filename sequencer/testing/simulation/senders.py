@@ -67,10 +67,7 @@ class Senders:
         first_sequence = self._reference.sequences.get((payer, self._nonce_key), 0)
         transactions = []
         for sequence, (legs, needs_verdict) in enumerate(drafts, first_sequence):
-            if needs_verdict:
-                within = self._genesis.item_rules.min_decide_within + self._rng.choice((0, 3))
-            else:
-                within = 0
+            is_external = any(leg.rollup in self._genesis.item_rules.external_rollups for leg in legs)
             bundle = Bundle(
                 network_id=self._genesis.network_id,
                 payer=payer,
@@ -78,9 +75,9 @@ class Senders:
                 sequence=sequence,
                 valid_from=0,
                 valid_until=FOREVER,
-                decide_within=within,
                 deps=(),
                 legs=legs,
+                no_verdict=is_external and not needs_verdict,
             )
             bundle = replace(bundle, max_price=self._max_price)
             signed = SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))

@@ -114,7 +114,7 @@ class Workload:
         if self.mix.payments and self._chance(self.mix.payments):
             payment = Operation(PAY, (self.random.choice(self._funded), self.random.choice((0, 1, 5_000))))
             leg = Leg(SYSTEM_NAMESPACE, bundle.payer, (), (payment,), None)
-            bundle = replace(bundle, legs=(leg,), deps=(), decide_within=0)
+            bundle = replace(bundle, legs=(leg,), deps=())
         self.sequences[bundle.payer, bundle.nonce_key] = bundle.sequence + 1
         return self._remember(self.sign_bundle(bundle))
 
@@ -133,7 +133,6 @@ class Workload:
             sequence=sequence,
             valid_from=0,
             valid_until=height + FOREVER,
-            decide_within=0,
             deps=self._choose_deps(),
             legs=legs,
         )
@@ -164,7 +163,7 @@ class Workload:
             replace(bundle, valid_until=max(0, height - self.random.randint(1, 50))),
             replace(bundle, valid_from=height + 1_000),
             replace(bundle, network_id=self.random.randbytes(32)),
-            replace(bundle, decide_within=1),
+            replace(bundle, no_verdict=True),
         ]
         if bundle.sequence > 0:
             choices.append(replace(bundle, sequence=bundle.sequence - 1))

@@ -108,7 +108,7 @@ def list_known_sends(state: ChainState, bundle: Bundle) -> list[tuple[RollupId, 
 
 def is_escape_from(state: ChainState, bundle: Bundle, rollup: RollupId) -> bool:
     """Return whether a bundle that has passed the stateless checks is an escape from this rollup (W3)."""
-    return rollup in state.secured and bundle.rollups[0] == rollup and bundle.decide_within == 0
+    return rollup in state.secured and bundle.rollups[0] == rollup and bundle.no_verdict
 
 
 def lacks_gas(state: ChainState, bundle: Bundle) -> bool:

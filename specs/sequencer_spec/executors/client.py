@@ -167,7 +167,7 @@ class Client:
         if reason:
             return reason
 
-        is_plain = bundle.decide_within == 0
+        is_plain = bundle.no_verdict
         admitted_before = len(earlier)
         failures = []
         for leg in list_transactions(bundle, state.amended_genesis):

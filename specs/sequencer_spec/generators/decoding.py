@@ -341,7 +341,6 @@ def _describe_genesis(given: Json) -> Json:
         "network_id": to_hex(genesis.network_id),
         "validators_hash": to_hex(genesis.committee.digest),
         "block_digest": to_hex(genesis.header.digest),
-        "min_decide_within": genesis.min_decide_within,
     }
 
 
@@ -473,7 +472,7 @@ def _add_valid_features(examples: Examples) -> None:
 
 
 def _add_valid_limits(examples: Examples) -> None:
-    """Add networks that are just within a limit, and committees with various values of `min_decide_within`."""
+    """Add networks that are just within a limit."""
     examples.accept(
         "A pace of twice the base timeout, which is also the longest",
         _with_parameters(pace_ms=600, max_view_timeout_ms=300),
@@ -484,19 +483,10 @@ def _add_valid_limits(examples: Examples) -> None:
         _with_rollup(EXTERNAL, executors=(SEAT_OF_VALIDATOR,)),
         rules="secured-rollups#genesis.2",
     )
-    examples.accept("A committee whose faulty leaders have exactly F", _with_powers(2, 1, 1, 1, 1, 1), rules="A21")
     examples.accept(
         "A client rollup with the highest gas rate",
         _with_client_rollup(gas_per_second=50_000_000),
         rules="genesis#validity.15",
-    )
-    examples.accept("A committee of ten", _with_powers(*[1] * 10), rules="A21")
-    examples.accept("A committee with unequal powers", _with_powers(9, 1, 1, 1, 1, 1, 1), rules="A21")
-    # These priorities never tie, so the schedule does not depend on the genesis hash.
-    examples.accept(
-        "A committee whose longest run of faulty leaders spans two cycles of the schedule",
-        _with_powers(156, 196, 197, 1, 179),
-        rules="A21",
     )
     largest_quota = _with_rollup(EVM, state_quota=1 << 40)
     examples.accept("An EVM rollup with the largest state quota and no L1", largest_quota, rules="genesis#validity.16")
@@ -1017,8 +1007,8 @@ HANDLERS = [
     Handler(
         "genesis",
         """Decode and validate a genesis (genesis.md, "Genesis"). Input: {genesis (encoded)}. Output: {valid: false}, or
-        {valid: true, genesis_hash, network_id, validators_hash, block_digest (of the genesis block),
-        min_decide_within (A21)}. The checks of the initial state belong to the handler execution_genesis.""",
+        {valid: true, genesis_hash, network_id, validators_hash, block_digest (of the genesis block)}. The
+        checks of the initial state belong to the handler execution_genesis.""",
         _describe_genesis,
         lambda: [case for case in _list_genesis_cases() if not case.extensions],
     ),

@@ -48,7 +48,6 @@ def make_outer(genesis: Genesis, gas: int = 0, payer: bytes = ALICE, **changes: 
             sequence=0,
             valid_from=1,
             valid_until=2**32 - 1,
-            decide_within=0,
             deps=(),
             legs=(leg,),
         ),

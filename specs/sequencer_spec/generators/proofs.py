@@ -101,7 +101,7 @@ SWAP, TIMED_OUT, SYSTEM, DELIVERY, EVM_BUNDLE, GARBAGE = range(6)
 """The indices of `ITEMS`."""
 ITEMS = [
     encode(samples.sign_bundle(samples.make_bundle(make_leg(), make_leg(BETA, signer=samples.BOB), make_leg()))),
-    encode(samples.sign_bundle(samples.make_bundle(make_leg(EXTERNAL), sequence=1, decide_within=6))),
+    encode(samples.sign_bundle(samples.make_bundle(make_leg(EXTERNAL), sequence=1))),
     encode(samples.sign_bundle(samples.make_bundle(make_leg(0, Operation("pay", (samples.BOB, 9))), sequence=2))),
     TRANSFER.item_bytes,
     encode((EvmBundle.KIND, TERMS, [transaction.raw for transaction in TRANSACTIONS])),

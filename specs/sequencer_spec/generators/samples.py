@@ -203,7 +203,6 @@ def make_bundle(*legs: Leg, **changes: Any) -> Bundle:
         sequence=0,
         valid_from=1,
         valid_until=2**32 - 1,
-        decide_within=0,
         deps=(),
         legs=legs or (make_leg(),),
     )

@@ -62,7 +62,7 @@ def _list_bundle_cases() -> list[Case]:
             make_leg(1, integers, strings)
         ),
         "The id covers references and access sets": make_bundle(
-            make_leg(access=access), make_leg(3, reference, access=()), decide_within=256
+            make_leg(access=access), make_leg(3, reference, access=())
         ),
         "The id covers data entries": make_bundle(make_leg(4, operations=(), entries=(b"a", b"bc"))),
         "The id covers deps, no_wait and the largest numbers": make_bundle(

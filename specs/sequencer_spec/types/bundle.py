@@ -24,14 +24,12 @@ from sequencer_spec.types.primitives import (
 )
 
 MAX_BLOCKS_PER_TICK = 250
-MAX_DECIDE_WITHIN = 256
 MAX_OPERATIONS_PER_LEG = 64
 MAX_REFERENCES_PER_LEG = 32
 
 Counter: TypeAlias = Annotated[int, Range(0, U64_MAX - 1)]
 """A sequence number or nonce, whose successor must also fit in a u64."""
 NonceKey: TypeAlias = Annotated[int, Range(0, 15)]
-DecideWithin: TypeAlias = Annotated[int, Range(0, MAX_DECIDE_WITHIN)]
 Deps: TypeAlias = Annotated[tuple[Digest, ...], Range(0, 16)]
 
 
@@ -189,18 +187,19 @@ class Bundle:
     sequence: Counter
     valid_from: Height
     valid_until: U64
-    decide_within: DecideWithin
     deps: Deps
     legs: Annotated[tuple[Leg, ...], Range(1, MAX_LEGS)]
     no_wait: bool = False
+    no_verdict: bool = False
     max_price: Annotated[int, Range(1, 2**32 - 1)] = 100
 
     @cached_property
     def id(self) -> Digest:
         """The bundle id, which covers the network, the terms and the digests of all legs (A1)."""
-        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
+        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.deps)
         legs = [leg.digest for leg in self.legs]
-        return hash_tagged(Tag.BUNDLE, self.network_id, encode((*terms, self.deps, legs, self.no_wait, self.max_price)))
+        options = (self.no_wait, self.no_verdict, self.max_price)
+        return hash_tagged(Tag.BUNDLE, self.network_id, encode((*terms, legs, *options)))
 
     @property
     def signing_bytes(self) -> bytes:

@@ -11,7 +11,6 @@ from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SCHEME, is_valid_public_key
 from sequencer_spec.types.batch import BATCH_OVERHEAD_BYTES, LANE_MEMORY_BYTES
 from sequencer_spec.types.block import BlockHeader, Tip
-from sequencer_spec.types.bundle import MAX_DECIDE_WITHIN
 from sequencer_spec.types.commitment import Commitment
 from sequencer_spec.types.committee import Committee, Validator, make_committee
 from sequencer_spec.types.extension import PREREQUISITES, ROLLUP_EXTENSIONS, Extension
@@ -39,6 +38,8 @@ PROTOCOL_VERSION = 23
 MAX_GENESIS_ENTRIES = 120_000
 MIN_GAS_PER_SECOND = 4_000_000
 MAX_GETH_GAS_PER_SECOND = 35_000_000
+MAX_WAIT_TICKS = 256
+MAX_GRACE_TICKS = 128
 MAX_CATCH_UP_TICKS = 7
 DATA_VM = "data"
 EVM_VM = "evm"
@@ -466,9 +467,24 @@ class Genesis:
         )
 
     @property
-    def min_decide_within(self) -> int:
-        """The shortest timeout of a bundle that touches an external rollup (A21)."""
-        return min(MAX_DECIDE_WITHIN, self.founders.max_faulty_leader_run + self.catch_up_ticks + 2)
+    def grace_ticks(self) -> int:
+        """The grace period G, which is the interval between timeouts (A8f)."""
+        return min(self.founders.max_faulty_leader_run + self.catch_up_ticks + 2, MAX_GRACE_TICKS)
+
+    @property
+    def timeout_ticks(self) -> int:
+        """The timeout T, which is the number of ticks that a bundle may use (A8e)."""
+        return max(self.parameters.timeout_ticks, 2 * self.grace_ticks)
+
+    @property
+    def max_wait_ticks(self) -> int:
+        """The longest wait W, within which every item is decided (A8e)."""
+        return min(2 * (self.timeout_ticks + self.grace_ticks), MAX_WAIT_TICKS)
+
+    @property
+    def silence_ticks(self) -> int:
+        """The silence limit S, after which a rollup that has certified nothing is silent (A13)."""
+        return (self.timeout_ticks + self.grace_ticks) // 3
 
     @property
     def catch_up_ticks(self) -> int:
@@ -480,11 +496,6 @@ class Genesis:
         """The quota of the system state and of each embedded rollup (A28)."""
         rollups = {rollup.id: rollup.state_quota for rollup in self.rollups if not rollup.executors}
         return {SYSTEM_NAMESPACE: self.parameters.system_state_quota, **rollups}
-
-    @property
-    def blocking_ticks(self) -> int:
-        """The number of ticks for which a pending bundle may delay another item (A25)."""
-        return max(self.parameters.max_blocking_ticks, self.min_decide_within)
 
     def may_validate(self, account: Address) -> bool:
         """Return whether the account may bond stake and register keys (K1b)."""

@@ -40,7 +40,7 @@ class Parameters:
     fee_per_state_byte: U64 = 100
     system_state_quota: Annotated[int, Range(1, 1 << 40)] = 64 << 20
     max_pending_items_per_rollup: Annotated[int, Range(1, 65_535)] = 4_096
-    max_blocking_ticks: Annotated[int, Range(1, 256)] = 10
+    timeout_ticks: Annotated[int, Range(1, 256)] = 24
     max_price_exponent: Annotated[int, Range(0, 22)] = 22
     evm_gas_per_second: Annotated[int, Range(1, 10**9)] = 10_000_000
     evm_gas_burst: Annotated[int, Range(1, 10**9)] = 2**24

@@ -8,7 +8,7 @@ from contextlib import chdir
 import pytest
 import trio
 
-from sequencer.sdk import Account, ResponseError
+from sequencer.sdk import Account
 from sequencer.sdk.evm import (
     Call,
     RevertedError,
@@ -23,6 +23,7 @@ from sequencer.sdk.evm import (
 )
 from sequencer.testing import Devnet
 from tests.support.repository import ROOT
+from tests.support.retry_loops import load_retry_loops
 from tests.support.tools import needs_node
 from tests.support.waiting import pass_virtual_time
 
@@ -83,16 +84,32 @@ def test_wallet_bundle_that_has_timed_out_is_replaced_by_its_retry(
         assert evm.run(lambda _: bundles.get_status(retry.bundle)) == "executed"
 
 
-def test_bundle_that_has_timed_out_at_a_gateway_is_refused_after_its_retry(devnet: Devnet) -> None:
-    def send_first() -> None:
-        evm.submit(first)
-        evm.wait(first, SECONDS).require_commit()
+@pytest.mark.parametrize("signs_again", [False, True])
+def test_loop_of_the_guide_pays_once_if_a_stranger_relays_the_aborted_wallet_bundle_first(
+    compiled: dict[str, bytes], devnet: Devnet, monkeypatch: pytest.MonkeyPatch, signs_again: bool
+) -> None:
+    def relay(signed: SignedWalletBundle, key: bytes) -> None:
+        evm.run(lambda _: bundles.relay(signed, key=key, payer=payer, seconds=SECONDS))
 
-    calls = [Call(chain, PAYEE, value=5, key=OWNER) for chain in CHAINS]
-    with SyncEvmClient(devnet.list_urls()) as evm:
-        first = evm.sign_bundle(calls)
-        time_out(devnet, send_first)
-        evm.send_bundle(calls)
-        with pytest.raises(ResponseError, match=r"(?i)nonce"):
-            send_first()
+    def attempt() -> None:
+        if signs_again:
+            relay(evm.run(lambda _: bundles.sign(calls, key=OWNER, nonce=first.bundle.nonce)), RELAYER)
+        else:
+            relay(first, RELAYER)
+
+    def relay_as_stranger() -> None:
+        devnet.heal()
+        relay(first, STRANGER)
+
+    monkeypatch.setattr(wallet, "compile_contracts", lambda _: compiled)
+    with devnet.client() as client, SyncEvmClient(devnet.list_urls()) as evm:
+        payer = Account(client.get_dev_accounts()[0].seed)
+        bundles = evm.run(WalletBundles.deploy, CHAINS, key=RELAYER)
+        account = evm.run(lambda _: bundles.get_account("east", get_address(OWNER)))
+        evm.send_bundle([Call(chain, account, value=100, key=OWNER) for chain in CHAINS])
+        calls = [WalletCall(chain, PAYEE, value=5) for chain in CHAINS]
+        first = evm.run(lambda _: bundles.sign(calls, key=OWNER))
+        devnet.drop("verdicts", sender="west-0")
+        with pytest.raises(RevertedError, match="simulation aborted"):
+            load_retry_loops(relay_as_stranger)["send_until_answered"](attempt)
         assert [evm.get_balance(chain, PAYEE) for chain in CHAINS] == [5, 5]

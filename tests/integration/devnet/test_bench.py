@@ -62,7 +62,7 @@ def test_bench_compares_encrypted_and_plain_transfers_in_one_run() -> None:
 def test_load_and_samples_reach_every_kind_of_rollup_without_the_accounts_of_anvil() -> None:
     rollups = "alpha,feed:data,far:transfer:executors=1:security=validity,a:evm,b:evm,c:evm:executors=1"
     with Devnet(
-        validators=1, rollups=rollups, options=["--param", "max_blocking_ticks=64"], time="virtual", seed=1
+        validators=1, rollups=rollups, options=["--param", "timeout_ticks=186"], time="virtual", seed=1
     ) as devnet:
         url = devnet.get_url("val0")
         executor = devnet.get_url("c-0")

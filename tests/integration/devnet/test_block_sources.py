@@ -59,7 +59,6 @@ def test_validator_that_supplies_blocks_slowly_does_not_suspend_an_honest_rollup
         devnet.heal(wait=False)
         wait_until(lambda: len(devnet.call("gamma-0", "seq_status")["connected"]) == 4, 60, "the other validators")
 
-        # All bundles use one key, because a bundle that makes others wait has the short deadline.
         sent = []
         for sequence in range(BUNDLES):
             builder = sdk.BundleBuilder(genesis)

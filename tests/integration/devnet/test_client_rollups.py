@@ -66,6 +66,8 @@ def test_bound_transaction_runs_only_in_its_signers_leg_and_plain_ones_run_indep
         assert send(own, stolen) == send(unbound) == "NO:book:BAD_BINDING@legs[0]"
         assert send(own, encrypt=True) == ""
         assert send(own, stolen, b"junk", unbound, plain=True) == ""
+        with pytest.raises(LocalError, match="escape: needs a secured rollup"):
+            send(own, escape=True)
         builder = sdk.BundleBuilder(genesis).add_leg("alpha", alice, [sdk.operation("set", "kv/a", 1)])
         with pytest.raises(LocalError, match="plain: needs"):
             client.transact(builder, alice, plain=True)

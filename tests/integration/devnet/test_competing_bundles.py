@@ -70,20 +70,6 @@ def test_executor_that_forgets_undecided_writes_violates_atomicity(monkeypatch: 
     assert 2 <= str(raised.value).count("This is the history of bundle") <= 5
 
 
-def test_executor_that_keeps_an_outdated_verdict_violates_progress(monkeypatch: pytest.MonkeyPatch) -> None:
-    find_verdict = Speculation._find_local_verdict
-
-    def keep_verdict(speculation: Speculation, rollup: int, ancestors: Any, prediction: Any, state: Any) -> object:
-        key = (prediction.entry.id, rollup)
-        if key in speculation._runs:
-            speculation._runs[key] = speculation._runs[key]._replace(ancestors=ancestors)
-        return find_verdict(speculation, rollup, ancestors, prediction, state)
-
-    monkeypatch.setattr(Speculation, "_find_local_verdict", keep_verdict)
-    with pytest.raises(ViolationError, match=r"(?s)Progress failed.*TIMEOUT.*gossiped the verdict"):
-        run_checker(seconds=90)  # Only a few contests make an executor revise a verdict.
-
-
 @pytest.mark.parametrize("is_encrypted", [False, True])
 def test_executor_that_does_not_gossip_some_bundles_violates_durability(
     is_encrypted: bool, monkeypatch: pytest.MonkeyPatch

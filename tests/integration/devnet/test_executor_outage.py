@@ -25,7 +25,7 @@ from tests.support.geth import needs_geth
 from tests.support.tools import needs_engine
 
 RETAINED_HEIGHTS = 10
-OPTIONS = ("--retain", str(RETAINED_HEIGHTS), "--set", "storage.retain_empty_heights=0")
+OPTIONS = ("--retain", str(RETAINED_HEIGHTS), "--set", "storage.retain_empty_heights=0", "--param", "timeout_ticks=12")
 MAX_SECONDS = 120
 DATA_BYTES = 30_000
 
@@ -48,7 +48,7 @@ class User:
             builder.add_transactions(rollup, self._account, [payment], gas=ledger.PAYMENT_GAS)
         else:
             builder.add_leg(rollup, self._account, [sdk.operation("transfer", "gold", bytes(32), 1)])
-        return self._send(builder, decide_within=10)
+        return self._send(builder)
 
     def send_gold_to(self, rollup: str) -> str:
         """Send one unit from the embedded rollup, which changes the recipient without asking its executors."""
@@ -60,7 +60,7 @@ class User:
         rollup = self.genesis.get_rollup_by_name(name)
         payment = self._sender.sign_plain(Transaction(chain_id=rollup.chain_id, gas=21_000, to=bytes(20)))
         leg = make_plain_leg(rollup.id, [payment], self._account.address)
-        return self._send(sdk.BundleBuilder(self.genesis).add_legs([leg]), decide_within=0)
+        return self._send(sdk.BundleBuilder(self.genesis).add_legs([leg]), no_verdict=True)
 
     def post_data_until(self, is_done: Callable[[], object]) -> None:
         """Fill the blocks with the data of another rollup."""
@@ -71,11 +71,11 @@ class User:
             pass_heights(self._devnet, 1)
         pytest.fail("three times retain_bytes of data did not suffice")
 
-    def _send(self, builder: sdk.BundleBuilder, decide_within: int | None = None) -> str:
+    def _send(self, builder: sdk.BundleBuilder, *, no_verdict: bool = False) -> str:
         payer = self._account
 
         async def sign(account: AccountResponse, nonce_key: int) -> SignedBundle:
-            bundle = builder.build(payer, account.pending_sequences[0], account.height, decide_within=decide_within)
+            bundle = builder.build(payer, account.pending_sequences[0], account.height, no_verdict=no_verdict)
             return sdk.sign_bundle(bundle, [payer])
 
         with sdk.SyncClient(self._devnet.get_url("val0"), self.genesis) as client:

@@ -18,8 +18,7 @@ from sequencer.protocol.light import VerifiedReceipt
 from sequencer.testing import Devnet, wait_until
 from tests.guarantees.network import EMBEDDED, EXTERNAL, MAX_SECONDS, User, make_devnet
 
-DEADLINE_TICKS = 10
-"""Five seconds, after which a bundle without a verdict aborts."""
+SHORTEST_TIMEOUT = ("--param", "timeout_ticks=12")
 SLOW_MILLISECONDS = 110
 """The time that a slow executor needs for each unit of work. It can barely follow an idle chain."""
 
@@ -38,8 +37,10 @@ pytestmark = pytest.mark.parametrize("fault", Fault, ids=lambda fault: fault.val
 def run_with_fault(fault: Fault, *, validators: int, executors: int = 1) -> Iterator[tuple[Devnet, User]]:
     """Run a network in which the first executor inverts its verdicts, or all executors have another fault."""
     byzantine = {"gamma-0": "false_attestations"} if fault is Fault.LYING else None
-    with make_devnet(validators=validators, executors=executors, byzantine=byzantine) as devnet:
-        user = User(devnet, DEADLINE_TICKS)
+    with make_devnet(
+        validators=validators, executors=executors, byzantine=byzantine, options=SHORTEST_TIMEOUT
+    ) as devnet:
+        user = User(devnet)
         devnet.wait_for_height(devnet.nodes, 1)
         for executor in devnet.executors:
             match fault:

@@ -84,9 +84,9 @@ def test_A39c_transaction_whose_nonce_is_used_elsewhere_first_costs_the_gateway_
             sequence=0,
             valid_from=0,
             valid_until=choose_valid_until(),
-            decide_within=0,
             deps=(),
             legs=(make_plain_leg(1, rival.transactions, stranger.address),),
+            no_verdict=True,
         )
         devnet.delay("val0", 300)
         client.send(sign_bundle(wrapper, [stranger]))

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.release
 
 PAYEE = b"\x77" * 20
 GETH_DELAY_SECONDS = 10
-"""The delay is longer than the deadline of a bundle."""
+"""The delay is much longer than the other nodes need to start."""
 
 
 async def pay_on_both_chains(url: str) -> bool:

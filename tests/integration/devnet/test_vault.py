@@ -215,7 +215,7 @@ async def test_A57_account_without_gas_deposits_and_withdraws_through_a_gateway_
         builder = BundleBuilder(client.genesis).add_legs([leg])
 
         async def sign(account: AccountResponse, nonce_key: int) -> SignedBundle:
-            wrapper = builder.build(attacker, account.pending_sequences[0], account.height, decide_within=0)
+            wrapper = builder.build(attacker, account.pending_sequences[0], account.height, no_verdict=True)
             return sign_bundle(wrapper, [attacker])
 
         while True:

@@ -66,7 +66,7 @@ def swap_during_outage(devnet: Devnet, count: int, *, is_encrypted: bool = False
         outage_height = devnet.get_height("val0")
         devnet.restart(EXECUTOR)
         receipts = [client.wait_for_final(swap.id, MAX_SECONDS) for swap in swaps]
-    # Swaps that had waited in the mempool would have had no deadline to miss.
+    # Swaps that had waited in the mempool could not have timed out.
     assert all(receipt.height < outage_height for receipt in receipts)
     return [receipt.reason or "COMMIT" for receipt in receipts]
 

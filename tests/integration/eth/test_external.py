@@ -33,7 +33,7 @@ SECONDS = 120
 @pytest.fixture
 async def homes(world: World, tmp_path: Path) -> Homes:
     """Archive nodes, each of which knows the executors that started before it."""
-    parameters = {"max_blocking_ticks": 256}
+    parameters = {"timeout_ticks": 256}
     urls = list[str]()
     homes = Homes(tmp_path, world, ("val0",), rollups=ROLLUPS, parameters=parameters, is_development=True)
     for name in ("right-0", "left-0", "val0"):
@@ -44,9 +44,7 @@ async def homes(world: World, tmp_path: Path) -> Homes:
 
 
 @pytest.fixture
-async def evm(homes: Homes, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[EvmClient]:
-    for module in ("sdk.evm.wrappers", "node.rpc.eth.gateway.payer"):  # A busy machine must not cause timeouts.
-        monkeypatch.setattr(f"sequencer.{module}.DEFAULT_DECIDE_WITHIN", 256)
+async def evm(homes: Homes) -> AsyncIterator[EvmClient]:
     async with EvmClient(homes.client("val0")) as client:
         yield client
 

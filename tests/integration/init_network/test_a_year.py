@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -29,7 +28,6 @@ from tests.support.tools import needs_engine
 pytestmark = [pytest.mark.release, needs_engine]
 
 DAY_MS = 86_400_000
-DECIDE_WITHIN = 20
 REQUESTS = [
     RollupRequest("new", "data"),
     RollupRequest("new", "transfer", state_quota=QUOTA_UNIT),
@@ -76,15 +74,14 @@ class Team(OpenNetwork):
         assert self.engine.state.items.outcomes.get_status(bundle.id) is Status.COMMIT
 
     def _sign_bundle(self) -> SignedBundle:
-        terms: dict[str, Any] = {"decide_within": DECIDE_WITHIN if self.rollup.is_external else 0}
         if self.rollup.is_data:
             return self.bundle(self.user, Leg(NEW, self.user.public_key, (), (), None, (b"news",)))
         if self.rollup.is_client:
-            return self.bundle(self.user, make_client_leg(NEW, self.user.public_key, [b"payment"], 200_000), **terms)
+            return self.bundle(self.user, make_client_leg(NEW, self.user.public_key, [b"payment"], 200_000))
         if self.rollup.is_ethereum:
             self._nonce += 1
-            return self.wrap(self.user, self.transaction(NEW, HONEST, value=1, nonce=self._nonce - 1), **terms)
-        return self.bundle(self.user, make_leg(NEW, self.user, "transfer", "gold", bytes(32), 1), **terms)
+            return self.wrap(self.user, self.transaction(NEW, HONEST, value=1, nonce=self._nonce - 1))
+        return self.bundle(self.user, make_leg(NEW, self.user, "transfer", "gold", bytes(32), 1))
 
     def secure_steps(self) -> None:
         """Assert or prove the steps so far."""

@@ -32,7 +32,6 @@ def make_verdict(rollup: int, bundle: SignedBundle, reason: str = "") -> BundleV
 def test_A8_legs_on_three_kinds_of_rollup_execute_together_or_not_at_all_and_once() -> None:
     net = InitNetwork(*OPTIONS, executes=[ATTESTED])
     alice = net.keys["alice"]
-    within = net.genesis.item_rules.min_decide_within
     legs = [make_leg(each, alice, "add", "kv/n", 1, access=(("kv/n", AccessMode.WRITE),)) for each in (ALPHA, ATTESTED)]
 
     def count_effects() -> set[object]:
@@ -40,7 +39,7 @@ def test_A8_legs_on_three_kinds_of_rollup_execute_together_or_not_at_all_and_onc
         return {*counters, read_account(net.engine.state.latest.get_state(EVM), OTHER).balance % 10}
 
     for value, effects in ((10**30, 0), (1, 1)):
-        bundle = net.wrap(alice, *legs, net.transaction(EVM, HONEST, value=value), decide_within=within)
+        bundle = net.wrap(alice, *legs, net.transaction(EVM, HONEST, value=value))
         assert (net.run(bundle), count_effects()) == (["PENDING"], {0})
         assert net.run(net.certify(make_verdict(ATTESTED, bundle)), bundle) == ["COMMIT", "SEQUENCE_USED"]
         assert (net.engine.state.latest.pending, count_effects()) == ((), {effects})
@@ -55,7 +54,7 @@ def test_A24_executors_who_all_lie_release_no_more_than_their_rollup_holds() -> 
         make_leg(ATTESTED, alice, "burn", "gold", amount),
         make_leg(ALPHA, alice, "mint", "gold", alice.public_key, amount, access=access),
     )
-    bundle = net.bundle(alice, *legs, decide_within=net.genesis.item_rules.min_decide_within)
+    bundle = net.bundle(alice, *legs)
     net.run(bundle, net.certify(make_verdict(ATTESTED, bundle)))
     assert [each.reason for each in net.block.decisions] == ["RESERVE:attested"]
 
@@ -64,17 +63,13 @@ def test_A36b_transactions_of_an_aborted_wrapper_run_in_no_other() -> None:
     net = InitNetwork(*OPTIONS)
     net.engine = start_engine(net.genesis, frozenset({EXTERNAL_EVM}))
     alice = net.keys["alice"]
-    within = net.genesis.item_rules.min_decide_within
     header = BundleHeader(net.genesis.network_id, alice.public_key, 0, 0, 0, 0)
     parts = [net.transaction(EXTERNAL_EVM, HONEST)]
     keys = [ETHEREUM_KEYS[HONEST]]
     (leg,) = draft_wrapper(net.genesis, alice.public_key, parts, keys, FOREVER, header=header).legs
-    wrapper = net.bundle(alice, leg, decide_within=within)
+    wrapper = net.bundle(alice, leg)
     assert net.run(wrapper, net.certify(make_verdict(EXTERNAL_EVM, wrapper, "REVERT@legs[0]"))) == ["PENDING", "COMMIT"]
-    copies = (
-        net.bundle(each, structs.replace(leg, signer=each.public_key), decide_within=within)
-        for each in (alice, net.keys["bob"])
-    )
+    copies = (net.bundle(each, structs.replace(leg, signer=each.public_key)) for each in (alice, net.keys["bob"]))
     assert net.run(*copies) == ["PENDING"] * 2
     verdicts = Speculation(net.engine, EXTERNAL_EVM).predict(VerdictPool(net.engine))
     assert [verdict.reason for verdict in verdicts] == ["INVALID_WRAPPER@legs[0]"] * 2

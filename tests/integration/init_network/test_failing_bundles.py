@@ -23,7 +23,6 @@ def test_A14b_one_list_decides_mixed_bundles_that_fail_on_their_embedded_rollup(
             network.keys["bob"],
             network.transaction(EMBEDDED, sender, to=OTHER, value=wei),
             network.transaction(EXTERNAL, sender, to=OTHER, value=1),
-            decide_within=20,
         )
         for sender, wei in ((ATTACKER, 10**40), (HONEST, 1))
     ]

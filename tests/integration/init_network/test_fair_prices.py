@@ -15,7 +15,7 @@ from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.ethereum.state import read_account
-from sequencer.protocol.items.bundle import Leg, Operation
+from sequencer.protocol.items.bundle import AccessMode, Leg, Operation, OutputReference
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from tests.support import price_attacks as attacks
@@ -61,12 +61,12 @@ def launch_on_embedded_chain(net: Network) -> Iterator[Items]:
 
 def keep_external_chain_busy(net: Network) -> Iterator[Items]:
     for _ in range(60):
-        yield [net.bundle(net.user, net.plain(net.user, EXTERNAL_EVM, HONEST, 3_375_000))]
+        yield [net.bundle(net.user, net.plain(net.user, EXTERNAL_EVM, HONEST, 3_375_000), no_verdict=True)]
 
 
 def keep_optimistic_chain_busy(net: Network) -> Iterator[Items]:
     for _ in range(60):
-        yield [net.bundle(net.user, net.plain(net.user, OPTIMISTIC_EVM, HONEST, 740_000))]
+        yield [net.bundle(net.user, net.plain(net.user, OPTIMISTIC_EVM, HONEST, 740_000), no_verdict=True)]
 
 
 def send_encrypted_swaps(net: Network) -> Iterator[Items]:
@@ -97,7 +97,7 @@ def onboard_accounts(net: Network) -> Iterator[Items]:
 def burst_of_waiting_bundles(net: Network) -> Iterator[Items]:
     """Half of the slots are taken for twenty seconds, while the executors of one partner restart."""
     keys = range(net.genesis.parameters.max_pending_items_per_rollup // 2)
-    yield [net.bundle(net.user, *net.hold(net.user, f"kv/{key}"), decide_within=256) for key in keys]
+    yield [net.bundle(net.user, *net.hold(net.user, f"kv/{key}")) for key in keys]
     for _ in range(40):
         yield []
 
@@ -106,7 +106,7 @@ def contend_behind_slow_executors(net: Network) -> Iterator[Items]:
     """For twenty seconds, a popular key is always held by a bundle whose verdict takes five seconds."""
     legs = net.hold(net.user, "kv/pool")
     for _ in range(4):
-        yield [*net.refuse(0), net.bundle(net.user, *legs, decide_within=20), net.bundle(net.user, legs[0])]
+        yield [*net.refuse(0), net.bundle(net.user, *legs), net.bundle(net.user, legs[0])]
         for _ in range(9):
             yield []
     yield net.refuse(0)
@@ -207,6 +207,48 @@ def test_A54_attacker_at_the_lowest_price_neither_doubles_it_nor_shuts_out_a_use
         served.append(net.run(*attack.make_items(net), step_ms=attack.block_ms)[-1] in ADMITTED)
         assert net.get_multiple(attack.namespace, attack.resource) < 2
     assert sum(served) >= len(served) / 4
+
+
+@pytest.mark.release
+def test_A54_holders_that_are_released_one_by_one_do_not_double_the_price_of_keys() -> None:
+    """A bundle without a bystander waits longest, and gets one only in its last block, so that its hold counts."""
+    net = Network(max_price=1)
+    multiples = []
+    for tick in range(220):
+        items = net.refuse_due()
+        waiting = net.list_waiting()
+        if waiting and ((tick >= 36 and tick % 8 == 4) or len(items) == len(waiting)):
+            oldest = waiting[0]
+            items = [net.attack(oldest.legs[0]), *(items or [net.refuse_one(oldest)])]
+        net.run(*items, net.attack(*net.hold(net.attacker, f"kv/{tick}")), step_ms=500)
+        multiples.append(net.get_multiple(ALPHA, Resource.KEYS))
+    assert 1.5 < max(multiples) < 2
+
+
+@pytest.mark.release
+def test_A54_two_rollups_that_hold_a_full_table_in_turn_do_not_double_the_price_of_slots() -> None:
+    """A first table uses up the tolerance, and the second one then waits for as long as any can."""
+    net = Network(*attacks.FEW_SLOTS, max_price=1)
+
+    def fill_table(key: str, *second_holder: Leg) -> attacks.Items:
+        held, waiting = net.hold(net.attacker, key)
+        holders = [net.attack(held, waiting)]
+        if second_holder:
+            holders.append(net.attack(*second_holder))
+        return [*holders, *(net.attack(held) for _ in range(254))]
+
+    net.run(*fill_table("kv/first"), step_ms=500)
+    for _ in range(27):
+        net.run(step_ms=500)
+    # The second rollup owes its verdict only once the first has released the key, because it needs that key's value.
+    adds = make_leg(ALPHA, net.attacker, "add", "kv/second", 1, access=(("kv/second", AccessMode.WRITE),))
+    takes_sum = make_leg(attacks.OPTIMISTIC, net.attacker, "set", "kv/a", OutputReference(0, "value"))
+    net.run(*net.refuse(0), *fill_table("kv/second", adds, takes_sum), step_ms=500)
+    multiples = []
+    while net.list_waiting():
+        net.run(step_ms=500)
+        multiples.append(net.get_multiple(ALPHA, Resource.SLOTS))
+    assert 1.5 < max(multiples) < 2
 
 
 @pytest.mark.parametrize("chains", [2, 32])

@@ -26,7 +26,7 @@ def test_A39f_suggested_tip_suffices_for_any_gas_limit_while_junk_keeps_the_pric
 
     def publish_junk(gas: int) -> None:
         leg = Leg(rollup.id, attacker.public_key, (), (Operation("transact", (gas,)),), None, (b"x",))
-        assert network.run(network.bundle(attacker, leg), step_ms=500) == ["COMMIT"]
+        assert network.run(network.bundle(attacker, leg, no_verdict=True), step_ms=500) == ["COMMIT"]
 
     while network.engine.admission.get_gas_price(rollup.id) < multiple * MIN_PRICE:
         publish_junk(rollup.gas_per_second // 2)

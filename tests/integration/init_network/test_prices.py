@@ -89,7 +89,7 @@ def test_A54c_bundle_pays_no_price_above_its_limit_and_learns_which_one_it_is() 
     net = Network()
     for _ in range(30):
         net.run(*declare_optimistic_gas(net), step_ms=1_000)
-    cheap = net.bundle(net.user, net.plain(net.user, OPTIMISTIC_EVM, HONEST, 21_000), max_price=1)
+    cheap = net.bundle(net.user, net.plain(net.user, OPTIMISTIC_EVM, HONEST, 21_000), no_verdict=True, max_price=1)
     balance = net.engine.state.system.get_fee_balance(net.user.public_key)
     rejection = cheap.check(net.engine.admission, 0, {})
     assert rejection is not None

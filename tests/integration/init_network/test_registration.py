@@ -20,7 +20,6 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.extensions.wrapper import make_plain_leg
-from sequencer.protocol.parameters import MAX_DECIDE_WITHIN
 from sequencer.replica.executors.early_votes import EARLY_HEIGHTS
 from sequencer.replica.executors.report_pool import IDLE_HEIGHTS
 from tests.support.core.executors import make_list
@@ -63,12 +62,12 @@ def test_upgrade_resets_no_registered_chain() -> None:
     network.certify_first_roots()
     payment, embedded = (network.transaction(rollup, HONEST, value=5) for rollup in (NEW, NEW + 2))
     leg = make_plain_leg(NEW, [sign(payment)], STRANGER.public_key)
-    assert network.run(network.bundle(STRANGER, leg), embedded) == ["COMMIT"] * 2
+    assert network.run(network.bundle(STRANGER, leg, no_verdict=True), embedded) == ["COMMIT"] * 2
     roots = RootAttestation(NEW, 3, 3, network.engine.state.latest.get_state(NEW).root, bytes(32))
     assert network.run(network.certify(roots, get_seat(NEW))) == ["COMMIT"]
     geth = make_geth_genesis(network.genesis, network.genesis.get_rollup(NEW + 1))
     network.upgrade()
-    assert network.run(network.bundle(STRANGER, leg), embedded) == ["COMMIT", "SEQUENCE_USED"]
+    assert network.run(network.bundle(STRANGER, leg, no_verdict=True), embedded) == ["COMMIT", "SEQUENCE_USED"]
     assert [read_account(network.engine.state.latest.get_state(each), OTHER).balance for each in (NEW, NEW + 2)] == [
         5,
         5,
@@ -94,7 +93,7 @@ def test_dead_rollup_with_a_full_backlog_holds_up_no_transfer() -> None:
     network.certify_first_roots()
     leg = Leg(NEW, STRANGER.public_key, (), (), None)
     room = network.genesis.parameters.max_pending_items_per_rollup
-    backlog = [network.bundle(STRANGER, leg, decide_within=MAX_DECIDE_WITHIN) for _ in range(room + 1)]
+    backlog = [network.bundle(STRANGER, leg) for _ in range(room + 1)]
     assert network.run(*backlog)[-2:] == ["PENDING", "PENDING_FULL"]
     network.run(*(network.send_gold(NEW, bytes(32)) for _ in range(128)), network.send_gold(BETA, to := os.urandom(32)))
     assert network.engine.state.latest.get_state(BETA).get(f"balance/gold/{to.hex()}") == 1
@@ -168,11 +167,12 @@ def test_A53_plain_transactions_abort_until_the_first_roots_even_after_an_upgrad
     standard_root = network.engine.state.latest.get_state(NEW).root
     leg = make_plain_leg(NEW, [sign(network.transaction(NEW, HONEST, value=5))], STRANGER.public_key)
     for _ in range(2):
-        assert network.run(network.bundle(STRANGER, leg), step_ms=60_000, closes=True) == [f"SUSPENDED:r{NEW}"]
+        plain = network.bundle(STRANGER, leg, no_verdict=True)
+        assert network.run(plain, step_ms=60_000, closes=True) == [f"SUSPENDED:r{NEW}"]
         network.upgrade()
     assert (network.engine.state.latest.get_state(NEW).root, network.engine.state.system.get_changed_height(NEW)) == (
         standard_root,
         0,
     )
     network.certify_first_roots()
-    assert network.run(network.bundle(STRANGER, leg)) == ["COMMIT"]
+    assert network.run(network.bundle(STRANGER, leg, no_verdict=True)) == ["COMMIT"]

@@ -64,9 +64,8 @@ class Network(InitNetwork):
         return sum(self.engine.state.system.get_fee_balance(each.public_key) for each in owners)
 
     def leave(self, rollup: int) -> None:
-        assert self.run(
-            self.bundle(self.user, make_leg(rollup, self.user, "send", ALPHA, "gold", RECIPIENT, 1)), step_ms=1_000
-        ) == ["COMMIT"]
+        leg = make_leg(rollup, self.user, "send", ALPHA, "gold", RECIPIENT, 1)
+        assert self.run(self.bundle(self.user, leg, no_verdict=True), step_ms=1_000) == ["COMMIT"]
         self.run(step_ms=1_000)
 
     def upload(self, payer: Ed25519Signer, content: UploadContent) -> list[SignedBundle]:
@@ -163,8 +162,9 @@ def test_stream_of_wrong_challenges_delays_finality_only_by_those_within_the_win
 def test_flood_of_void_escapes_delays_no_exit_and_costs_more_than_its_asserters_earn(net: Network, rounds: int) -> None:
     owned = sum(map(net.engine.state.system.get_fee_balance, net.owners))
     funds = net.get_funds(net.attacker)
+    void = make_leg(OPTIMISTIC, net.attacker, "x")
     for _ in range(rounds):
-        net.run(*[net.bundle(net.attacker, make_leg(OPTIMISTIC, net.attacker, "x")) for _ in range(200)], step_ms=3_200)
+        net.run(*[net.bundle(net.attacker, void, no_verdict=True) for _ in range(200)], step_ms=3_200)
         net.assert_closed_segments()
     net.run(step_ms=1_000)
     net.assert_closed_segments()
@@ -229,13 +229,13 @@ def test_Z8_transfers_that_become_final_together_arrive_no_faster_than_they_are_
     monkeypatch.setattr(segments, "MAX_UNPROVEN_STEPS", 8)
     leg = make_leg(OPTIMISTIC, net.attacker, "send", VALIDITY, "gold", RECIPIENT, 1)
     for _ in range(7):
-        assert net.run(net.bundle(net.attacker, leg), step_ms=1_000) == ["COMMIT"]
+        assert net.run(net.bundle(net.attacker, leg, no_verdict=True), step_ms=1_000) == ["COMMIT"]
     for _ in range(2):
         net.run(step_ms=1_000)
         net.assert_closed_segments()
     net.pass_window(-4)
     payment = make_leg(VALIDITY, net.attacker, "transfer", "gold", RECIPIENT, 1)
-    net.run(*[net.bundle(net.attacker, payment, decide_within=256)] * is_blocked)
+    net.run(*[net.bundle(net.attacker, payment)] * is_blocked)
     for _ in range(40):
         net.run(step_ms=2_000)
     waiting = sum(each.transfer is not None for each in net.engine.state.latest.pending)

@@ -75,7 +75,6 @@ class Network(InitNetwork):
             self.transaction(source, sender, to=VAULT_ADDRESS, data=lock, gas=LEG_GAS, value=wei),
             self.transaction(destination, sender, to=VAULT_ADDRESS, data=release, gas=LEG_GAS),
             messages={0: [Message(VAULT_ADDRESS, destination_chain, VAULT_ADDRESS, topic, wei.to_bytes(32))]},
-            decide_within=20,
         )
         assert self.run(wrapper) == ["PENDING"]
         attested = destination if source == ESCROW else source
@@ -137,7 +136,7 @@ def test_requests_for_advances_add_no_more_transactions_than_their_declared_gas_
     """geth simulates at most 5,000 transactions, and the largest block has declared gas for 4,761."""
     release = encode_call(RELEASE_SIGNATURE, 1, 0, bytes(20), bytes(32))
     legs = [net.transaction(CORRUPT, ATTACKER, to=VAULT_ADDRESS, data=release, gas=30_000, nonce=i) for i in range(4)]
-    wrapper = net.wrap(net.keys["bob"], *legs, decide_within=20)
+    wrapper = net.wrap(net.keys["bob"], *legs)
     assert net.run(wrapper) == ["PENDING"]
     accounts = {
         address: GethAccount(0, ETHER, address == VAULT_ADDRESS) for address in (ATTACKER, COURIER, VAULT_ADDRESS)

@@ -54,7 +54,8 @@ class Network(InitNetwork):
         self._new_accounts = (number.to_bytes(32) for number in count(1))
         alice = self.keys["alice"]
         self.run(self.bundle(alice, make_leg(0, alice, "pay", self.watcher_key.public_key, GUIDE_FUNDS)))
-        self.run(self.bundle(alice, make_leg(VAULT, alice, "send", ALPHA, "gold", self.attacker.public_key, 1)))
+        escape = make_leg(VAULT, alice, "send", ALPHA, "gold", self.attacker.public_key, 1)
+        self.run(self.bundle(alice, escape, no_verdict=True))
         self.run(step_ms=1_000)
 
     @property

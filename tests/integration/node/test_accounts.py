@@ -92,7 +92,7 @@ async def test_A26_transact_with_no_wait_aborts_behind_a_pending_bundle(world: W
     write = [operation("set", "kv/hot", 1)]
     holder = BundleBuilder(homes.genesis).add_leg("alpha", alice, write).add_leg("gamma", alice, [])
     async with homes.client("val0") as client:
-        signed = sign_bundle(holder.build(alice, 0, 0, decide_within=256), [alice])
+        signed = sign_bundle(holder.build(alice, 0, 0), [alice])
         await client.call("seq_sendTransaction", {"transaction": {"item": "0x" + signed.item_bytes.hex()}})
         builder = BundleBuilder(homes.genesis).add_leg("alpha", alice, write)
         assert (await client.transact(builder, alice, no_wait=True)).reason == "CONTENDED"

@@ -28,12 +28,12 @@ from tests.support.waiting import sleep_between_polls
 
 NAMES = ("val0", "val1")
 ROLLUPS = "alpha,gamma:key_value:executors=3"
-DECIDE_WITHIN = 256
 
 
 async def start(directory: Path, world: World, **options: object) -> Homes:
-    """Start two validators and three executors of gamma."""
-    homes = Homes(directory, world, NAMES, rollups=ROLLUPS, **options)  # type: ignore[arg-type]  # by name
+    """Start two validators and three executors of gamma, with a timeout that outlasts their restarts."""
+    parameters = {"timeout_ticks": 256}
+    homes = Homes(directory, world, NAMES, rollups=ROLLUPS, parameters=parameters, **options)  # type: ignore[arg-type]  # by name
     await homes.start()
     await homes.start(*homes.executor_names)
     return homes
@@ -52,9 +52,7 @@ async def send(homes: Homes, key: str, *, is_true: bool = True, nonce_key: int =
         builder = BundleBuilder(homes.genesis)
         builder.add_leg("alpha", alice, [operation("set", key, 1)], (), access)
         builder.add_leg("gamma", alice, [operation("set", key, 1)], conditions, access)
-        bundle = builder.build(
-            alice, account.sequences[nonce_key], account.height, nonce_key=nonce_key, decide_within=DECIDE_WITHIN
-        )
+        bundle = builder.build(alice, account.sequences[nonce_key], account.height, nonce_key=nonce_key)
         return await client.send_and_wait(sign_bundle(bundle, [alice]), seconds=30)
 
 
@@ -251,7 +249,7 @@ async def pay_on_geth(homes: Homes, nonce: int, *executors: str) -> None:
     async with homes.client("val0") as client:
         account = await client.get_account(alice.address)
         window = account.height, 2**40
-        bundle = Bundle(genesis.network_id, alice.address, 0, account.sequences[0], *window, 0, (), legs)
+        bundle = Bundle(genesis.network_id, alice.address, 0, account.sequences[0], *window, (), legs, no_verdict=True)
         await client.send(sign_bundle(bundle, [alice]))
         with trio.fail_after(120):
             for name in executors:

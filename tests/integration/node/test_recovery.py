@@ -157,7 +157,7 @@ async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_o
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     rollups = "absent:executors=1,far:evm:executors=1"
-    parameters = {"max_blocking_ticks": 256}
+    parameters = {"timeout_ticks": 256}
     homes = Homes(tmp_path, world, ("val0",), rollups=rollups, parameters=parameters)
     operators = Operators(homes, capsys)
     cli = operators.run
@@ -170,7 +170,7 @@ async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_o
         head = await evm.request(*latest, False)
         builder = BundleBuilder(homes.genesis)
         builder.add_leg("absent", alice, [operation("transfer", "gold", alice.address, 1)])
-        waiting = sign_bundle(builder.build(alice, 0, await get_height(homes, "val0"), decide_within=256), [alice])
+        waiting = sign_bundle(builder.build(alice, 0, await get_height(homes, "val0")), [alice])
         await client.send(waiting)
         with trio.fail_after(WAIT_SECONDS):
             while (await client.get_receipt(waiting.id)).height is None:

@@ -45,7 +45,8 @@ ROLLUPS = "alpha,evm-a:evm,evm-b:evm,feed:data,gamma:key_value:executors=1"
 @pytest.fixture
 async def node(world: World, tmp_path: Path) -> AsyncIterator[EthNode]:
     """A validator with an archive, beside an executor."""
-    homes = Homes(tmp_path, world, ("val0",), rollups=ROLLUPS, epoch_ms=1_000, parameters={"evm_max_item_gas": 1 << 25})
+    parameters = {"evm_max_item_gas": 1 << 25, "timeout_ticks": 256}
+    homes = Homes(tmp_path, world, ("val0",), rollups=ROLLUPS, epoch_ms=1_000, parameters=parameters)
     change_setting(homes.get_home("val0"), "storage.archive", "true")
     async with httpx.AsyncClient(verify=False, timeout=60) as http:
         node = await start_node(homes, http)
@@ -265,7 +266,7 @@ async def test_U4_receipt_of_a_bundle_that_waited_across_an_upgrade_verifies_aga
     await homes.kill("gamma-0")
     alice = homes.accounts["alice"]
     builder = BundleBuilder(homes.genesis).add_leg("alpha", alice, []).add_leg("gamma", alice, [])
-    signed = sign_bundle(builder.build(alice, 0, 0, decide_within=256), [alice])
+    signed = sign_bundle(builder.build(alice, 0, 0), [alice])
     async with homes.client("val0") as client:
         await client.send(signed)
     await node.wait_for_next_block()

@@ -64,9 +64,8 @@ class Executor(InMemoryBackend):
     async def pay(self, count: int, rollup: int = 1) -> None:
         """Commit some steps, and close their segment."""
         sequences = range(self._sequence, self._sequence + count)
-        await self.submit_items(
-            [make_transfer(self.amended_genesis, each, rollup=rollup).item_bytes for each in sequences]
-        )
+        escapes = [make_transfer(self.amended_genesis, each, rollup=rollup, no_verdict=True) for each in sequences]
+        await self.submit_items([escape.item_bytes for escape in escapes])
         self._sequence += count
         for _ in range(6):
             self.advance()

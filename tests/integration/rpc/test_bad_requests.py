@@ -212,11 +212,7 @@ REJECTED: dict[str, tuple[bytes, str, str]] = {
     "sequence gap": (make_transfer(GENESIS, 9).item_bytes, "SEQUENCE_GAP", "$.sequence"),
     "expired": (_resign(GOOD, valid_until=0).item_bytes, "EXPIRED", "$.valid_until"),
     "not yet valid": (_resign(GOOD, valid_from=99).item_bytes, "NOT_YET_VALID", "$.valid_from"),
-    "decide_within of an embedded bundle": (
-        _resign(GOOD, decide_within=64).item_bytes,
-        "BAD_DECIDE_WITHIN",
-        "$.decide_within",
-    ),
+    "no_verdict on an embedded bundle": (_resign(GOOD, no_verdict=True).item_bytes, "MALFORMED", "$.no_verdict"),
     "unfunded": (make_transfer(GENESIS, 0, signer=UNFUNDED_SIGNER).item_bytes, "UNFUNDED", "$.payer"),
 }
 

@@ -64,7 +64,7 @@ async def test_aborted_bundle_reports_expected_and_actual_on_the_failing_leg(ser
 def make_external_trace() -> BundleTrace:
     """Return a trace in which alpha votes yes, and delta certifies a yes on a wrong assumption and then a no."""
     legs = (Leg(ALPHA, PAYER, (), (), None), Leg(DELTA, PAYER, (), (), None))
-    bundle = Bundle(EXTERNAL_GENESIS.network_id, PAYER, 0, 0, 0, 2**40, 64, (), legs)
+    bundle = Bundle(EXTERNAL_GENESIS.network_id, PAYER, 0, 0, 0, 2**40, (), legs)
     yes = BundleVerdict(DELTA, bundle.id, Verdict.YES, "", (), bytes(32))
     no = BundleVerdict(DELTA, bundle.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), bytes(31) + b"\x01")
     reason = f"NO:delta:{no.reason}"

@@ -383,7 +383,7 @@ async def test_verdict_proof_gives_the_certified_attestation(nursery: trio.Nurse
     node = InMemoryBackend(replace(make_genesis(), rollups=(alpha, beta, external)))
     server = await serve(nursery, node)
     leg = Leg(3, ALICE.public_key, (), (Operation("set", ("kv/a", 1)),), None)
-    bundle = replace(make_transfer(node.amended_genesis, 0).bundle, legs=(leg,), decide_within=9)
+    bundle = replace(make_transfer(node.amended_genesis, 0).bundle, legs=(leg,))
     node.pending.append((b"", SignedBundle(bundle, (bytes(64),))))
     node.advance()
     attestation = make_list(BundleVerdict(3, bundle.id, Verdict.YES, "", (), compute_assumption((), ())))

@@ -22,7 +22,7 @@ from sequencer.sdk import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.finality import FinalityVerifier
 from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
-from tests.support.core.external_rollups import DELTA, Item, no_verdict, write_leg, yes_verdict
+from tests.support.core.external_rollups import DELTA, Item, negative_verdict, write_leg, yes_verdict
 from tests.support.rpc_backend import InMemoryBackend, make_genesis
 
 GENESIS = replace(DATA_GENESIS, validators=make_genesis().validators)
@@ -36,7 +36,7 @@ def make_node() -> InMemoryBackend:
     blocks: list[list[Item]] = [
         [late, aborted, chain.bundle(data_leg(b"first"))],
         [late, chain.bundle(data_leg(b"other", rollup=NEWS))],
-        [no_verdict(aborted), yes_verdict(late), chain.bundle(data_leg(b"genuine"))],
+        [negative_verdict(aborted), yes_verdict(late), chain.bundle(data_leg(b"genuine"))],
         [chain.bundle(data_leg(b"last"))],
     ]
     for height, items in enumerate(blocks, 1):

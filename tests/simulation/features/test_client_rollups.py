@@ -19,6 +19,7 @@ from tests.support.tools import needs_engine
 OPTIONS = SimulationOptions(faults=(), client="always")
 OPTIONS_WITH_DOWNLOAD = structs.replace(OPTIONS, executor_recovery="always")
 SEED_WITH_TWO_LIARS = 4
+SEED_WITH_FALSE_YES = 13
 SEED_WITHOUT_LIARS = 2
 
 
@@ -60,7 +61,7 @@ def test_I16_executor_that_commits_bundles_twice_is_reported(monkeypatch: pytest
         call = choose(session)
         if not isinstance(call, CommitBlock):
             return call
-        plain = tuple(bundle for bundle in call.block.bundles if not bundle.decide_within)
+        plain = tuple(bundle for bundle in call.block.bundles if bundle.no_verdict)
         return CommitBlock(structs.replace(call.block, bundles=call.block.bundles + plain))
 
     monkeypatch.setattr(ExecutionSession, "_choose_call", repeat_plain_bundles)
@@ -76,7 +77,7 @@ def test_A58_executor_that_names_a_wrong_binding_is_reported(monkeypatch: pytest
 @pytest.mark.release
 def test_A38d_executor_that_continues_after_a_false_yes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ExecutionSession, "_freeze", lambda *_: None)
-    assert "has not stopped at a false YES" in find_violation(SEED_WITH_TWO_LIARS)
+    assert "has not stopped at a false YES" in find_violation(SEED_WITH_FALSE_YES)
 
 
 @pytest.mark.release

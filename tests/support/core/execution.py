@@ -171,7 +171,6 @@ class EngineHarness:
             sequence=sequence,
             valid_from=valid_from,
             valid_until=valid_until,
-            decide_within=0,
             deps=deps,
             legs=legs,
         )

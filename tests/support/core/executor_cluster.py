@@ -29,8 +29,18 @@ class ExecutorCluster(ReplicaCluster):
     """Four validators, and executors of gamma that follow them by block sync."""
 
     def __init__(self, genesis: Genesis = GENESIS) -> None:
+        self.longest_wait_ticks = 0
+        """The most ticks for which an item has been pending on validator 0."""
         super().__init__(genesis)
         self.chain = LogHarness(genesis=genesis)
+
+    def handle(self, index: int, event: events.Event) -> tuple[out.Effect, ...]:
+        effects = super().handle(index, event)
+        if index == 0 and index in self.replicas:
+            state = self.replicas[0].engine.state
+            waits = [state.tick - item.tick for item in state.latest.pending]
+            self.longest_wait_ticks = max([self.longest_wait_ticks, *waits])
+        return effects
 
     def start_executor(self, index: int, recovery: RecoveredState = EMPTY_RECOVERY) -> None:
         """Start gamma's executor `index`, and connect it to all validators."""

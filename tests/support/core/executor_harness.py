@@ -147,12 +147,12 @@ class ExecutionHarness:
     def height(self) -> int:
         return self.validator.state.height
 
-    def make_bundle(self, payer: int, legs: Iterable[Leg], decide_within: int) -> SignedBundle:
+    def make_bundle(self, payer: int, legs: Iterable[Leg]) -> SignedBundle:
         """Return a bundle with the payer's next sequence number. The payer must be the signer of every leg."""
         sequence = self._sequences.get(payer, 0)
         self._sequences[payer] = sequence + 1
         address = get_address(payer)
-        bundle = Bundle(self.genesis.network_id, address, 0, sequence, 0, 2**40, decide_within, (), tuple(legs))
+        bundle = Bundle(self.genesis.network_id, address, 0, sequence, 0, 2**40, (), tuple(legs))
         signer = KEYS.make_signer(name_account(payer))
         return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 

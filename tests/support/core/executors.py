@@ -110,10 +110,9 @@ class LogHarness:
         self.nodes = nodes
         self._sequence = 0
 
-    def sign(self, *legs: Leg, decide_within: int = 8, deps: tuple[Digest, ...] = ()) -> SignedBundle:
+    def sign(self, *legs: Leg, deps: tuple[Digest, ...] = (), no_verdict: bool = False) -> SignedBundle:
         """Return the payer's next bundle."""
         signer = TOKEN_SCHEME.make_signer("payer 0")
-        within = decide_within if any(leg.rollup in EXECUTORS for leg in legs) else 0
         bundle = Bundle(
             network_id=self.genesis.network_id,
             payer=signer.public_key,
@@ -121,9 +120,9 @@ class LogHarness:
             sequence=self._sequence,
             valid_from=0,
             valid_until=2**40,
-            decide_within=within,
             deps=deps,
             legs=legs,
+            no_verdict=no_verdict,
         )
         self._sequence += 1
         return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))

@@ -76,7 +76,7 @@ def check(item: bytes, verifier: Verifier = verify_ed25519) -> CheckedItem:
     return check_item(item, EXTERNAL_GENESIS.item_rules, verifier)
 
 
-def check_legs(*legs: Leg, decide_within: int = 0) -> CheckedItem:
+def check_legs(*legs: Leg) -> CheckedItem:
     """Apply the stateless checks to a bundle with these legs."""
     bundle = Bundle(
         network_id=EXTERNAL_GENESIS.network_id,
@@ -85,7 +85,6 @@ def check_legs(*legs: Leg, decide_within: int = 0) -> CheckedItem:
         sequence=0,
         valid_from=0,
         valid_until=2**40,
-        decide_within=decide_within,
         deps=(),
         legs=legs,
     )
@@ -105,8 +104,6 @@ def mint(amount: int | OutputReference, asset: str = "USD") -> Operation:
 
 EMPTY_ASSUMPTION = compute_assumption((), ())
 """The assumption of a verdict with no ancestors and no inputs from other rollups."""
-DECIDE_WITHIN = 10
-"""The default deadline of a bundle on an external rollup, in heights."""
 
 Item = Bundle | Attestation | BundleVerdict
 
@@ -147,17 +144,14 @@ class ExternalHarness(EngineHarness):
     def bundle(
         self,
         *legs: Leg,
-        within: int | None = None,
+        no_verdict: bool = False,
         payer: Address = ALICE,
         nonce_key: int = 0,
         deps: tuple[Digest, ...] = (),
     ) -> Bundle:
-        """Return a bundle with the payer's next sequence number and a deadline of `within` heights."""
-        if within is None:
-            is_external = any(leg.rollup in (DELTA, EPSILON) for leg in legs)
-            within = DECIDE_WITHIN if is_external else 0
+        """Return a bundle with the payer's next sequence number."""
         bundle = self.make_bundle(*legs, payer=payer, nonce_key=nonce_key, deps=deps)
-        return replace(bundle, decide_within=within)
+        return replace(bundle, no_verdict=no_verdict)
 
     def run(self, *items: Item) -> ExecutedBlock:
         """Execute one block."""
@@ -214,7 +208,7 @@ def yes_verdict(
     return BundleVerdict(rollup, bundle.id, Verdict.YES, "", outputs, assumption)
 
 
-def no_verdict(
+def negative_verdict(
     bundle: Bundle, rollup: int = DELTA, links: Sequence[Link] = (), reason: str = "TOO_LOW@legs[0].conditions[0]"
 ) -> BundleVerdict:
     """Return a NO that assumes the ancestor outcomes `links`."""

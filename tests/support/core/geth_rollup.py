@@ -112,15 +112,15 @@ class Network(LogHarness):
 
     def plain(self, *transactions: Transaction) -> SignedBundle:
         """Sign plain transactions on gamma, and return their wrapper."""
-        return self.sign(make_plain_leg(GAMMA, list(map(sign, transactions)), make_payer(0)), decide_within=0)
+        return self.sign(make_plain_leg(GAMMA, list(map(sign, transactions)), make_payer(0)), no_verdict=True)
 
     def bundle(
-        self, *legs: Transaction, messages: Mapping[int, Sequence[Message]] = {}, within: int = 60, until: int = FOREVER
+        self, *legs: Transaction, messages: Mapping[int, Sequence[Message]] = {}, until: int = FOREVER
     ) -> SignedBundle:
         """Bind and sign the transactions of a bundle, and return their wrapper."""
         binding = compute_binding(GENESIS.network_id, until, compute_extra(legs), legs)
         bound = [sign(add_marker(leg, binding)) for leg in legs]
-        return self.sign(*make_legs(bound, messages, make_payer(0), until, GENESIS.item_rules), decide_within=within)
+        return self.sign(*make_legs(bound, messages, make_payer(0), until, GENESIS.item_rules))
 
     def add(self, *items: bytes, step_ms: int = 10) -> ExecutedBlock:
         self.nodes = (self.validator, *(member.engine for member in self.members))

@@ -36,7 +36,7 @@ def make_bundle(
     valid_from: int = 0,
     valid_until: int = FOREVER,
     label: int = 1,
-    decide_within: int = 0,
+    needs_verdict: bool = False,
     rollups: tuple[int, ...] = (1,),
 ) -> SignedBundle:
     """Return a bundle with one operation per rollup. `label` distinguishes bundles with the same sequence number."""
@@ -48,9 +48,9 @@ def make_bundle(
         sequence=sequence,
         valid_from=valid_from,
         valid_until=valid_until,
-        decide_within=decide_within,
         deps=(),
         legs=legs,
+        no_verdict=not needs_verdict,
     )
     return SignedBundle(bundle, (bytes(64),))
 
@@ -73,7 +73,7 @@ class FakeAccounts:
     """The rollups for which undecided bundles wait, if those are not their own."""
     uncontended: set[Digest] = field(default_factory=set)
     """The ids of the bundles that share no key with an undecided one."""
-    blocking_ms: int = 5_000
+    silence_ms: int = 5_000
 
     @property
     def pending_view(self) -> FakeAccounts:

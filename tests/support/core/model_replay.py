@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -17,10 +18,8 @@ from sequencer.protocol.primitives import Digest
 from tests.support.core.execution import ALPHA, FLAT_FEES, make_child, make_leg
 from tests.support.core.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, Item, declare
 
-GENESIS = replace(
-    EXTERNAL_GENESIS, parameters=replace(FLAT_FEES, idle_ms=500, max_blocking_ticks=7, max_price_exponent=0)
-)
-"""Has the model's IDLE_MS and BLOCKING, and prices that never rise. Its four validators imply the model's GRACE."""
+GENESIS = replace(EXTERNAL_GENESIS, parameters=replace(FLAT_FEES, idle_ms=500, timeout_ticks=12, max_price_exponent=0))
+"""Has the model's IDLE_MS and TIMEOUT, and prices that never rise. Its four validators imply the model's GRACE."""
 COUNTER = "kv/counter"
 
 Record = dict[str, Any]
@@ -33,7 +32,7 @@ class DivergenceError(AssertionError):
 
 
 def read_trace(path: Path) -> Trace:
-    """Return the states after the initial one from a file in the Informal Trace Format. Sets become lists."""
+    """Return the states from a file in the Informal Trace Format. Sets become lists."""
 
     def decode(value: Record) -> Any:
         if "#bigint" in value:
@@ -44,7 +43,7 @@ def read_trace(path: Path) -> Trace:
             return value["#set"]
         return value.get("#tup", value)
 
-    return list(json.loads(path.read_text(), object_hook=decode)["states"][1:])
+    return list(json.loads(path.read_text(), object_hook=decode)["states"])
 
 
 def replay(trace: Trace) -> set[str]:
@@ -60,13 +59,14 @@ def replay(trace: Trace) -> set[str]:
     executor = ExternalHarness(GENESIS, runs=frozenset({DELTA, EPSILON}))
     bundles: list[Bundle] = []
     items: list[Item] = []
-    for state in trace:
+    for previous, state in pairwise(trace):
         value = state["event"]["value"]
         log = state["log"]
         match state["event"]["tag"]:
             case "Order":
                 legs = [_make_leg(index, leg) for index, leg in enumerate(log[value]["legs"])]
-                bundles.append(validator.bundle(*legs, within=log[value]["within"]))
+                deps = tuple(bundles[position].id for position in log[value]["deps"])
+                bundles.append(validator.bundle(*legs, deps=deps))
                 items.append(bundles[-1])
             case "Certify":
                 items.append(_make_verdict(value, log, bundles))
@@ -78,6 +78,8 @@ def replay(trace: Trace) -> set[str]:
                     _execute(node, value, items)
                     _expect(node, "the commitment", node.engine.state.commitment, validator.engine.state.commitment)
                 _compare(executor, state, bundles)
+                # The model's step has also begun the next block, and counted its tick.
+                _compare_used_ticks(executor, previous["log"], bundles)
                 items = []
             case unknown:
                 raise ValueError(f"the replay does not know the event {unknown}")
@@ -144,8 +146,6 @@ def _compare(node: ExternalHarness, state: Record, bundles: list[Bundle]) -> Non
     outcomes = _get_outcomes(node)
     for position, (bundle, expected) in enumerate(zip(bundles, state["log"], strict=True)):
         _expect(node, f"the status of bundle {position}", outcomes.get(bundle.id, "PENDING"), expected["status"])
-        if expected["status"] == "PENDING" and expected["within"]:
-            _expect(node, f"the deadline of bundle {position}", node.get_pending(bundle).deadline, expected["deadline"])
     for rollup, height in state["suspended"].items():
         _expect(node, f"the suspension of rollup {rollup}", node.get(0, make_suspended_key(rollup)) or 0, height)
     for rollup, tick in state["lastAnswer"].items():
@@ -155,6 +155,15 @@ def _compare(node: ExternalHarness, state: Record, bundles: list[Bundle]) -> Non
     for rollup in (ALPHA, DELTA, EPSILON):
         counter = max((leg["output"] for leg in committed if leg["rollup"] == rollup), default=0)
         _expect(node, f"the counter of rollup {rollup}", node.get(rollup, COUNTER) or 0, counter)
+
+
+def _compare_used_ticks(node: ExternalHarness, log: list[Record], bundles: list[Bundle]) -> None:
+    state = node.engine.state
+    for position, (bundle, expected) in enumerate(zip(bundles, log, strict=True)):
+        record = state.items.get_pending(bundle.id)
+        if record is not None:
+            used_ticks = record.used_ticks.count_until(state.tick)
+            _expect(node, f"the count of ticks that bundle {position} has used", used_ticks, expected["used"])
 
 
 def _expect(node: ExternalHarness, subject: str, actual: object, expected: object) -> None:

@@ -58,7 +58,6 @@ def make_bundle(genesis: Genesis, sequence: int, payer: int = 0, nonce_key: int 
         sequence=sequence,
         valid_from=0,
         valid_until=2**40,
-        decide_within=0,
         deps=(),
         legs=(leg,),
     )

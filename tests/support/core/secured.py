@@ -90,8 +90,8 @@ class SecuredLog(LogHarness):
         self._sequences: Counter[Address] = Counter()
         self._delivered: list[int] = []
 
-    def bundle(self, *legs: Leg, within: int = 0) -> SignedBundle:
-        """Return a bundle that the signer of all its legs pays for. By default it is an escape."""
+    def bundle(self, *legs: Leg, no_verdict: bool | None = None) -> SignedBundle:
+        """Return a bundle that the signer of all its legs pays for. On gamma, it is by default an escape."""
         payer = next(signer for signer in (USER, THIEF, ACCUSER, *SEATS) if signer.public_key == legs[0].signer)
         sequence = max(self._sequences[payer.public_key], self.validator.admission.get_sequence(payer.public_key, 0))
         self._sequences[payer.public_key] = sequence + 1
@@ -102,9 +102,9 @@ class SecuredLog(LogHarness):
             sequence=sequence,
             valid_from=0,
             valid_until=2**40,
-            decide_within=within,
             deps=(),
             legs=legs,
+            no_verdict=legs[0].rollup == GAMMA if no_verdict is None else no_verdict,
         )
         return SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
 

@@ -79,7 +79,7 @@ class SecuredRollup:
     def make_step(self, *legs: Leg) -> Step:
         """Return the step of a new bundle, one height and one second after the previous one."""
         self._height += 1
-        bundle = Bundle(self.genesis.network_id, SIGNER, 0, self._height, 0, self._height, 0, (), legs)
+        bundle = Bundle(self.genesis.network_id, SIGNER, 0, self._height, 0, self._height, (), legs, no_verdict=True)
         return Step(bundle, None, self._height, self.genesis.time_ms + 1_000 * self._height)
 
     def apply(self, step: Step) -> AppliedStep:

@@ -164,7 +164,6 @@ class StakingChain:
             sequence=sequence,
             valid_from=0,
             valid_until=2**40,
-            decide_within=0,
             deps=(),
             legs=(leg,),
         )

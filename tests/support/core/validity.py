@@ -45,9 +45,11 @@ class ValidityLog:
         self.validator = ExternalHarness(genesis)
         self.executor = ExternalHarness(genesis, runs=frozenset({DELTA, EPSILON}))
 
-    def bundle(self, *legs: Leg, within: int = 0, payer: Address = ALICE) -> Bundle:
-        """Return a bundle that passes the stateless checks. By default it is an escape."""
-        bundle = self.validator.bundle(*legs, within=within, payer=payer)
+    def bundle(self, *legs: Leg, no_verdict: bool | None = None, payer: Address = ALICE) -> Bundle:
+        """Return a bundle that passes the stateless checks. On a validity rollup, it is by default an escape."""
+        if no_verdict is None:
+            no_verdict = legs[0].rollup in (DELTA, EPSILON)
+        bundle = self.validator.bundle(*legs, no_verdict=no_verdict, payer=payer)
         _, checked = self.validator.check(bundle)
         assert isinstance(checked, SignedBundle), checked
         return bundle

@@ -116,7 +116,6 @@ class FloodHarness:
             sequence=sequence,
             valid_from=0,
             valid_until=2**40,
-            decide_within=0,
             deps=(),
             legs=(leg,),
         )

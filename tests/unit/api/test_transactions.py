@@ -64,9 +64,9 @@ BUNDLES = st.builds(
     st.integers(0, 2**64 - 2),
     U64,
     U64,
-    st.integers(0, 256),
     st.lists(DIGESTS, max_size=3).map(tuple),
     st.lists(LEGS, min_size=1, max_size=3).map(tuple),
+    no_verdict=st.booleans(),
 )
 SIGNATURES = st.lists(st.binary(min_size=64, max_size=64), min_size=1, max_size=3).map(tuple)
 

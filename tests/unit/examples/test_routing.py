@@ -27,14 +27,14 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import Bundle, OutputReference
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, operation
+from sequencer.sdk.builder import BundleBuilder, operation
 from tests.support.core.execution import ALICE, ALPHA, BALANCE, BOB, CAROL, make_leg, transfer
 from tests.support.core.external_rollups import (
     DELTA,
     EXTERNAL_GENESIS,
     ExternalHarness,
     NodePair,
-    no_verdict,
+    negative_verdict,
     yes_verdict,
 )
 from tests.support.markets import ASSETS, NOW, RIVAL, ROLLUPS, SOLVER, TRADER, Market
@@ -193,7 +193,6 @@ def make_unfair_bundles() -> dict[str, Bundle]:
         "valid for too long": replace(fair, valid_until=NOW + 2 * VALID_SECONDS),
         "valid only later": replace(fair, valid_from=1),
         "may wait for another bundle": replace(fair, no_wait=False),
-        "may wait too long for a verdict": replace(fair, decide_within=DEFAULT_DECIDE_WITHIN + 1),
         "other network": replace(fair, network_id=bytes(32)),
     }
 
@@ -257,7 +256,7 @@ def test_fill_on_an_external_rollup_pays_both_sides_or_neither(is_exit: bool, ve
         while nodes.validator.engine.state.items.get_pending(bundle.id):
             nodes.run()
     else:
-        nodes.run(yes_verdict(bundle) if verdict == "YES" else no_verdict(bundle))
+        nodes.run(yes_verdict(bundle) if verdict == "YES" else negative_verdict(bundle))
     (reason,) = nodes.validator.get_reasons()
     assert reason.startswith("COMMIT" if verdict == "YES" else verdict)
     source, target = (DELTA, ALPHA) if is_exit else (ALPHA, DELTA)

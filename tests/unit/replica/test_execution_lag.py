@@ -1,4 +1,4 @@
-"""Slow execution of Ethereum transactions does not use up the deadlines of external rollups (O1c)."""
+"""Slow execution of Ethereum transactions does not use up the time of bundles on external rollups (O1c)."""
 
 from __future__ import annotations
 
@@ -41,9 +41,7 @@ class SlowCluster(ExecutorCluster):
         self.run(self.now_ms + 200)
 
     def submit_external(self) -> SignedBundle:
-        bundle = self.chain.sign(
-            put(GAMMA, f"key{self.now_ms}"), decide_within=self.genesis.item_rules.min_decide_within
-        )
+        bundle = self.chain.sign(put(GAMMA, f"key{self.now_ms}"))
         self.submit(1, bundle)
         return bundle
 
@@ -67,6 +65,7 @@ def test_O1c_bundle_behind_a_slow_transaction_commits_and_no_view_times_out(gene
     (decision,) = cluster.run_until_decided(cluster.submit_external(), until_ms=90_000)
     assert cluster.now_ms > 20 * cluster.genesis.parameters.idle_ms  # Otherwise the loop was too short to matter.
     assert (decision.status, decision.reason) == (Status.COMMIT, "")
+    assert cluster.longest_wait_ticks < genesis.deadline_rules.grace_ticks
     assert cluster.count_nullify_votes() == 0
 
 
@@ -80,6 +79,7 @@ def test_O1c_bundles_between_slow_transactions_commit(genesis: Genesis) -> None:
     cluster.run(35_000)
     decisions = cluster.run_until_decided(first, cluster.submit_external(), until_ms=150_000)
     assert [decision.status for decision in decisions] == [Status.COMMIT] * 2
+    assert cluster.longest_wait_ticks < genesis.deadline_rules.grace_ticks
 
 
 def test_O1c_dead_executors_and_a_dead_leader_still_time_out_after_a_slow_transaction(genesis: Genesis) -> None:

@@ -27,7 +27,7 @@ class PendingBundle(ExecutorCluster):
 
     def __init__(self, genesis: Genesis = GENESIS) -> None:
         super().__init__(genesis)
-        self.bundle = self.chain.sign(put(GAMMA, "x"), put(DELTA, "x"), decide_within=64)
+        self.bundle = self.chain.sign(put(GAMMA, "x"), put(DELTA, "x"))
         self.submit_all(self.bundle)
         engines = [replica.engine for replica in self.replicas.values()]
         self.run(10_000, lambda: all(engine.state.latest.pending for engine in engines))
@@ -92,7 +92,7 @@ def test_A14h_leaders_do_not_repeat_the_certificates_of_unexecuted_blocks() -> N
     cluster = ExecutorCluster(replace(GENESIS, parameters=replace(GENESIS.parameters, pace_ms=0)))
     for index in range(3):
         cluster.start_executor(index)
-    bundles = [cluster.chain.sign(put(GAMMA, f"k{number}"), decide_within=64) for number in range(12)]
+    bundles = [cluster.chain.sign(put(GAMMA, f"k{number}")) for number in range(12)]
     for bundle in bundles:
         cluster.submit_all(bundle)
         cluster.run(cluster.now_ms + 5)
@@ -103,7 +103,7 @@ def test_A14h_leaders_do_not_repeat_the_certificates_of_unexecuted_blocks() -> N
 
 @pytest.mark.parametrize("is_silent", [False, True], ids=["omitting", "silent"])
 @pytest.mark.parametrize("view", range(1, 5))
-def test_A21_shortest_deadline_outlasts_a_faulty_leader_and_then_one_that_lacks_the_votes(
+def test_A8f_grace_period_outlasts_a_faulty_leader_and_then_one_that_lacks_the_votes(
     view: int, is_silent: bool
 ) -> None:
     cluster = ExecutorCluster()
@@ -119,7 +119,7 @@ def test_A21_shortest_deadline_outlasts_a_faulty_leader_and_then_one_that_lacks_
     cluster.is_dropped = lambda source, _, message: is_silent and source == faulty and isinstance(message, Proposal)
     cluster.start_executor(0)
     cluster.start_executor(1)
-    bundle = cluster.chain.sign(put(GAMMA, "x"), decide_within=GENESIS.item_rules.min_decide_within)
+    bundle = cluster.chain.sign(put(GAMMA, "x"))
     cluster.submit_all(bundle)
     (decision,) = cluster.run_until_decided(bundle)
     assert decision.status is Status.COMMIT

@@ -41,7 +41,7 @@ class TransferHarness:
         self.destination = destination
         send = Operation("send", (destination, "USD", RECIPIENT, 5))
         leg = Leg(source, PAYER, (), (send,), None)
-        self.bundle: SignedBundle = self.cluster.chain.sign(leg, decide_within=64)
+        self.bundle: SignedBundle = self.cluster.chain.sign(leg)
         self.transfer_id: Digest = get_transfer_id(self.bundle.bundle)
         if GAMMA in (source, destination):
             for index in range(EXECUTORS[GAMMA]):

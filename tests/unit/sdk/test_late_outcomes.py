@@ -21,32 +21,31 @@ from sequencer.protocol.light import LightClient
 from sequencer.sdk.finality import FinalityVerifier
 from tests.support.core.execution import ALPHA, sign_certificate
 from tests.support.core.external_rollups import EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
-from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_transfer
+from tests.support.rpc_backend import ALICE, BLOCK_INTERVAL_MS, InMemoryBackend, make_genesis, make_transfer
 from tests.unit.sdk.test_finality import call_first_inadmissible, finalize, list_blocks
 
 DELTA = 4
-WITHIN = 6
-"""The bundle's timeout in blocks. It always expires, because no executor sends a verdict."""
 EXECUTOR = Ed25519Signer(b"executor".ljust(32))
 _SET = (GenesisExecutor("delta-0", EXECUTOR.public_key),)
 GENESIS = replace(
     make_genesis(),
     rollups=(*make_genesis().rollups, Rollup(DELTA, "delta", "key_value", RollupKind.EXTERNAL, (), _SET)),
+    parameters=replace(make_genesis().parameters, idle_ms=BLOCK_INTERVAL_MS, timeout_ticks=12),
 )
 
 
 def make_external_bundle() -> SignedBundle:
     """Return a bundle that sets a key on the external rollup."""
     leg = Leg(DELTA, ALICE.public_key, (), (Operation("set", ("kv/x", 1)),), None)
-    bundle = Bundle(GENESIS.network_id, ALICE.public_key, 0, 0, 0, 2**40, WITHIN, (), (leg,))
+    bundle = Bundle(GENESIS.network_id, ALICE.public_key, 0, 0, 0, 2**40, (), (leg,))
     return SignedBundle(bundle, (ALICE.sign(bundle.signing_bytes),))
 
 
 async def make_chain() -> tuple[InMemoryBackend, bytes]:
-    """Order a bundle in block 1, certify a root in block 3 and time out in block 7. Also return the bundle's id."""
+    """Order a bundle in block 1, certify a root in block 3 and time out in the last block. Also return its id."""
     node, waiting = InMemoryBackend(GENESIS), make_external_bundle()
     await node.submit_items([waiting.item_bytes, make_transfer(GENESIS, 1).item_bytes])
-    for height in range(1, 2 + WITHIN):
+    for height in range(1, GENESIS.deadline_rules.max_wait_ticks + 1):
         if height == 3:
             root = RootAttestation(DELTA, 2, 0, bytes(32), bytes(32))
             signature = EXECUTOR.sign(compute_attestation_signing_bytes(GENESIS.network_id, root))
@@ -62,7 +61,7 @@ async def test_bundle_is_pending_when_ordered_and_aborted_when_it_times_out() ->
     final = finalize(verifier, list_blocks(node), GENESIS)
     assert [entry.status for entry in final[0].transactions] == [Status.PENDING, Status.COMMIT]
     assert [entry.status for entry in final[2].transactions] == [Status.COMMIT]
-    (late,) = final[WITHIN].transactions
+    (late,) = final[-1].transactions
     assert (late.item_id, late.index, late.status) == (waiting_id, None, Status.ABORT)
     assert late.reason == "TIMEOUT:delta"
 
@@ -73,7 +72,7 @@ async def test_late_outcome_is_accepted_after_a_false_inadmissible_status() -> N
     blocks = list_blocks(node)
     verifier = FinalityVerifier(LightClient(GENESIS, verify_ed25519))
     final = finalize(verifier, [call_first_inadmissible(blocks[0]), *blocks[1:]], GENESIS)
-    assert [entry.item_id for entry in final[WITHIN].transactions] == [waiting_id]
+    assert [entry.item_id for entry in final[-1].transactions] == [waiting_id]
 
 
 def test_bundle_decided_by_a_later_item_of_its_own_block_is_final() -> None:
@@ -99,4 +98,4 @@ async def test_late_outcome_is_reported_after_a_reset() -> None:
             verifier.add(block)
         verifier.reset()
     final = finalize(verifier, list_blocks(node), GENESIS)
-    assert [entry.item_id for entry in final[WITHIN].transactions] == [waiting_id]
+    assert [entry.item_id for entry in final[-1].transactions] == [waiting_id]

@@ -79,6 +79,8 @@ def test_timeout_names_only_the_rollup_whose_verdict_is_missing() -> None:
         ({"status": "aborted", "reason": "DEP:ab12"}, ["dependency", "ab12"]),
         ({"status": "pending", "ordered_at": None}, ["waiting", "ordered"]),
         ({"status": "pending", "ordered_at": LogPosition(height=1), "deadline": 9}, ["waiting", "height 9"]),
+        ({"status": "pending", "awaited_rollups": ("delta",), "deadline": 9}, ["bundle is waiting", "from delta"]),
+        ({"status": "pending", "awaited_rollups": ("delta",), "deadline": None}, ["behind an earlier", "from delta"]),
     ],
 )
 def test_explanation_names_the_cause_of_each_status(fields: dict[str, Any], keywords: list[str]) -> None:

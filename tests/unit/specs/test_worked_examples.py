@@ -44,7 +44,6 @@ BUNDLE = Bundle(
     sequence=0,
     valid_from=1,
     valid_until=100,
-    decide_within=0,
     deps=(),
     legs=(
         Leg(

@@ -32,7 +32,7 @@ def runs() -> Iterator[Mock]:
 
 
 def wrap(network: InitNetwork, **changes: object) -> SignedBundle:
-    return network.wrap(network.keys["alice"], network.transaction(LEFT, HONEST, **changes), decide_within=64)
+    return network.wrap(network.keys["alice"], network.transaction(LEFT, HONEST, **changes))
 
 
 @pytest.mark.parametrize("rollups", [ATTESTED, f"{ATTESTED}:security=optimistic"])

@@ -73,7 +73,7 @@ def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequ
     record = AssertionRecord(assertion.digest, context.block.height, end_ms, end_root, tuple(accounts))
     system.set(make_assertion_key(rollup, assertion.segment), encode(record))
     context.set_progress(replace(progress, asserted=progress.asserted + 1, asserted_root=end_root))
-    bonds.make_liable(context, accounts)
+    bonds.make_liable(context, accounts, bonds.ASSERTION_LIABILITY_HEIGHTS)
 
 
 def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:

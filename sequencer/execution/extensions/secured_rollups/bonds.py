@@ -12,13 +12,16 @@ from collections.abc import Iterable
 from sequencer.execution.extensions.secured_rollups.context import RollupContext
 from sequencer.execution.extensions.staking.ledger import read_stake
 from sequencer.execution.extensions.staking.slashing import take_stake
+from sequencer.protocol.chain.deadlines import MAX_PENDING_HEIGHTS
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.items.attestation import BundleVerdict, ExecutorCertificate, Verdict
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.parameters import MAX_BLOCKS_PER_TICK, MAX_DECIDE_WITHIN, Parameters
+from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, ReadState
 from sequencer.protocol.secured_rollups.records import make_liability_key
 from sequencer.protocol.state.journal import Journal
+
+ASSERTION_LIABILITY_HEIGHTS = 256
 
 
 def is_bonded(read: ReadState, account: Address, parameters: Parameters) -> bool:
@@ -40,7 +43,7 @@ def check_signers(context: RollupContext, certificate: ExecutorCertificate) -> R
     return Rejection(Reason.UNBONDED, "item.body.signers", detail)
 
 
-def make_liable(context: RollupContext, accounts: Iterable[Address], heights: int = MAX_DECIDE_WITHIN) -> None:
+def make_liable(context: RollupContext, accounts: Iterable[Address], heights: int) -> None:
     """Hold the accounts' stake until the steps of this block and of the next `heights` are final."""
     for account in accounts:
         key = make_liability_key(context.rollup.id, account)
@@ -51,9 +54,7 @@ def record_signers(context: RollupContext, verdict: BundleVerdict, seats: tuple[
     """Remember who has certified a verdict if it is a YES, because the pending table keeps no signatures."""
     if verdict.verdict is Verdict.YES:
         context.system.set(_make_signers_key(verdict), sum(1 << seat for seat in seats))
-        make_liable(
-            context, [context.rollup.seat_accounts[seat] for seat in seats], MAX_DECIDE_WITHIN * MAX_BLOCKS_PER_TICK
-        )
+        make_liable(context, [context.rollup.seat_accounts[seat] for seat in seats], MAX_PENDING_HEIGHTS)
 
 
 def pop_signers(system: Journal, verdict: BundleVerdict) -> int:

@@ -103,6 +103,7 @@ def make_bundle_receipt(
         proof=proof,
         gossip=trace.gossip,
         late_rollups=_name_late_rollups(trace, amended_genesis),
+        awaited_rollups=tuple(get_rollup_name(amended_genesis, rollup) for rollup in trace.awaited_rollups),
     )
 
 

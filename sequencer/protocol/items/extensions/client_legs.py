@@ -51,7 +51,7 @@ def check_client_gas(bundle: Bundle) -> Rejection | None:
 
 
 def is_plain(bundle: Bundle) -> bool:
-    """Return whether a bundle is one leg of its payer on a client rollup, without a deadline or dependencies."""
+    """Return whether a bundle has `no_verdict`, no deps, and only one leg of its payer on a client rollup."""
     first = bundle.legs[0]
     is_alone = len(bundle.legs) == 1 and not bundle.deps
-    return is_alone and bool(first.client_gas) and first.signer == bundle.payer and not bundle.decide_within
+    return is_alone and bool(first.client_gas) and first.signer == bundle.payer and bundle.no_verdict

@@ -83,4 +83,4 @@ def make_encrypted_bundle(
     ciphertexts = tuple(pvss.encrypt(pad(item), label, recipient, seed) for recipient in dict.fromkeys(recipients))
     leg = Leg(SYSTEM_NAMESPACE, header.payer, (), (Operation(DECRYPT, (gas,)),), None, ciphertexts)
     fields = {field.name: getattr(header, field.name) for field in structs.fields(BundleHeader)}
-    return Bundle(**fields, decide_within=0, deps=(), legs=(leg,))
+    return Bundle(**fields, deps=(), legs=(leg,))

@@ -1,6 +1,6 @@
 """The stateless rules for bundles that touch a secured rollup, and for the parts of an upload (W3, W4, W8).
 
-An *escape* is a bundle on one secured rollup alone whose `decide_within` is 0. It commits without a verdict, so neither
+An *escape* is a bundle on one secured rollup alone that sets `no_verdict`. It commits without a verdict, so neither
 silent nor censoring executors can stop it.
 """
 
@@ -38,7 +38,7 @@ MAX_PART_BYTES = 60 << 10
 
 def is_escape(bundle: Bundle, secured: Container[RollupId]) -> bool:
     """Return whether a bundle that has passed the stateless checks commits without a verdict."""
-    return not bundle.decide_within and bundle.legs[0].rollup in secured
+    return bundle.no_verdict and bundle.legs[0].rollup in secured
 
 
 def compute_budgeted_gas(bundle: Bundle, secured: Mapping[RollupId, Kind]) -> Mapping[RollupId, int]:

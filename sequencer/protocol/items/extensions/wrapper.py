@@ -117,7 +117,7 @@ def compute_extra(parts: Sequence[Leg | Transaction]) -> bytes:
 
 
 def make_plain_leg(rollup: RollupId, transactions: Sequence[Transaction], payer: Address) -> Leg:
-    """Return the only leg of a plain wrapper. Its bundle needs a `decide_within` of 0."""
+    """Return the only leg of a plain wrapper. Its bundle must set `no_verdict`."""
     operation = Operation(TRANSACT, (sum(transaction.gas for transaction in transactions),))
     return Leg(rollup, payer, (), (operation,), None, tuple(transaction.raw for transaction in transactions))
 
@@ -383,8 +383,8 @@ def _check_plain(bundle: Bundle, gas: int) -> Rejection | None:
     if bundle.legs != (expected,) or bundle.deps:
         detail = "must be one leg of the payer that declares the gas of its transactions, without deps"
         return Rejection(Reason.MALFORMED, "item.body.legs", detail)
-    if bundle.decide_within:
-        return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 in a plain wrapper")
+    if not bundle.no_verdict:
+        return Rejection(Reason.MALFORMED, "item.body.no_verdict", "must be true in a plain wrapper")
     return None
 
 

@@ -223,7 +223,6 @@ def _describe_genesis(given: Json) -> Json:
         "network_id": to_hex(genesis.network_id),
         "validators_hash": to_hex(genesis.committee.digest),
         "block_digest": to_hex(genesis.header.digest),
-        "min_decide_within": genesis.item_rules.min_decide_within,
     }
 
 

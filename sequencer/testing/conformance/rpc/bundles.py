@@ -47,7 +47,6 @@ class _Sender:
             sequence=sequence,
             valid_from=height,
             valid_until=2**40,
-            decide_within=0,
             deps=(),
             legs=legs,
         )
@@ -167,8 +166,8 @@ def _check_rejection(client: CheckingClient, reason: str) -> None:
             sender.seed = bytes(32)
         case "WRONG_CHAIN":
             bundle = replace(bundle, network_id=bytes(32))
-        case "BAD_DECIDE_WITHIN":
-            bundle = replace(bundle, decide_within=100)
+        case "MALFORMED":
+            bundle = replace(bundle, no_verdict=True)
         case _:
             pass
     client.require_error("seq_sendTransaction", sender.sign(bundle), _reject(reason))
@@ -213,8 +212,8 @@ CHECKS = (
     ),
     RpcCheck("A bundle for another chain is refused", "rpc#signing", partial(_check_rejection, reason="WRONG_CHAIN")),
     RpcCheck(
-        "A timeout on embedded rollups is refused",
+        "The flag no_verdict is refused on embedded rollups",
         "rpc#signing.1",
-        partial(_check_rejection, reason="BAD_DECIDE_WITHIN"),
+        partial(_check_rejection, reason="MALFORMED"),
     ),
 )

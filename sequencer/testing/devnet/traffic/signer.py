@@ -12,7 +12,7 @@ from msgspec import structs
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg
+from sequencer.protocol.items.bundle import BundleHeader, Leg
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.extensions.evm_bundle import EvmBundle, EvmTerms, encode_evm_item
 from sequencer.protocol.items.extensions.wrapper import make_plain_leg
@@ -163,7 +163,9 @@ class TrafficSigner:
         """Return the plain wrapper that publishes signed transactions on an external Ethereum rollup (A36)."""
         account, nonce_key, sequence = payer
         legs = (make_plain_leg(rollup.id, transactions, account.address),)
-        bundle = Bundle(self._genesis.network_id, account.address, nonce_key, sequence, *self._window, 0, (), legs)
+        first, last = self._window
+        builder = BundleBuilder(self._genesis).add_legs(legs)
+        bundle = builder.build(account, sequence, first, nonce_key=nonce_key, valid_until=last, no_verdict=True)
         return sign_bundle(bundle, [account])
 
 

@@ -64,8 +64,8 @@ class _Draft(NamedTuple):
     kind: str
     """The name under which its outcome is counted."""
     legs: tuple[Leg, ...]
-    decide_within: int = 0
     transfer: VaultTransfer | None = None
+    is_plain: bool = False
 
 
 class WrapperClients(Observer):
@@ -152,7 +152,7 @@ class WrapperClients(Observer):
 
     def _draw_vault_wrappers(self, user: _User) -> Iterator[_Draft]:
         if self._rng.random() < 0.15:
-            yield _Draft("plain_advance_requests", (self._vault.draw_plain_request(user.payer),))
+            yield _Draft("plain_advance_requests", (self._vault.draw_plain_request(user.payer),), is_plain=True)
         if self._rng.random() < 0.7:
             transfer = self._vault.draw_deposit(user.payer, user.key, user.nonces[ESCROW_ROLLUP])
             user.nonces[ESCROW_ROLLUP] += bool(transfer.backing_change)
@@ -170,7 +170,7 @@ class WrapperClients(Observer):
         self._scheduler.call_after(RETRY_US // 2, self._withdraw, sponsor)
 
     def _draft_transfer(self, transfer: VaultTransfer) -> _Draft:
-        return _Draft(transfer.kind, transfer.legs, self._rules.min_decide_within + 200, transfer)
+        return _Draft(transfer.kind, transfer.legs, transfer)
 
     def _draw_wrappers(self, user: _User) -> Iterator[_Draft]:
         rng = self._rng
@@ -178,19 +178,19 @@ class WrapperClients(Observer):
             rollup = rng.choice(self._external)
             signed = [sign_transaction(self._draw_call(user, rollup), user.key) for _ in range(rng.randint(1, 3))]
             plain = make_plain_leg(rollup, signed + signed[:1] * rng.randrange(2), user.payer)
-            yield _Draft("plain_wrappers", (self._spoil(plain) if rng.random() < 0.5 else plain,))
+            yield _Draft("plain_wrappers", (self._spoil(plain) if rng.random() < 0.5 else plain,), is_plain=True)
             return
         legs = self._draw_legs(user)
         for leg in legs:
             if leg.rollup in self._external and rng.random() < 0.2:
-                yield _Draft("stolen_legs", (structs.replace(leg, conditions=(), entries=leg.entries[:1]),))
+                stolen = structs.replace(leg, conditions=(), entries=leg.entries[:1])
+                yield _Draft("stolen_legs", (stolen,), is_plain=True)
             elif leg.rollup in self._external and rng.random() < 0.1:
                 entry = rng.choice((leg.entries[0], leg.entries[0][:-1]))
                 alone = structs.replace(leg, entries=(entry,))
-                yield _Draft("invalid_wrappers", (alone,), self._rules.min_decide_within + 200)
+                yield _Draft("invalid_wrappers", (alone,))
         kind = "mixed_bundles" if any(leg.rollup in self._embedded for leg in legs) else "wrappers"
-        is_external = any(leg.rollup in self._rules.executor_sets for leg in legs)
-        yield _Draft(kind, legs, self._rules.min_decide_within + rng.choice((0, 3, 200)) if is_external else 0)
+        yield _Draft(kind, legs)
 
     def _spoil(self, leg: Leg) -> Leg:
         """Insert a damaged transaction without declaring gas for it, so that a valid one no longer fits."""
@@ -201,7 +201,7 @@ class WrapperClients(Observer):
         return structs.replace(leg, entries=tuple(entries))
 
     def _sign(self, user: _User, sequence: int, draft: _Draft) -> SignedBundle:
-        kind, legs, within, transfer = draft
+        kind, legs, transfer, is_plain = draft
         bundle = Bundle(
             network_id=self._rules.network_id,
             payer=user.payer,
@@ -209,14 +209,14 @@ class WrapperClients(Observer):
             sequence=sequence,
             valid_from=0,
             valid_until=FOREVER,
-            decide_within=within,
             deps=(),
             legs=legs,
+            no_verdict=is_plain,
         )
         self._kinds[bundle.id] = kind
         if transfer is not None:
             self._vault.track(bundle.id, transfer)
-        if within and GETH_ROLLUP in bundle.rollups and (read := read_wrapper(bundle, self._rules).legs):
+        if not is_plain and GETH_ROLLUP in bundle.rollups and (read := read_wrapper(bundle, self._rules).legs):
             self._geth_legs[bundle.id] = [leg.transaction.hash for leg in read if leg.rollup == GETH_ROLLUP]
         return self._workload.sign_bundle(bundle)
 

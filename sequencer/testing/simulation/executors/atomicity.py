@@ -171,12 +171,13 @@ class ExecutorChecker(Observer):
         elif any(entry.item_id == decision.item_id and entry.transfer for entry in self._reference.decided):
             yield "transfers_delivered"
         elif bundle is not None and not bundle.is_encrypted:
+            needs_verdict = bundle.needs_verdict(self._reference.rollups.external)
             features = {
-                "joint": bundle.decide_within and len(bundle.rollups) > 1,
-                "references": bundle.decide_within and bundle.has_references,
+                "joint": needs_verdict and len(bundle.rollups) > 1,
+                "references": needs_verdict and bundle.has_references,
                 "no_wait": bundle.no_wait,
                 "pay": bundle.legs[0].rollup == SYSTEM_NAMESPACE,
                 "data": any(leg.entries for leg in bundle.legs),
-                "after_waiting": not bundle.decide_within and decision.ordered_height < height,
+                "after_waiting": not needs_verdict and decision.ordered_height < height,
             }
             yield from (f"committed_{name}" for name, applies in features.items() if applies)

@@ -1,4 +1,4 @@
-"""Draw bundles with the deadlines and access sets that external rollups require."""
+"""Draw bundles with the access sets that external rollups require."""
 
 from __future__ import annotations
 
@@ -12,14 +12,12 @@ from sequencer.testing.simulation.workload import ASSETS, Workload
 
 SPENDING = ("transfer", "burn", "send", "swap", "add_liquidity")
 """Operations that touch the signer's balances."""
-MIN_DECIDE_WITHIN = 6
-"""The shortest deadline, in heights, that a committee of four validators allows (A21)."""
 RECIPIENTS = tuple(SimulatedScheme().make_signer(f"account{number}").public_key for number in range(7))
 
 
 @dataclass(slots=True)
 class ExternalWorkload(Workload):
-    """Extends the simulator's workload with deadlines, access sets and cross-rollup transfers and references."""
+    """Extends the simulator's workload with access sets and cross-rollup transfers and references."""
 
     undeclared: int = 20
     """Percentage of legs that get no access set where it is optional."""
@@ -37,7 +35,6 @@ class ExternalWorkload(Workload):
         return replace(
             bundle,
             legs=tuple(self._declare(leg, leg.rollup in required) for leg in legs),
-            decide_within=MIN_DECIDE_WITHIN + self.random.randrange(4) if is_external else 0,
             no_wait=self.random.randrange(12) == 0,
         )
 

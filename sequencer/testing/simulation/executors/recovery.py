@@ -112,7 +112,6 @@ class RecoveryChecker(Observer):
     def _make_probe(self, rollup: RollupId) -> Bundle:
         genesis = self._history.genesis
         payer = self._workload.accounts[rollup % (len(self._workload.accounts) - 1)]
-        within = 2 * genesis.item_rules.min_decide_within
         legs = tuple(make_marked_leg(target, payer, f"kv/probe/{rollup}") for target in (genesis.rollups[0].id, rollup))
         if self._reference.network.get_rollup(rollup).is_client:
             payment = make_payment("probe", "probe", 1, make_binding(payer))
@@ -124,7 +123,6 @@ class RecoveryChecker(Observer):
             sequence=0,
             valid_from=0,
             valid_until=FOREVER,
-            decide_within=within,
             deps=(),
             legs=legs,
         )

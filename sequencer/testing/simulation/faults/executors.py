@@ -15,7 +15,7 @@ from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
 
 def _draw_group(context: PlanContext) -> SimulatedFault:
     group = tuple(index for index in context.executors if context.rng.random() < 0.5)
-    span = context.draw_span(500, 12_000)
+    span = context.draw_span(500, 20_000)
     return context.make_fault(span, nodes=group)
 
 

@@ -40,7 +40,7 @@ def _run_bundle(bundle: Bundle, rollup: RollupId, balances: dict[str, int]) -> l
     for index, leg in enumerate(bundle.legs):
         if leg.rollup != rollup:
             continue
-        binding = [f"sequencer:{leg.signer.hex()}"] if bundle.decide_within else []
+        binding = [] if bundle.no_verdict else [f"sequencer:{leg.signer.hex()}"]
         gas = 0
         for transaction in leg.entries:
             if not transaction.isascii():
@@ -93,7 +93,7 @@ class LedgerChecker(Observer):
         expected = self._expected[rollup]
         balances = expected.balances[-1].copy()
         reasons = _run_bundle(bundle, rollup, balances)
-        reason = reasons[0] if reasons and bundle.decide_within else ""
+        reason = reasons[0] if reasons and not bundle.no_verdict else ""
         verdict = entry.verdicts.get(rollup)
         if verdict not in (None, reason) and rollup not in self._compromised:
             detail = f"bundle {bundle.id.hex()[:8]} got {verdict or 'YES'} instead of {reason or 'YES'}"
@@ -106,7 +106,7 @@ class LedgerChecker(Observer):
         expected.balances.append(balances)
         if reason and expected.false_yes is None:
             expected.false_yes = bundle.id
-        self._counts["client_committed_atomic" if bundle.decide_within else "client_committed_plain"] += 1
+        self._counts["client_committed_plain" if bundle.no_verdict else "client_committed_atomic"] += 1
         self._counts["client_committed_encrypted"] += entry.is_decrypted
         self._counts["client_committed_with_ethereum"] += any(leg.gas for leg in bundle.legs)
 

@@ -24,6 +24,7 @@ def check_log(seed: int, features: Feature) -> Counter[str]:
     counts: Counter[str] = Counter()
     for block in log.blocks:
         invariants.check_rejections(block.items)
+        invariants.begin_block(block.header)
         results = reference.apply(block.header, block.items)
         invariants.check_block(block.items, results)
         nodes.check_block(block, results)

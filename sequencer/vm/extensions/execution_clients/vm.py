@@ -61,7 +61,7 @@ class ClientVM(JournalVM):
         if any(leg.rollup == self._rollup.id for leg in bundle.legs[:index]):
             return {}
         history = read_history(self.journal)
-        if bundle.decide_within:
+        if not bundle.no_verdict:
             if history not in (verdicts := self.verdicts.get(bundle.id, {})):
                 self.missing = self.missing or bundle.id
                 return None

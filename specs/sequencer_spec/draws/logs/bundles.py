@@ -13,7 +13,6 @@ from sequencer_spec.execution.vm import BALANCE_VMS, OPERATIONS
 from sequencer_spec.generators.execution.network import balance
 from sequencer_spec.generators.execution.scenario import READ, WRITE, fail, leg, op
 from sequencer_spec.types.bundle import (
-    MAX_DECIDE_WITHIN,
     Argument,
     AtLeast,
     Bundle,
@@ -167,7 +166,7 @@ def draw_legs(log: Log) -> list[Leg]:
 
 
 def draw_terms(log: Log, bundle: Bundle) -> Bundle:
-    """Give a bundle a timeout, dependencies and the access sets that it needs."""
+    """Give a bundle its flags, dependencies and the access sets that it needs."""
     rng = log.rng
     external = log.state.rollups.external
     is_external = not external.isdisjoint(bundle.rollups)
@@ -175,10 +174,8 @@ def draw_terms(log: Log, bundle: Bundle) -> Bundle:
     is_plain = len(bundle.legs) == 1 and bundle.legs[0].client_gas > 0 and rng.chance(0.5)
     if is_plain and not log.errs():
         bundle = replace(bundle, legs=(replace(bundle.legs[0], signer=bundle.payer),))
-    if is_external and not (is_escape or is_plain):
-        shortest = log.state.amended_genesis.min_decide_within
-        timeout = rng.near(shortest) if log.errs() else shortest + rng.choice((0, 1, 4, rng.integer(0, 256)))
-        bundle = replace(bundle, decide_within=min(timeout, MAX_DECIDE_WITHIN))
+    no_verdict = is_escape or is_plain
+    bundle = replace(bundle, no_verdict=not no_verdict if log.errs() else no_verdict)
     if rng.option(0.15):
         known = [entry.item_id for entry in log.state.undecided]
         known += list(log.state.committed)[-3:]

@@ -28,7 +28,7 @@ def add_encrypted_bundle(log: Log) -> None:
         if declared:
             gas = rng.near(declared)
     outer = replace(
-        inner, legs=(leg(0, op("decrypt", gas), signer=inner.payer),), deps=(), decide_within=0, valid_from=1
+        inner, legs=(leg(0, op("decrypt", gas), signer=inner.payer),), deps=(), no_verdict=False, valid_from=1
     )
     if log.errs():
         plaintext = corrupt(rng, plaintext)

@@ -69,7 +69,7 @@ def add_plain_wrapper(log: Log) -> None:
     is_spoiled = log.errs() if rollup.is_secured else rng.chance(0.5)
     if is_spoiled:
         leg = _spoil(log, leg, transactions[0])
-    log.add_bundle(log.make_bundle(payer, [leg]))
+    log.add_bundle(replace(log.make_bundle(payer, [leg]), no_verdict=not log.errs()))
 
 
 def _spoil(log: Log, leg: Leg, transaction: Transaction) -> Leg:

@@ -77,7 +77,7 @@ def add_verdicts(log: Log) -> None:
 
 
 def add_predicted_list(log: Log) -> None:
-    """Certify verdicts on a rollup's whole queue under one guess of the outcomes. Some are reversed later (A25)."""
+    """Certify verdicts on a rollup's whole queue under one guess of the outcomes. Some are reversed later (A25e)."""
     if Feature.HONEST_EXECUTORS in log.features:
         _add_true_lists(log, VerdictOracle(log.state))
         return

@@ -103,7 +103,6 @@ class Log:
             sequence=rng.near(sequence) if self.errs() else sequence,
             valid_from=rng.near(self.state.height) if self.errs() else 1,
             valid_until=rng.near(self.state.block.time_ms // 1_000) if self.errs() else U64_MAX,
-            decide_within=0,
             deps=(),
             legs=tuple(legs),
             max_price=rng.choice((1, 2, 3)) if rng.chance(0.25) else rng.integer(1, U32_MAX),

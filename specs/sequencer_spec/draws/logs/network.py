@@ -111,7 +111,7 @@ PARAMETER_RANGES = {
     "fee_per_byte": (0, 1_000),
     "fee_per_work": (0, 100_000),
     "fee_per_state_byte": (0, 10_000),
-    "max_blocking_ticks": (1, 24),
+    "timeout_ticks": (1, 24),
     "max_price_exponent": (0, 22),
     "evm_gas_per_second": (20_000, 20_000_000),
     "evm_gas_burst": (50_000, 10**8),

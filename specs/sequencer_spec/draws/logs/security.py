@@ -30,7 +30,7 @@ def add_steps(log: Log) -> None:
         if log.rng.chance(0.2):
             author.asset = "none"  # Nobody holds it, so a payment is a void step.
         bundle = log.make_bundle(author.signer, [author.draw_leg()])
-        log.add_bundle(draw_terms(log, bundle) if log.rng.chance(0.6) else bundle)
+        log.add_bundle(draw_terms(log, bundle) if log.rng.chance(0.6) else replace(bundle, no_verdict=True))
 
 
 def add_assertions(log: Log) -> None:

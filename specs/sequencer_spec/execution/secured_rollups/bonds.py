@@ -7,11 +7,12 @@ from collections.abc import Iterable, Sequence
 from sequencer_spec.execution.staking import Stake
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.types.attestation import BundleVerdict, ExecutorCertificate, Verdict
-from sequencer_spec.types.bundle import MAX_BLOCKS_PER_TICK, MAX_DECIDE_WITHIN
+from sequencer_spec.types.bundle import MAX_BLOCKS_PER_TICK
+from sequencer_spec.types.genesis import MAX_WAIT_TICKS
 from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 from sequencer_spec.types.primitives import Address, RollupId
 
-YES_LIABILITY_HEIGHTS = MAX_DECIDE_WITHIN * MAX_BLOCKS_PER_TICK
+YES_LIABILITY_HEIGHTS = MAX_WAIT_TICKS * MAX_BLOCKS_PER_TICK
 """A bundle commits at most this many heights after its YES (A55)."""
 
 

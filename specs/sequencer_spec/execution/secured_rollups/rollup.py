@@ -12,12 +12,12 @@ from sequencer_spec.execution.transfers import count_sends
 from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.types.attestation import Assertion
-from sequencer_spec.types.bundle import MAX_DECIDE_WITHIN
 from sequencer_spec.types.genesis import Rollup, Security
 from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 from sequencer_spec.types.primitives import Address, Digest, Height
 from sequencer_spec.types.steps import MAX_SEGMENT_STEPS, Step, StepResult, Void
 
+ASSERTION_LIABILITY_HEIGHTS = 256
 SEGMENT_MS = 1_000
 MAX_UNASSERTED_SEGMENTS = 1_024
 VOID_SLOTS = 16_384
@@ -204,7 +204,7 @@ class SecuredRollup:
             destinations = [destination for source, destination in count_sends(step.bundle) if source == self.rollup.id]
             if destinations:
                 self.senders[step_number] = step.bundle.id + pack_u64(destinations[0])
-            if step.bundle.decide_within == 0:
+            if step.bundle.no_verdict:
                 segment.escapes += 1
 
         if len(segment.signers) == MAX_SEGMENT_STEPS:
@@ -220,7 +220,7 @@ class SecuredRollup:
         has_open_segment = self.closed < len(self.segments)
         return has_open_segment and block.time_ms >= self.segments[-1].opened.time_ms + SEGMENT_MS
 
-    def make_liable(self, accounts: Sequence[Address], height: Height, heights: int = MAX_DECIDE_WITHIN) -> None:
+    def make_liable(self, accounts: Sequence[Address], height: Height, heights: int) -> None:
         """Hold the bonds of the accounts that have signed a YES or an assertion for further heights (W5)."""
         for account in accounts:
             self.liable[account] = max(self.liable.get(account, 0), height + heights)
@@ -247,7 +247,7 @@ class SecuredRollup:
     ) -> None:
         """Record an admissible assertion with the end of its window, and make its accounts liable (W10)."""
         self.assertions.append(AdmittedAssertion(assertion, block, accounts, end_ms))
-        self.make_liable(accounts, block.height)
+        self.make_liable(accounts, block.height, heights=ASSERTION_LIABILITY_HEIGHTS)
 
     def find_target(self, assertion: Assertion) -> AdmittedAssertion | None:
         """Return the record of a challenged assertion, or None if it is unknown, final or dropped (W12)."""

@@ -209,7 +209,7 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     scenario.bundle(pay(BOB, 1), put(ALPHA), expect="MALFORMED")
     scenario.bundle(pay(BOB, 1), deps=[bytes(32)], expect="MALFORMED")
-    scenario.bundle(pay(BOB, 1), within=5, expect="MALFORMED")
+    scenario.bundle(pay(BOB, 1), no_verdict=True, expect="MALFORMED")
 
 
 @FEES.case("a system item whose leg has another shape is malformed", "A27b.2 A27b.3")
@@ -327,11 +327,11 @@ def _(scenario: Scenario) -> None:
     epoch_ms=3_000,
 )
 def _(scenario: Scenario) -> None:
-    scenario.bundle(leg(BETA, AtLeast(balance(BOB), 0)), put(EPSILON), within=6, expect="TIMEOUT:*", at=7)
+    scenario.bundle(leg(BETA, AtLeast(balance(BOB), 0)), put(EPSILON), expect="TIMEOUT:*", at=30)
     scenario.bundle(send(ALPHA, BETA, 5), leg(ALPHA, op("send", BETA, "usd", CAROL, 6)), send(ALPHA, DELTA, 7))
     scenario.advance(2, restart=True)
-    scenario.advance(4)
-    scenario.expected_credits = {1: [7], 7: [5, 6]}
+    scenario.advance(27)
+    scenario.expected_credits = {1: [7], 30: [5, 6]}
 
 
 @TRANSFERS.case("a block delivers 1,024 transfers to one destination", "A19b.2")

@@ -172,14 +172,11 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), put(DELTA), undeclared=[DELTA], expect="PENDING")
 
 
-@ADMISSION.case("decide_within must fit the rollups of the bundle", "A21.1 A21.2 A21.3", has_executors=True)
+@ADMISSION.case("a bundle of a core network cannot skip a verdict", "A21.1 A21.2", has_executors=True)
 def _(scenario: Scenario) -> None:
-    # It must be 0 on embedded rollups alone, and otherwise between the grace period of 6 and the maximum of 256.
-    scenario.bundle(put(ALPHA), within=6, expect="BAD_DECIDE_WITHIN")
-    scenario.bundle(put(DELTA), within=5, expect="BAD_DECIDE_WITHIN")
-    scenario.bundle(put(DELTA), within=257, expect="MALFORMED")
-    scenario.bundle(put(DELTA), within=6, expect="PENDING")
-    scenario.bundle(put(DELTA, "kv/b"), within=256, expect="PENDING")
+    scenario.bundle(put(ALPHA), no_verdict=True, expect="MALFORMED")
+    scenario.bundle(put(DELTA), no_verdict=True, expect="MALFORMED")
+    scenario.bundle(put(ALPHA), put(DELTA), expect="PENDING")
 
 
 @ADMISSION.case("each stateless check precedes the later ones", "A3.2 A4.1", has_executors=True)
@@ -191,8 +188,8 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA), window=(2, 1), changes={"network_id": bytes(32)}, expect="WRONG_CHAIN")
     scenario.bundle(leg(SYSTEM_NAMESPACE, entries=[b"a"]), expect="UNKNOWN_ROLLUP")
     scenario.bundle(leg(SYSTEM_NAMESPACE), on_unknown_rollup, expect="MALFORMED")
-    scenario.bundle(on_unknown_rollup, within=1, expect="UNKNOWN_ROLLUP")
-    scenario.bundle(forward_reference, within=6, expect="BAD_DECIDE_WITHIN")
+    scenario.bundle(on_unknown_rollup, no_verdict=True, expect="UNKNOWN_ROLLUP")
+    scenario.bundle(forward_reference, no_verdict=True, expect="MALFORMED")
     scenario.bundle(unbalanced, forward_reference, expect="BAD_REFERENCE")
     scenario.bundle(*cycle, unbalanced, expect="UNBALANCED")
     scenario.bundle(*cycle, undeclared=[ALPHA], expect="BAD_REFERENCE")
@@ -301,13 +298,12 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(FEED, entries=[b"small"]), leg(EPSILON), expect="PENDING")
 
 
-@LIMITS.case("more than 512 waiting sends congest their source", "A25b.1")
+@LIMITS.case("256 waiting sends make the slots of their source scarce", "A25.1 A25.2")
 def _(scenario: Scenario) -> None:
-    dep = scenario.bundle(*_make_sends(source=DELTA, count=511), expect="PENDING")
-    scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), deps=[dep], expect="TIMEOUT:*", at=12)
-    scenario.advance()
-    scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), deps=[dep], expect="TIMEOUT:*", at=12)
-    scenario.advance(10)
+    first = scenario.bundle(*_make_sends(source=DELTA, count=255), expect="TIMEOUT:*", at=36)
+    scenario.advance(6)
+    scenario.bundle(*_make_sends(source=DELTA, count=1, claims_key=False), expect="TIMEOUT:*", at=36)
+    scenario.advance_to_timeout(first)
 
 
 @LIMITS.case("768 transfers may be in flight for waiting bundles and 1,024 for others", "A3b.1 A19c.1")
@@ -376,20 +372,18 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(FEED), leg(DELTA), expect="PENDING_FULL")
 
 
-@LIMITS.case("work congests a rollup and takes slots until it is resolved", "A25b.1 A54b.1", **_slots(4))
+@LIMITS.case("work takes slots until it is resolved", "A25.1 A54b.1", **_slots(12))
 def _(scenario: Scenario) -> None:
-    # 193 operations make 49 units of work. That takes three of four slots, so the next bundle may wait only ten ticks.
+    # 193 operations make 49 units of work. That takes a quarter of the slots, so the next bundle uses ticks.
     heavy = scenario.bundle(fail(DELTA), *[_make_work(64)] * 3, expect="NO:*")
     scenario.bundle(leg(DELTA), leg(EPSILON), expect="PENDING")
     scenario.advance()
-    assert scenario.state.undecided[-1].deadline == 11
+    assert scenario.state.undecided[-1].used_ticks == 1
     scenario.no(heavy)
     scenario.advance()
 
 
-@LIMITS.case(
-    "excess bytes congest a rollup and take slots, and 2,048 for each slot fill it", "A3b.1 A25b.1 A54b.1", **_slots(4)
-)
+@LIMITS.case("excess bytes take slots, and 2,048 for each slot fill a rollup", "A3b.1 A25.1 A54b.1", **_slots(4))
 def _(scenario: Scenario) -> None:
     large = scenario.bundle(leg(FEED, entries=[bytes(10_000)]), leg(DELTA))
     excess = count_excess_bytes(scenario.state.undecided[-1].bundle)
@@ -398,20 +392,20 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(FEED, entries=[bytes(size_without_excess + remaining_excess)]), leg(EPSILON), expect="PENDING")
     scenario.bundle(leg(FEED, entries=[bytes(4_100)]), leg(ZETA), expect="PENDING_FULL")
     scenario.advance()
-    assert scenario.state.undecided[-1].deadline == 11
+    assert scenario.state.undecided[-1].used_ticks == 1
     scenario.yes(large)
     scenario.advance()
 
 
-@LIMITS.case("dependency edges congest a rollup and take slots until they are resolved", "A25b.1 A54b.1", **_slots(73))
+@LIMITS.case("dependency edges take slots until they are resolved", "A25.1 A54b.1", **_slots(148))
 def _(scenario: Scenario) -> None:
-    # These bundles have 0 + 1 + ... + 34 = 595 edges. At 16 edges each, they take 37 slots, which is over half.
+    # These bundles have 0 + 1 + ... + 34 = 595 edges. At 16 edges each, they take 37 slots, which is a quarter.
     oldest = [_add_reader(scenario, key, ancestors=key, expect="COMMIT") for key in range(4)]
     for key in range(4, 35):
         _add_reader(scenario, key, ancestors=key)
     scenario.bundle(leg(DELTA), leg(EPSILON), expect="PENDING")
     scenario.advance()
-    assert scenario.state.undecided[-1].deadline == 11
+    assert scenario.state.undecided[-1].used_ticks == 1
     for bundle in oldest:
         scenario.yes(bundle)
     scenario.advance()

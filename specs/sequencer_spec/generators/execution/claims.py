@@ -137,7 +137,7 @@ def _(scenario: Scenario) -> None:
 @CLAIMS.case("a transfer counts once while and after its delivery waits", "S2.1 S3.1", has_executors=True)
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 5)))
-    blocker = scenario.bundle(leg(BETA, op("transfer", "usd", BOB, 1)), put(DELTA), within=20)
+    blocker = scenario.bundle(leg(BETA, op("transfer", "usd", BOB, 1)), put(DELTA))
     scenario.advance(2)
     scenario.advance()
     scenario.advance(2, restart=True)

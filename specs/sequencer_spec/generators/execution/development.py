@@ -570,7 +570,7 @@ def _(scenario: Scenario) -> None:
     transact(scenario, pay(ONE), expect="BAD_SIGNATURE")
 
 
-@DEVELOPMENT.case("the expiry of a mixed bundle precedes BUSY", "A44c.1 A48.2")
+@DEVELOPMENT.case("the expiry of a mixed bundle precedes BUSY", "A44c.1 A48.1")
 def _(scenario: Scenario) -> None:
     scenario.advance()
     _control(scenario, IncreaseTime(0))

@@ -259,7 +259,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(put(ALPHA))
 
 
-@DEVNET.case("built-in and EVM rollups share one commitment", "A11b.1 A32.4 A33.2 A46.1 A48.4", epoch_ms=4_000)
+@DEVNET.case("built-in and EVM rollups share one commitment", "A11b.1 A32.4 A33.2 A46.1 A48.3", epoch_ms=4_000)
 def _(scenario: Scenario) -> None:
     _use_every_rollup(scenario)
 

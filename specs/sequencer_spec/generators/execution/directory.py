@@ -131,7 +131,7 @@ def _(scenario: Scenario) -> None:
     set_executor(scenario, NEW, seat=0, key="new-a")
     set_executor(scenario, NEW, seat=2, key="new-c")
     scenario.advance(3)
-    scenario.bundle(put(NEW), within=20, expect="UNKNOWN_ROLLUP")
+    scenario.bundle(put(NEW), expect="UNKNOWN_ROLLUP")
     set_executor(scenario, NEW, seat=1, key="new-b", payer=ALICE)
     register(scenario, "news", vm="data")
     scenario.advance(restart=True)
@@ -198,7 +198,7 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     register(scenario, "new", vm="client", seats=(BOB,), gas_per_second=50_000_000)
     set_executor(scenario, NEW, seat=0, key="new-a")
-    plain = scenario.bundle(execute(rollup=NEW), expect="UNKNOWN_ROLLUP")
+    plain = scenario.bundle(execute(rollup=NEW), no_verdict=True, expect="UNKNOWN_ROLLUP")
     while NEW not in scenario.state.base:
         scenario.advance()
     certify_first_roots(scenario, NEW)
@@ -434,7 +434,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5), op("send", NEW + 2, "usd", ALICE, 6)))
     scenario.advance(3, restart=True)
     _assert_segment(scenario, 0)
-    scenario.bundle(leg(NEW, op("send", ALPHA, "usd", ALICE, 5)), within=0)
+    scenario.bundle(leg(NEW, op("send", ALPHA, "usd", ALICE, 5)), no_verdict=True)
     scenario.advance(2)
     _assert_segment(scenario, 1)
     scenario.advance(3)
@@ -536,7 +536,7 @@ def _(scenario: Scenario) -> None:
     proven = _start_secured_rollups(scenario)
     unknown = proven + 1
     for destination in (ALPHA, proven, unknown):
-        scenario.bundle(leg(NEW, op("send", destination, "usd", ALICE, 5)), within=0)
+        scenario.bundle(leg(NEW, op("send", destination, "usd", ALICE, 5)), no_verdict=True)
     register(scenario, "later", vm="transfer", state_quota=1 << 20)
     scenario.advance(2)
     assert sorted(scenario.state.transfers.in_flight.elements()) == [(NEW, proven), (NEW, unknown)]
@@ -562,7 +562,7 @@ def _(scenario: Scenario) -> None:
     with scenario.inbox_range():
         scenario.entry(deposit(NEW, ALICE, 5), "deposit")
     for amount in (2, 3):
-        scenario.bundle(leg(NEW, op("send", proven, "eth", ALICE, amount)), within=0)
+        scenario.bundle(leg(NEW, op("send", proven, "eth", ALICE, amount)), no_verdict=True)
     scenario.advance(2)
     _assert_segment(scenario, 0)
     scenario.advance(5)
@@ -579,7 +579,7 @@ def _(scenario: Scenario) -> None:
     send = leg(ALPHA, op("send", NEW, "usd", BOB, 5))
     scenario.bundle(send, expect="SUSPENDED:new")
     scenario.bundle(put(ALPHA), put(NEW), expect="SUSPENDED:new")
-    scenario.bundle(execute(rollup=NEW + 1), within=0, undeclared=[NEW + 1], expect="SUSPENDED:book")
+    scenario.bundle(execute(rollup=NEW + 1), no_verdict=True, undeclared=[NEW + 1], expect="SUSPENDED:book")
     with scenario.inbox_range():
         scenario.entry(deposit(NEW, BOB, 1), "deposit", expect="BAD_DESTINATION")
         scenario.bundle(send, payer=BOB, expect="SUSPENDED:new")
@@ -602,7 +602,7 @@ def _(scenario: Scenario) -> None:
     register(scenario, "later", vm="transfer", seats=(BOB,))
     set_executor(scenario, later, seat=0, key="later-a")
     # This step is void, because its destination has not started.
-    early = scenario.bundle(leg(NEW, op("send", later, "usd", ALICE, 5)), within=0)
+    early = scenario.bundle(leg(NEW, op("send", later, "usd", ALICE, 5)), no_verdict=True)
     scenario.advance(4)
     assertion = make_true_assertion(scenario.state, NEW, 0)
     transfer = Transfer(
@@ -652,7 +652,8 @@ def _(scenario: Scenario) -> None:
 @DIRECTORY.case("verdicts and the roots of a closing block outlast a change of the directory", "A50.1 A8f.1 A11b.2")
 def _(scenario: Scenario) -> None:
     register(scenario, "news", vm="data")
-    scenario.bundle(put(ALPHA), put(EPSILON), within=6, expect="TIMEOUT:epsilon")
+    bundle = scenario.bundle(put(ALPHA), put(EPSILON), expect="TIMEOUT:epsilon", at=30)
+    scenario.bundle(put(ALPHA))
     scenario.advance(2)
     scenario.roots(of_height=2)
-    scenario.advance(4)
+    scenario.advance_to_timeout(bundle)

@@ -186,8 +186,8 @@ def _(blocks: Blocks) -> None:
 @_case("an encrypted bundle commits if its plaintext aborts or waits", "H8.2 H9.2", rollups=(ALPHA, DELTA))
 def _(blocks: Blocks) -> None:
     reverting = blocks.bundle(fail(ALPHA))
-    waiting = blocks.bundle(put(DELTA), sequence=1, decide_within=20)
-    contended = blocks.bundle(put(DELTA), sequence=2, decide_within=20, no_wait=True)
+    waiting = blocks.bundle(put(DELTA), sequence=1)
+    contended = blocks.bundle(put(DELTA), sequence=2, no_wait=True)
     blocks.add("encrypted: reverts", blocks.encrypt(reverting), plaintext="NO:alpha:*")
     blocks.add("encrypted: waits for delta", blocks.encrypt(waiting), plaintext="PENDING")
     blocks.add("encrypted: no_wait", blocks.encrypt(contended), plaintext="CONTENDED")
@@ -306,7 +306,9 @@ def _(blocks: Blocks) -> None:
         marker = compute_payer_marker(blocks.outer(sequence=sequence))
         access_list = ((PAYER_MARKER_ADDRESS, (marker,)),) if is_marked else ()
         signed = samples.sign_as_sender(samples.make_transaction(chain_id=903, access_list=access_list, gas=gas))
-        return blocks.bundle(leg(samples.GETH, op("transact", gas), entries=[signed.raw]), sequence=sequence)
+        return blocks.bundle(
+            leg(samples.GETH, op("transact", gas), entries=[signed.raw]), no_verdict=True, sequence=sequence
+        )
 
     unmarked = make_wrapper(sequence=0, gas=50_000, is_marked=False)
     blocks.add("without the marker", blocks.encrypt(unmarked, gas=50_000), expect="BAD_PLAINTEXT:BAD_BINDING")
@@ -325,11 +327,11 @@ def _make_client_genesis() -> Genesis:
 
 @_case("an encrypted client leg needs declared gas, and then ignores the budget", "H5 H8.2 A58.3", _make_client_genesis)
 def _(blocks: Blocks) -> None:
-    small = blocks.bundle(execute(gas=50_000))
+    small = blocks.bundle(execute(gas=50_000), no_verdict=True)
     blocks.add("with too little gas", blocks.encrypt(small, gas=49_999), expect="BAD_PLAINTEXT:OVERSIZE")
     blocks.execute()
     for sequence in (1, 2):
-        large = blocks.bundle(execute(gas=7_000_000), sequence=sequence)
+        large = blocks.bundle(execute(gas=7_000_000), no_verdict=True, sequence=sequence)
         blocks.add("with more gas than the rollup has", blocks.encrypt(large, gas=7_000_000), plaintext="COMMIT")
     blocks.execute()
 

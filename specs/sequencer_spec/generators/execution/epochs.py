@@ -60,10 +60,11 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle)
 
 
-@EPOCHS.case("a pending bundle keeps its deadline across epochs", "E5d.1", has_executors=True)
+@EPOCHS.case("a pending bundle keeps its used ticks across epochs", "E5d.1 A25.1", has_executors=True)
 def _(scenario: Scenario) -> None:
-    scenario.hold(within=6, expect="TIMEOUT:delta", at=7)
-    scenario.advance(6)
+    bundle = scenario.hold(expect="TIMEOUT:delta", at=30)
+    scenario.bundle(put(ALPHA))
+    scenario.advance_to_timeout(bundle)
 
 
 @EPOCHS.case("a core network keeps the order and the powers of its validators", "N4.1", make=_make_unequal_network)

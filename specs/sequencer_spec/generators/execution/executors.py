@@ -95,8 +95,9 @@ def _(scenario: Scenario) -> None:
 
 @EXECUTOR.case("an executor times a bundle out at the same height as a validator", "A8f.1")
 def _(scenario: Scenario) -> None:
-    scenario.hold(within=6, expect="TIMEOUT:delta", at=7)
-    scenario.advance(6)
+    bundle = scenario.hold(expect="TIMEOUT:delta", at=30)
+    scenario.bundle(put(ALPHA))
+    scenario.advance_to_timeout(bundle)
 
 
 @EXECUTOR.case("an executor applies sends and deliveries", "A19.1 A19d.1")

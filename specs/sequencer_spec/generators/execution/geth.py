@@ -14,7 +14,7 @@ GETH_BLOCKS = Suite(make_ethereum_genesis, executes=GETH, has_geth=True)
 
 def _publish(scenario: Scenario, nonce: int, gas: int = 50_000) -> None:
     """Add a plain wrapper with one payment."""
-    scenario.bundle(make_plain_leg(pay(GETH, nonce, gas=gas), rollup=GETH))
+    scenario.bundle(make_plain_leg(pay(GETH, nonce, gas=gas), rollup=GETH), no_verdict=True)
 
 
 @GETH_BLOCKS.case("a plain wrapper with one payment commits", "A38")
@@ -45,7 +45,7 @@ def _(scenario: Scenario) -> None:
 @GETH_BLOCKS.case("keys are free for 18 blocks", "A25e.1")
 def _(scenario: Scenario) -> None:
     for nonce, blocks in enumerate((18, 19)):
-        bundle = wrap(scenario, pay(GETH, nonce), pay(REMOTE, 5 + nonce), within=40, expect="NO:*")
+        bundle = wrap(scenario, pay(GETH, nonce), pay(REMOTE, 5 + nonce), expect="NO:*")
         entry = scenario.state.undecided[-1]
         paid = entry.fee
         scenario.advance(blocks)

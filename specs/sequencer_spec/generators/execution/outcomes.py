@@ -360,7 +360,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, outputs=[(0, "value", 8), (1, "value", 9)])
 
 
-@EXTERNAL.case("a bundle waits only for those of its deps that are undecided, even across a restart", "A16.1 A8e.1")
+@EXTERNAL.case("a bundle waits only for those of its deps that are undecided, even across a restart", "A16.1")
 def _(scenario: Scenario) -> None:
     committed = scenario.bundle(put(GAMMA))
     undecided = scenario.bundle(put(DELTA))

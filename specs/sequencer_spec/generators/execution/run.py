@@ -53,7 +53,8 @@ DESCRIPTION = """
     The block's deliveries come last (A19b).
     [bridge] The entries of an admitted INBOX item follow it in this list (B4).
     - `decisions`: the `height`, `id`, `status`, `reason` and `fee` of the decisions since, in their order (A8d).
-    - `pending`: the `id` and `deadline` of the elements under the pending root, in log order.
+    - `pending`: the `id` and the number of `used_ticks` (A25) of the items under the pending root, in log order. That
+    number is null for an item that has aborted.
     - `published`: the `rollup` (its name), `signer` and `entry` of the data entries since, by rollup id and then in
     order (A23).
     - `changes`: by namespace, the keys whose values differ since, with null for a deleted key. It covers the system
@@ -223,7 +224,7 @@ def run_until(chain: Chain, block: Json) -> Json:
         "results": [_render_outcome(result) for result in results],
         "decisions": decisions,
         "pending": [
-            {"id": to_hex(entry.item_id), "deadline": entry.deadline if entry.is_undecided else 0}
+            {"id": to_hex(entry.item_id), "used_ticks": entry.used_ticks if entry.is_undecided else None}
             for entry in list_unresolved(state)
         ],
         "published": [

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, TypeAlias
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.block import apply_item, begin_block, end_block
+from sequencer_spec.execution.deadlines import count_ticks_left
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.development import list_mined_items
 from sequencer_spec.execution.evm.transactions import CodeResult
@@ -161,6 +162,15 @@ class Scenario:
             block["interval_ms"] = interval_ms
         self.blocks.append(block)
 
+    def advance_to_timeout(self, bundle: Digest) -> None:
+        """Add empty blocks, and continue in the one at whose end the bundle times out unless an item decides it."""
+        first_new = len(self.blocks)
+        entry = self._entries[bundle]
+        while self.state.tick % self.genesis.grace_ticks != 0 or count_ticks_left(self.state, entry) > 0:
+            self.advance()
+            assert entry.is_undecided
+        del self.blocks[first_new:-1]
+
     def advance_without(self, *offline: str, blocks: int = 1) -> None:
         """Add blocks as `advance` does, but skip the views that the named validators lead."""
         for _ in range(blocks):
@@ -292,9 +302,9 @@ class Scenario:
         nonce_key: int = 0,
         sequence: int | None = None,
         window: tuple[int, int] = (1, 9999),
-        within: int | None = None,
         deps: Sequence[Digest] = (),
         no_wait: bool = False,
+        no_verdict: bool = False,
         max_price: int = 100,
         undeclared: Collection[RollupId] = (),
         signers: Sequence[bytes] = (),
@@ -306,15 +316,13 @@ class Scenario:
 
         `expect` describes its outcome at the end of the case, which a later verdict or timeout may bring about.
 
-        A bundle that touches an external rollup may wait for 20 heights, and its legs declare their implied access sets
-        unless their rollups are `undeclared`.
+        A bundle that touches an external rollup declares the implied access sets of its legs, unless
+        their rollups are `undeclared`.
         """
         registered = self.state.rollups.external - {rollup.id for rollup in self.genesis.rollups}
         is_external = any(DELTA <= part.rollup <= ZETA or part.rollup in registered for part in legs)
         if sequence is None:
             sequence = self.state.sequences.get((payer, nonce_key), 0)
-        if within is None:
-            within = 20 if is_external else 0
         valid_from, valid_until = window
         bundle = Bundle(
             network_id=self.genesis.network_id,
@@ -323,10 +331,10 @@ class Scenario:
             sequence=sequence,
             valid_from=valid_from,
             valid_until=valid_until,
-            decide_within=within,
             deps=tuple(deps),
             legs=legs,
             no_wait=no_wait,
+            no_verdict=no_verdict,
             max_price=max_price,
         )
         if is_external:
@@ -352,9 +360,10 @@ class Scenario:
 
     def suspend(self, *rollups: RollupId) -> None:
         """Let a bundle time out on the rollups, and continue in the block after that."""
-        limit = self.state.amended_genesis.blocking_ticks
-        self.bundle(*map(leg, rollups), within=limit, expect="TIMEOUT:*")
-        self.advance(limit + 1)
+        bundle = self.bundle(*map(leg, rollups), expect="TIMEOUT:*")
+        self.bundle(leg(ALPHA), deps=[bundle], expect="DEP:*")  # It makes the bundle time out before earlier ones.
+        self.advance_to_timeout(bundle)
+        self.advance()
 
     def yes(self, bundle: Digest, rollup: RollupId = DELTA, **options: Any) -> Digest:
         """Certify a YES. The options are those of `no`."""
@@ -503,8 +512,8 @@ def _describe_bundle(bundle: Bundle) -> str:
     terms = [f"{ACCOUNTS[bundle.payer]} pays, nonce key {bundle.nonce_key}, sequence {bundle.sequence}"]
     if bundle.valid_until != 9999:
         terms.append(f"valid {bundle.valid_from}..{bundle.valid_until}")
-    if bundle.decide_within:
-        terms.append(f"decide_within {bundle.decide_within}")
+    if bundle.no_verdict:
+        terms.append("no_verdict")
     if bundle.no_wait:
         terms.append("no_wait")
     terms += [f"dep {_shorten(dep)}" for dep in bundle.deps]

@@ -36,7 +36,7 @@ def _continue(
     chain = scenario.replay()
     old = scenario.genesis
     export = VerifiedExport(old, chain.commitment, chain.state.epochs.current, chain.state.system_state)
-    fields = {name: value for name, value in changes.items() if hasattr(old, name)}
+    fields = {name: value for name, value in changes.items() if name in old.__dataclass_fields__}
     parameters = {name: value for name, value in changes.items() if name not in fields}
     founders = validators or (_make_validator(f"w{scenario.state.height}"),)
     genesis = replace(
@@ -113,14 +113,24 @@ def _(scenario: Scenario) -> None:
     accuse(scenario, equivocate(new, "w1", epoch=0), "w1")
 
 
-@UPGRADES.case("a lower blocking limit applies to a bundle that already blocks", "U4.5 A25", has_executors=True)
+@UPGRADES.case("a lower timeout applies to the ticks that a bundle has used", "U4.1 A8e.1 A8f.1", has_executors=True)
 def _(scenario: Scenario) -> None:
-    scenario.hold(within=256, expect="TIMEOUT:delta", at=8)
-    scenario.hold("kv/b", within=256, expect="PENDING")
-    scenario.bundle(put(ALPHA, value=2), at=8)
-    _continue(scenario, max_blocking_ticks=6)
-    scenario.bundle(put(ALPHA, value=3), at=8)
-    scenario.advance(7, restart=True)
+    scenario.hold(expect="TIMEOUT:delta", at=18)
+    scenario.hold("kv/b", expect="TIMEOUT:delta", at=36)
+    scenario.bundle(put(ALPHA, value=2), at=18)
+    scenario.advance(15)
+    _continue(scenario, timeout_ticks=12)
+    scenario.advance(restart=True)
+    scenario.advance(18)
+
+
+@UPGRADES.case("a higher timeout spares a bundle that was overdue", "U4.1 A8e.1", has_executors=True)
+def _(scenario: Scenario) -> None:
+    scenario.hold(expect="TIMEOUT:delta", at=42)
+    scenario.bundle(put(ALPHA, value=2), at=42)
+    scenario.advance(27)
+    _continue(scenario, timeout_ticks=36)
+    scenario.advance(13)
 
 
 @UPGRADES.case("clients' signatures outlast an upgrade, but executors sign again", "U4.1 G2", has_executors=True)
@@ -139,7 +149,7 @@ def _(scenario: Scenario) -> None:
 
 @UPGRADES.case(
     "a waiting bundle pays the new prices, but at most its deposit for keys",
-    "U4.1 A25 A28",
+    "U4.1 A25e A28",
     has_executors=True,
     executes=DELTA,
     fee_balances={ALICE: 10**9, BOB: 10**6},
@@ -147,12 +157,12 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     funded = scenario.hold()
     unfunded = scenario.hold("kv/b", payer=BOB, expect="STATE_UNFUNDED")
-    scenario.hold("kv/c", within=6, expect="TIMEOUT:delta", at=7)
+    unanswered = scenario.hold("kv/c", expect="TIMEOUT:delta")
     scenario.advance(4)
     _continue(scenario, fee_base=10**9, fee_per_state_byte=10**5)
     scenario.yes(funded)
     scenario.yes(unfunded)
-    scenario.advance()
+    scenario.advance_to_timeout(unanswered)
 
 
 @UPGRADES.case(

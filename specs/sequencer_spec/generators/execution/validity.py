@@ -62,7 +62,7 @@ VALIDITY = Suite(make_validity_genesis, executes=DELTA)
 def _add_segment(scenario: Scenario, *legs: Leg) -> None:
     """Commit each leg as a step, and go to the first block in which their segment is closed."""
     for payment in legs:
-        scenario.bundle(payment, within=0)
+        scenario.bundle(payment, no_verdict=True)
     scenario.advance(2)
 
 
@@ -152,7 +152,7 @@ def _(scenario: Scenario) -> None:
     ):
         scenario.bundle(malformed, expect="MALFORMED")
     scenario.bundle(leg(DELTA, op("burn", "usd", 5)), leg(ALPHA, op("mint", "usd", BOB, 5)), expect="NOT_FINAL")
-    scenario.bundle(leg(DELTA, HeightWindow(0, 9), op("transfer", "usd", BOB, 2**62 - 1)), within=0)
+    scenario.bundle(leg(DELTA, HeightWindow(0, 9), op("transfer", "usd", BOB, 2**62 - 1)), no_verdict=True)
 
 
 @VALIDITY.case("a mint, an amount from another rollup and a delivery are payments", "Z3.2")
@@ -244,7 +244,7 @@ def _(scenario: Scenario) -> None:
     upload(scenario, prove(scenario.state))
     upload(scenario, prove(scenario.state), payer=BOB)
     _add_segment(scenario, PAY)
-    scenario.bundle(PAY, within=0)
+    scenario.bundle(PAY, no_verdict=True)
     proof = prove(scenario.state)
     for stale in (
         _change(proof, first_segment=3),
@@ -328,15 +328,15 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     # Escapes may overdraw the budget of 8,000,000 gas by an eighth, which six payments do exactly.
     for _ in range(6):
-        scenario.bundle(PAY, within=0)
-    scenario.bundle(PAY, within=0, expect="GAS_FULL")
+        scenario.bundle(PAY, no_verdict=True)
+    scenario.bundle(PAY, no_verdict=True, expect="GAS_FULL")
     scenario.advance()
     for _ in range(3):
-        scenario.bundle(PAY, within=0, max_price=1)
+        scenario.bundle(PAY, no_verdict=True, max_price=1)
     scenario.advance()
-    scenario.bundle(PAY, within=0, max_price=1)
-    scenario.bundle(PAY, within=0, max_price=1, expect="UNDERPRICED")
-    scenario.bundle(PAY, within=0)
+    scenario.bundle(PAY, no_verdict=True, max_price=1)
+    scenario.bundle(PAY, no_verdict=True, max_price=1, expect="UNDERPRICED")
+    scenario.bundle(PAY, no_verdict=True)
 
 
 @VALIDITY.case("1,024 steps that are not final admit only escapes", "Z8.2", make=_make_busy_genesis, executes=None)
@@ -350,7 +350,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(last_admitted)
     scenario.bundle(PAY, expect="PENDING_FULL")
     scenario.bundle(send, expect="PENDING_FULL")
-    scenario.bundle(PAY, within=0)
+    scenario.bundle(PAY, no_verdict=True)
 
 
 @VALIDITY.case("a bundle has at most five sends to a validity rollup", "W4.3")

@@ -222,7 +222,7 @@ def list_bad_entries(rollup: RollupId) -> list[BadEntry]:
 
 def publish(scenario: Scenario, *transactions: Transaction, **options: Any) -> Digest:
     """Add a plain wrapper on the external EVM rollup."""
-    return scenario.bundle(make_plain_leg(*transactions), **options)
+    return scenario.bundle(make_plain_leg(*transactions), no_verdict=True, **options)
 
 
 def bind_legs(
@@ -265,9 +265,7 @@ def _declare_gas(wrapped: Leg, gas: int) -> Leg:
 
 
 def _add_legs(scenario: Scenario, legs: Sequence[Leg], **options: Any) -> Digest:
-    """Add a bundle without filling in access sets. By default, it waits up to 20 heights for external rollups."""
-    is_external = any(scenario.state.amended_genesis.get_rollup(part.rollup).executors for part in legs)
-    options.setdefault("within", 20 if is_external else 0)
+    """Add a bundle without filling in access sets."""
     options.setdefault("undeclared", range(GETH + 1))
     return scenario.bundle(*legs, **options)
 
@@ -316,8 +314,8 @@ def _(scenario: Scenario) -> None:
 @WRAPPERS.case("an opaque wrapper commits, and executors skip the entries that fail the checks", "A36f.1")
 def _(scenario: Scenario) -> None:
     junk = [entry.data for entry in list_bad_entries(REMOTE)]
-    scenario.bundle(make_opaque_leg(REMOTE, 3_000_000, *junk, pay(REMOTE, value=5)))
-    scenario.bundle(make_opaque_leg(REMOTE, 21_000, b"\2"))
+    scenario.bundle(make_opaque_leg(REMOTE, 3_000_000, *junk, pay(REMOTE, value=5)), no_verdict=True)
+    scenario.bundle(make_opaque_leg(REMOTE, 21_000, b"\2"), no_verdict=True)
 
 
 @WRAPPERS.case(
@@ -327,7 +325,7 @@ def _(scenario: Scenario) -> None:
 )
 def _(scenario: Scenario) -> None:
     legs = bind_legs(scenario.genesis, pay(REMOTE), pay(PARTNER))
-    scenario.bundle(replace(legs[0], conditions=()))
+    scenario.bundle(replace(legs[0], conditions=()), no_verdict=True)
     scenario.advance()
     bundle = _add_legs(scenario, legs)
     scenario.yes(bundle, PARTNER)
@@ -341,8 +339,8 @@ def _(scenario: Scenario) -> None:
     # An entry needs 4 gas per byte but at least 21,000, so 5,251 bytes is the shortest length that needs more.
     entries = [b"\2", bytes(5_251)]
     entry_gas = 21_000 + 4 * 5_251
-    scenario.bundle(make_opaque_leg(REMOTE, entry_gas - 1, *entries), expect="MALFORMED")
-    scenario.bundle(make_opaque_leg(REMOTE, entry_gas, *entries))
+    scenario.bundle(make_opaque_leg(REMOTE, entry_gas - 1, *entries), no_verdict=True, expect="MALFORMED")
+    scenario.bundle(make_opaque_leg(REMOTE, entry_gas, *entries), no_verdict=True)
 
 
 @WRAPPERS.case("a transaction is skipped if junk and earlier transactions leave too little declared gas", "A36f.2")
@@ -351,20 +349,20 @@ def _(scenario: Scenario) -> None:
     # That makes 142,000, so one gas less skips the second entry, and the third runs in its place.
     for nonce, declared_gas in enumerate((141_999, 142_000)):
         entries = pay(REMOTE, nonce=9), pay(REMOTE, nonce), pay(REMOTE, nonce, gas=21_000), b"\2"
-        scenario.bundle(make_opaque_leg(REMOTE, declared_gas, *entries))
+        scenario.bundle(make_opaque_leg(REMOTE, declared_gas, *entries), no_verdict=True)
 
 
 @WRAPPERS.case("the form of a plain wrapper", "A36b.1")
 def _(scenario: Scenario) -> None:
     plain = make_plain_leg(pay(REMOTE))
     # The leg must have the payer as its signer and no access set, and must declare at least 21,000 gas.
-    scenario.bundle(replace(plain, signer=BOB), expect="MALFORMED")
-    scenario.bundle(replace(plain, access=()), expect="MALFORMED")
-    scenario.bundle(_declare_gas(plain, 20_999), expect="MALFORMED")
-    # The bundle must have no other leg, no dependency and no deadline.
-    scenario.bundle(plain, DECLARED_PUT, expect="MALFORMED")
-    scenario.bundle(plain, deps=[fill(1)], expect="MALFORMED")
-    scenario.bundle(plain, within=20, expect="BAD_DECIDE_WITHIN")
+    scenario.bundle(replace(plain, signer=BOB), no_verdict=True, expect="MALFORMED")
+    scenario.bundle(replace(plain, access=()), no_verdict=True, expect="MALFORMED")
+    scenario.bundle(_declare_gas(plain, 20_999), no_verdict=True, expect="MALFORMED")
+    # The bundle must have no other leg and no dependency, and must set no_verdict.
+    scenario.bundle(plain, DECLARED_PUT, no_verdict=True, expect="MALFORMED")
+    scenario.bundle(plain, no_verdict=True, deps=[fill(1)], expect="MALFORMED")
+    scenario.bundle(plain, expect="MALFORMED")
 
 
 @WRAPPERS.case("the form and the binding of a wrapper that needs verdicts", "A36b.1")
@@ -389,7 +387,7 @@ def _(scenario: Scenario) -> None:
     ):
         _add_legs(scenario, legs, expect="BAD_BINDING")
     wrap(scenario, pay(REMOTE), pay(REMOTE, nonce=2), pay(ONE), expect="BAD_BINDING")
-    _add_legs(scenario, [remote, embedded, built_in], within=0, expect="BAD_DECIDE_WITHIN")
+    _add_legs(scenario, [remote, embedded, built_in], no_verdict=True, expect="MALFORMED")
     wrap(scenario, pay(ONE), put(ALPHA, value=ref(0, "value")), expect="BAD_REFERENCE")
 
 
@@ -451,12 +449,11 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, REMOTE)
 
 
-@WRAPPERS.case(
-    "a timeout suspends a geth rollup that has had its assumption for the blocking limit", "A13.1", has_geth=True
-)
+@WRAPPERS.case("a timeout suspends a geth rollup that has owed its verdict for long", "A13.1", has_geth=True)
 def _(scenario: Scenario) -> None:
-    wrap(scenario, pay(GETH), within=10, expect="TIMEOUT:geth")
-    scenario.advance(11)
+    wrapper = wrap(scenario, pay(GETH), expect="TIMEOUT:geth")
+    scenario.advance_to_timeout(wrapper)
+    scenario.advance()
     wrap(scenario, pay(GETH), expect="SUSPENDED:geth")
 
 
@@ -483,19 +480,16 @@ def _(scenario: Scenario) -> None:
     publish(scenario, pay(REMOTE, nonce=1), pay(REMOTE, nonce=2, gas=3_000_000, data=bytes(6_000)))
 
 
-@WRAPPERS.case(
-    "a plain wrapper waits for its ancestors, needs no verdict and ignores a suspension",
-    "A36d.1 A47.3",
-    max_blocking_ticks=6,
-)
+@WRAPPERS.case("a plain wrapper waits for its ancestors, needs no verdict and ignores a suspension", "A36d.1 A47.3")
 def _(scenario: Scenario) -> None:
-    wrap(scenario, pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
-    plain = publish(scenario, pay(REMOTE, value=1), at=7)
+    ancestor = wrap(scenario, pay(REMOTE), expect="TIMEOUT:remote", at=60)
+    plain = publish(scenario, pay(REMOTE, value=1), at=60)
     scenario.yes(plain, REMOTE, expect="STALE")
     scenario.advance(3, restart=True)
-    scenario.advance(4)
+    scenario.advance_to_timeout(ancestor)
+    scenario.advance()
     wrap(scenario, pay(REMOTE, nonce=1), expect="SUSPENDED:remote")
-    publish(scenario, pay(REMOTE, nonce=1), at=8)
+    publish(scenario, pay(REMOTE, nonce=1), at=61)
 
 
 @WRAPPERS.case("each valid plain transaction is a block, and the others are skipped", "A47.3")
@@ -545,7 +539,7 @@ def _(scenario: Scenario) -> None:
     _refuse(scenario, expired, "OUTSIDE_TIMES@legs[0].conditions[0]")
 
 
-@WRAPPERS.case("a message makes a round trip in one round of verdicts", "A36e.1 A36e.2 A48.2")
+@WRAPPERS.case("a message makes a round trip in one round of verdicts", "A36e.1 A36e.2 A48.1")
 def _(scenario: Scenario) -> None:
     request = make_message(REMOTE)
     reply = make_message(ONE)
@@ -585,13 +579,13 @@ def _(scenario: Scenario) -> None:
     scenario.yes(bundle, REMOTE)
 
 
-@WRAPPERS.case("a mixed bundle on embedded rollups commits before the next item, and can make calls", "A48.2 A48.4")
+@WRAPPERS.case("a mixed bundle on embedded rollups commits before the next item, and can make calls", "A48.1 A48.3")
 def _(scenario: Scenario) -> None:
     call = pay(ONE, to=CALLS_ADDRESS, data=encode_crossing(get_chain_id(TWO), fill(1)), gas=90_000, value=0)
     wrap(scenario, call, put(ALPHA), leg(FEED, entries=[b"data"]), at=1)
 
 
-@WRAPPERS.case("any failing leg of a mixed bundle undoes all, and uses no nonce", "A48.2 A48.5")
+@WRAPPERS.case("any failing leg of a mixed bundle undoes all, and uses no nonce", "A48.1 A48.4")
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), fail(ALPHA), expect="NO:alpha:*")
     wrap(scenario, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
@@ -607,7 +601,7 @@ def _(scenario: Scenario) -> None:
     scenario.yes(with_same_nonces, REMOTE)
 
 
-@WRAPPERS.case("the EVM legs of a mixed bundle see the state and the time of its decision", "A48.2 A48.4")
+@WRAPPERS.case("the EVM legs of a mixed bundle see the state and the time of its decision", "A48.1 A48.3")
 def _(scenario: Scenario) -> None:
     overtaken = wrap(scenario, pay(ONE), pay(REMOTE), expect="NO:one:NONCE@legs[0]")
     late = wrap(scenario, pay(TWO), pay(REMOTE), until=2, expect="NO:two:OUTSIDE_TIMES@legs[0].conditions[0]")
@@ -617,25 +611,25 @@ def _(scenario: Scenario) -> None:
     scenario.yes(late, REMOTE)
 
 
-@WRAPPERS.case("a mixed bundle waits at most for the extended limit, and a timeout can release one", "A48.1 A48.4")
+@WRAPPERS.case("a mixed bundle times out like any other, and a timeout can release one", "A48.1 A48.3 A8f.1")
 def _(scenario: Scenario) -> None:
-    dep = scenario.bundle(put(DELTA), within=100, expect="PENDING")
-    wrap(scenario, pay(TWO), put(ALPHA, "kv/b"), deps=[dep], expect="DEP:*", at=25)
-    wrap(scenario, pay(ONE), pay(REMOTE), DECLARED_PUT, within=100, expect="TIMEOUT:remote", at=11)
-    wrap(scenario, pay(ONE), put(ALPHA), at=11)
-    scenario.advance(24)
+    dep = scenario.bundle(put(DELTA), expect="TIMEOUT:delta", at=30)
+    wrap(scenario, pay(TWO), put(ALPHA, "kv/b"), deps=[dep], expect="DEP:*", at=30)
+    wrap(scenario, pay(ONE), pay(REMOTE), DECLARED_PUT, expect="TIMEOUT:remote", at=30)
+    wrap(scenario, pay(ONE), put(ALPHA), at=30)
+    scenario.advance_to_timeout(dep)
 
 
-@WRAPPERS.case("mixed bundles beyond half of the gas get only the blocking limit", "A25b.1", evm_gas_burst=224_000)
+@WRAPPERS.case("mixed bundles use ticks once they take a quarter of the gas", "A25.1 A25.2", evm_gas_burst=896_000)
 def _(scenario: Scenario) -> None:
     # Each bundle has 14 units of work, which count as 112,000 gas.
-    wrap(scenario, pay(ONE), pay(REMOTE), within=100, expect="TIMEOUT:remote", at=12)
-    scenario.advance()
-    wrap(scenario, pay(ONE, 1), pay(REMOTE, 1), within=100, expect="TIMEOUT:remote", at=12)
-    scenario.advance(10)
+    first = wrap(scenario, pay(ONE), pay(REMOTE), expect="TIMEOUT:remote", at=36)
+    scenario.advance(6)
+    wrap(scenario, pay(ONE, 1), pay(REMOTE, 1), expect="TIMEOUT:remote", at=36)
+    scenario.advance_to_timeout(first)
 
 
-@WRAPPERS.case("a mixed bundle aborts if an EVM rollup has no room", "A48.3 A48.5", is_full=True)
+@WRAPPERS.case("a mixed bundle aborts if an EVM rollup has no room", "A48.2 A48.4", is_full=True)
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), put(ALPHA), expect="STATE_FULL")
 
@@ -659,15 +653,9 @@ def _(scenario: Scenario) -> None:
         wrap(scenario, pay(ONE), put(ALPHA), expect="UNKNOWN_ROLLUP")
 
 
-@WRAPPERS.case("the NO of an EVM leg precedes STATE_FULL", "A48.3 A41.1", is_full=True)
+@WRAPPERS.case("the NO of an EVM leg precedes STATE_FULL", "A48.2 A41.1", is_full=True)
 def _(scenario: Scenario) -> None:
     wrap(scenario, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
-
-
-@WRAPPERS.case("a mixed bundle keeps a deadline below the extended limit", "A48.1")
-def _(scenario: Scenario) -> None:
-    wrap(scenario, pay(ONE), pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
-    scenario.advance(6)
 
 
 @WRAPPERS.case("a leg gets an advance that the vault covers, and an abort undoes it", "A57.1 A57.2", has_vault=True)

@@ -136,7 +136,7 @@ def _list_accepted_items() -> Iterator[Case]:
     yield case("An item of 65,536 bytes", _pad(MAX_ITEM_BYTES), rules="A22")
     yield case(
         "A partly external bundle with the minimum timeout",
-        _sign(make_leg(access=()), EXTERNAL_LEG, decide_within=6),
+        _sign(make_leg(access=()), EXTERNAL_LEG),
         rules="A7b A21",
     )
     yield case(
@@ -146,7 +146,7 @@ def _list_accepted_items() -> Iterator[Case]:
     )
     yield case(
         "A reference within an external rollup",
-        _sign(EXTERNAL_LEG, _spend(EXTERNAL, output_of=0), decide_within=256),
+        _sign(EXTERNAL_LEG, _spend(EXTERNAL, output_of=0)),
         rules="A15",
     )
     yield case("A burn that two mints share", _sign(_burn(5), _mint(2, 3)), rules="A20")
@@ -187,7 +187,6 @@ def _list_undecodable_items() -> Iterator[Case]:
     yield case("A bundle with 17 deps", _sign(deps=(fill(1),) * 17), rules="objects#bundle")
     yield case("A bundle on nonce key 16", _sign(nonce_key=16), rules="objects#bundle")
     yield case("A sequence number of 2^64 - 1", _sign(sequence=U64_MAX), rules="objects#bundle")
-    yield case("A timeout of 257", _sign(EXTERNAL_LEG, decide_within=257))
     yield case("A bundle without signatures", replace(good, signatures=()))
 
 
@@ -196,7 +195,7 @@ def _list_malformed_system_items() -> Iterator[Case]:
     case = partial(_case, reason="MALFORMED", rules="A27")
     yield case("A system item with a second leg", _sign(make_leg(), SYSTEM_LEG))
     yield case("A system item with a dep", _sign(SYSTEM_LEG, deps=(fill(1),)))
-    yield case("A system item with a timeout", _sign(SYSTEM_LEG, decide_within=6))
+    yield case("A system item with no_verdict", _sign(SYSTEM_LEG, no_verdict=True))
     yield case("A system item whose signer is not the payer", _sign(replace(SYSTEM_LEG, signer=BOB)))
     yield case("A system item with two operations", _sign(replace(SYSTEM_LEG, operations=SYSTEM_LEG.operations * 2)))
     yield case("A system item with an access set", _sign(replace(SYSTEM_LEG, access=())))
@@ -268,17 +267,14 @@ def _list_misdirected_items() -> Iterator[Case]:
 
 
 def _list_inconsistent_bundles() -> Iterator[Case]:
-    """Yield bundles whose timeout, references, or burns and mints do not suit their legs."""
+    """Yield bundles whose no_verdict, references, or burns and mints do not suit their legs."""
     spends_first = _spend(ALPHA, output_of=0)
-    case = partial(_case, reason="BAD_DECIDE_WITHIN")
-    yield case("A timeout one below the minimum", _sign(EXTERNAL_LEG, decide_within=5), rules="A21")
-    yield case("An embedded bundle with a timeout", _sign(make_leg(), decide_within=6), rules="A21")
+    case = partial(_case, reason="MALFORMED")
+    yield case("A bundle on an attested rollup with no_verdict", _sign(EXTERNAL_LEG, no_verdict=True), rules="A21")
+    yield case("An embedded bundle with no_verdict", _sign(make_leg(), no_verdict=True), rules="A21")
     yield case(
-        "An embedded bundle with the longest timeout", _sign(make_leg(), decide_within=256), rules="rpc#signing.1"
-    )
-    yield case(
-        "An embedded bundle with a timeout and a bad reference",
-        _sign(spends_first, decide_within=6),
+        "An embedded bundle with no_verdict and a bad reference",
+        _sign(spends_first, no_verdict=True),
         rules=f"A21 {ORDER_RULE}",
     )
 
@@ -287,7 +283,7 @@ def _list_inconsistent_bundles() -> Iterator[Case]:
     yield case("A forward reference in an unbalanced bundle", _sign(_spend(ALPHA, output_of=1), _burn(5)))
     yield case("A reference in a system item", _sign(_spend(rollup=0, output_of=0)), rules=ORDER_RULE)
     cycle = [EXTERNAL_LEG, spends_first, _spend(BETA, output_of=1), _spend(EXTERNAL, output_of=2)]
-    yield case("A cycle through an external rollup without access sets", _sign(*cycle, decide_within=6))
+    yield case("A cycle through an external rollup without access sets", _sign(*cycle))
 
     case = partial(_case, reason="UNBALANCED", rules="A20")
     yield case("A mint that exceeds its burn", _sign(_burn(5), _mint(6)))
@@ -301,7 +297,7 @@ def _list_inconsistent_bundles() -> Iterator[Case]:
     cycle = [EXTERNAL_LEG, spends_first, _spend(EXTERNAL, output_of=1)]
     yield case(
         "A lone burn with a cycle through an external rollup",
-        _sign(*cycle, _burn(5), decide_within=6),
+        _sign(*cycle, _burn(5)),
         rules=ORDER_RULE,
     )
 
@@ -312,7 +308,7 @@ def _list_false_signatures() -> Iterator[Case]:
     joint = _sign(make_leg(), make_leg(BETA, signer=BOB))
     yield _case(
         "A partly external bundle without an access set and with a false signature",
-        SignedBundle(make_bundle(make_leg(), EXTERNAL_LEG, decide_within=6), good.signatures),
+        SignedBundle(make_bundle(make_leg(), EXTERNAL_LEG), good.signatures),
         rules=f"A7b {ORDER_RULE}",
         reason="ACCESS_REQUIRED",
     )
@@ -378,7 +374,7 @@ def _list_position_cases() -> Iterator[Case]:
         embedded = put(legs, [index], replace(legs[index], access=None))
         yield _case(
             f"A partly external bundle whose {position} embedded leg has no access set",
-            _sign(EXTERNAL_LEG, *embedded, decide_within=6),
+            _sign(EXTERNAL_LEG, *embedded),
             rules="A7b",
             reason="ACCESS_REQUIRED",
         )
@@ -436,7 +432,11 @@ def _publish(leg: Transaction) -> object:
     """Return the plain wrapper of a transaction for the geth rollup. `execution_wrappers` has the other cases."""
     signed = sign_as_sender(replace(leg, chain_id=903))
     operation = Operation("transact", (leg.gas,))
-    return _sign(Leg(GETH, samples.ALICE, (), (operation,), None, (signed.raw,)), network_id=GETH_GENESIS.network_id)
+    return _sign(
+        Leg(GETH, samples.ALICE, (), (operation,), None, (signed.raw,)),
+        no_verdict=True,
+        network_id=GETH_GENESIS.network_id,
+    )
 
 
 BY_ALICE = make_transaction()

@@ -154,10 +154,10 @@ def _list_secured_cases() -> Iterator[Case]:
     """Yield plain wrappers for a secured rollup, whose transactions every node checks."""
     case = partial(_case, rules="A36b.1", genesis=_SECURED)
     for subject, reason, entry in list_bad_entries(REMOTE):
-        wrapper = _sign(make_opaque_leg(REMOTE, 2_000_000, entry), genesis=_SECURED)
+        wrapper = _sign(make_opaque_leg(REMOTE, 2_000_000, entry), no_verdict=True, genesis=_SECURED)
         yield case(f"A plain wrapper with {subject} on a secured rollup", wrapper, reason=reason)
     for gas in (49_999, 50_000, 50_001):
-        wrapper = _sign(make_opaque_leg(REMOTE, gas, _raw(chain_id=902)), genesis=_SECURED)
+        wrapper = _sign(make_opaque_leg(REMOTE, gas, _raw(chain_id=902)), no_verdict=True, genesis=_SECURED)
         yield case(
             f"Declaring {gas:,} for 50,000 gas on a secured rollup",
             wrapper,
@@ -226,9 +226,7 @@ def _list_secured_leg_cases() -> Iterator[Case]:
     def case(
         subject: str, *, legs: list[Leg], rules: str, reason: str | None = None, genesis: Genesis = secured
     ) -> Case:
-        return _case(
-            subject, _sign(*legs, genesis=genesis, decide_within=20), rules=rules, reason=reason, genesis=genesis
-        )
+        return _case(subject, _sign(*legs, genesis=genesis), rules=rules, reason=reason, genesis=genesis)
 
     payment = leg(VALIDITY, op("transfer", "usd", BOB, 1))
     cycle = [_DECLARED, store(BETA, output_of=0), store(ALPHA, output_of=1)]
@@ -250,9 +248,9 @@ def _list_secured_leg_cases() -> Iterator[Case]:
 def _list_wrapper_cases() -> Iterator[Case]:
     """Yield wrappers of Ethereum transactions, in the clear and as the plaintext of an encrypted bundle."""
 
-    def wrap(*parts: Leg | Transaction, messages: Any = (), decide_within: int = 20, no_wait: bool = False) -> object:
+    def wrap(*parts: Leg | Transaction, messages: Any = (), no_wait: bool = False) -> object:
         legs = bind_legs(GENESIS, *parts, messages={0: messages})
-        return _sign(*legs, decide_within=decide_within, no_wait=no_wait)
+        return _sign(*legs, no_wait=no_wait)
 
     embedded = make_transaction()
     external = make_transaction(chain_id=902)
@@ -269,14 +267,14 @@ def _list_wrapper_cases() -> Iterator[Case]:
     delegation = samples.make_delegation(samples.authorize())
     yield case("A wrapper with a leg of type 4", wrap(delegation, external), reason="BAD_BINDING")
     windowed = replace(make_plain_leg(external, rollup=REMOTE), conditions=(HeightWindow(1, 2),))
-    yield case("A wrapper with a height window", _sign(windowed), reason="MALFORMED")
+    yield case("A wrapper with a height window", _sign(windowed, no_verdict=True), reason="MALFORMED")
 
     case = partial(_case, rules="H5", encrypted=to_wire(make_outer(GENESIS, 10**6)))
     plaintext = wrap(embedded, external, no_wait=True)
     yield case("A mixed plaintext with an external rollup", plaintext, reason="UNKNOWN_ROLLUP")
-    plaintext = wrap(embedded, _DECLARED, decide_within=0)
+    plaintext = wrap(embedded, _DECLARED)
     yield case("A mixed plaintext with permission to wait", plaintext, reason="UNKNOWN_ROLLUP")
-    plaintext = wrap(embedded, _DECLARED, decide_within=0, no_wait=True)
+    plaintext = wrap(embedded, _DECLARED, no_wait=True)
     yield case("A mixed plaintext with no_wait but no payer marker", plaintext, reason="BAD_BINDING")
 
 
@@ -297,7 +295,9 @@ def _list_l1_cases() -> Iterator[Case]:
     with_evm = inbox.add_l1(GENESIS)
     yield case("A forced transaction with the most gas", _plain(_raw(gas=MAX_FORCED_GAS)), genesis=with_evm)
     heavy_leg = make_plain_leg(make_transaction(chain_id=902, gas=MAX_FORCED_GAS), rollup=REMOTE)
-    yield case("A forced wrapper with the most gas", _sign(heavy_leg, genesis=with_evm), genesis=with_evm)
+    yield case(
+        "A forced wrapper with the most gas", _sign(heavy_leg, no_verdict=True, genesis=with_evm), genesis=with_evm
+    )
     yield case("A forced item of the greatest size without a kind", bytes(4_096), reason="UNKNOWN_KIND")
 
     assert _WITH_L1.l1 is not None

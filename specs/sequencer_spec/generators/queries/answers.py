@@ -16,6 +16,7 @@ from sequencer_spec.evm_blocks import encode_receipts
 from sequencer_spec.evm_calls import encode_system_transaction
 from sequencer_spec.execution.certificates import check_attestation, find_undecided
 from sequencer_spec.execution.commitment import list_execution_entries
+from sequencer_spec.execution.deadlines import count_ticks_left
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.development import list_mined_items
 from sequencer_spec.execution.secured_rollups.bonds import is_bonded
@@ -68,8 +69,8 @@ DESCRIPTION = """
     The verdict is yes or no, the reason is that of a NO or empty, and the source is embedded or certificate. The
     verdict and the source are null if the rollup had no verdict when the bundle aborted.
     - [appended]: the block's deliveries (A19). [development] Its mined items precede them (A44e).
-    - [pending, id]: `deadline`, which is the block's height plus the ticks that the item has left, or null unless it is
-    undecided, the `rollups` of the item if it is an undecided bundle,
+    - [pending, id]: the `deadline`, which is the earliest height at which the item can time out, or null unless it is
+    an undecided bundle that needs a verdict, the `rollups` of the item if it is an undecided bundle,
     and the external rollups for which its assumption is then `final` (A9).
     - [rollup, rollup]: whether it is `suspended` (A13) or `frozen` (A12), and `unbonded`, which is empty on a core
     network. [secured-rollups] It lists the seats without a bond (W5).
@@ -257,12 +258,19 @@ class _Answers:
     def answer_pending(self, item_id: str) -> Json:
         if (entry := find_undecided(self._state, from_hex(item_id))) is None:
             return {"deadline": None, "rollups": [], "final": []}
-        deadline = entry.deadline + self._state.height - self._state.tick
         return {
-            "deadline": deadline,
+            "deadline": self._find_earliest_timeout(entry) if entry.needs_executors else None,
             "rollups": entry.rollups if entry.bundle else [],
             "final": sorted(entry.assumption_known_since),
         }
+
+    def _find_earliest_timeout(self, entry: LogEntry) -> int:
+        """Return the height at which a bundle times out if each further block begins a tick that the bundle uses."""
+        state = self._state
+        blocks = max(count_ticks_left(state, entry), 1)
+        while (state.tick + blocks) % state.amended_genesis.grace_ticks != 0:
+            blocks += 1
+        return state.height + blocks
 
     def answer_rollup(self, rollup: RollupId) -> Json:
         state = self._state

@@ -24,7 +24,7 @@ class ClientScenario(RollupScenario):
         super().__init__(observe, own={"vm": CLIENT_VM, "state": (), "gas_per_second": 2**22})
 
     def add_transaction(self, transaction: bytes = b"pay", **options: Any) -> Digest:
-        """Put a bundle of one transaction in the next block and return its id. With `within=0`, it is plain."""
+        """Put a bundle of one transaction in the next block and return its id. With `no_verdict=True`, it is plain."""
         return self.add_bundle(leg(OWN, op("execute", MIN_GAS), entries=[transaction]), **options)
 
     def make_roots(self) -> RootAttestation:
@@ -48,13 +48,13 @@ def add_cases(suite: Suite) -> None:
 
     name = "A client rollup's roots carry the hash of its last record"
     scenario = suite.case(name, "A38c.1", ClientScenario("roots"))
-    scenario.add_transaction(FAILING_TRANSACTION, within=0)
+    scenario.add_transaction(FAILING_TRANSACTION, no_verdict=True)
     committed = scenario.add_transaction()
     aborted = scenario.add_transaction(FAILING_TRANSACTION)
     scenario.deliver_block()
     scenario.deliver_block(scenario.predict(committed), scenario.predict(aborted))
     scenario.expect_published(["roots 2"])
-    scenario.add_transaction(within=0)
+    scenario.add_transaction(no_verdict=True)
     scenario.deliver_block()
     scenario.deliver_block(scenario.make_roots())
     scenario.expect_published(["roots 4"])
@@ -70,7 +70,7 @@ def add_cases(suite: Suite) -> None:
 
     name = "Another certified hash freezes a client rollup"
     scenario = suite.case(name, "A38d.2", ClientScenario("verdict"), is_negative=True)
-    scenario.add_transaction(within=0)
+    scenario.add_transaction(no_verdict=True)
     scenario.deliver_blocks(2)
     scenario.deliver_block(replace(scenario.make_roots(), receipt_root=WRONG_DIGEST))
     scenario.add_transaction()

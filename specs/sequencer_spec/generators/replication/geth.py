@@ -9,7 +9,7 @@ from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.scenario import fail, leg, op, put
-from sequencer_spec.generators.replication.rollups import MIN_DECIDE_WITHIN, OTHER, OWN, RollupScenario
+from sequencer_spec.generators.replication.rollups import OTHER, OWN, SHORTEST_TIMEOUT, TIMEOUT_HEIGHT, RollupScenario
 from sequencer_spec.generators.replication.scenario import WRONG_DIGEST, Suite
 from sequencer_spec.generators.samples import bind, make_transaction, sign_as_sender
 from sequencer_spec.types.attestation import BundleVerdict, RootAttestation
@@ -47,7 +47,7 @@ class GethScenario(RollupScenario):
     def add_plain(self, *, nonce: int, data: bytes = b"") -> Digest:
         """Put the wrapper of a plain transaction, which needs no verdict, in the next block and return its id."""
         signed = sign_as_sender(make_transaction(chain_id=CHAIN_ID, nonce=nonce, data=data))
-        return self.add_bundle(leg(OWN, op("transact", signed.gas), entries=[signed.raw]), within=0)
+        return self.add_bundle(leg(OWN, op("transact", signed.gas), entries=[signed.raw]), no_verdict=True)
 
     def deliver_plain_blocks(self, count: int) -> None:
         """Deliver blocks with one plain transaction each, in a single step that observes nothing."""
@@ -120,11 +120,12 @@ def _add_delayed_verdicts(suite: Suite) -> None:
     scenario.expect_verdicts(yes=[third])
 
     name = "The bundles that were pending at a suspension get their verdicts"
-    scenario = suite.case(name, "A38b.1 A14b.1", GethScenario("verdict"))
-    scenario.add_bundle(put(OTHER), within=MIN_DECIDE_WITHIN)
-    scenario.add_bound(nonce=0, within=MIN_DECIDE_WITHIN)
+    scenario = suite.case(name, "A38b.1 A14b.1", GethScenario("verdict", **SHORTEST_TIMEOUT))
+    on_other = scenario.add_bundle(put(OTHER))
+    on_own = scenario.add_bound(nonce=0)
+    scenario.add_dependent(on_other, on_own)
     scenario.deliver_block()
-    scenario.deliver_at_once(4)
+    scenario.deliver_at_once(TIMEOUT_HEIGHT - 3)
     first = scenario.add_bound(nonce=0)
     scenario.add_plain(nonce=1)
     second = scenario.add_bound(nonce=2)
@@ -145,9 +146,12 @@ def _add_delayed_verdicts(suite: Suite) -> None:
     scenario.expect_published(["roots 3", "verdict"])
 
     name = "A plain wrapper on a suspended rollup is still predicted to commit"
-    scenario = suite.case(name, "A14b.1 A36", GethScenario("verdict", key="other-a", executes=OTHER))
-    scenario.add_bound(nonce=0, within=MIN_DECIDE_WITHIN)
-    scenario.deliver_at_once(4)
+    scenario = suite.case(
+        name, "A14b.1 A36", GethScenario("verdict", key="other-a", executes=OTHER, **SHORTEST_TIMEOUT)
+    )
+    unanswered = scenario.add_bound(nonce=0)
+    scenario.add_dependent(unanswered)
+    scenario.deliver_at_once(TIMEOUT_HEIGHT - 3)
     scenario.add_bound(nonce=1)
     wrapper = scenario.add_plain(nonce=2)
     scenario.add_bundle(put(OTHER), deps=(wrapper,))

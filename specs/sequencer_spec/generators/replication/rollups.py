@@ -55,8 +55,9 @@ OTHER = 3
 NEW = 4
 """The rollup that a case registers."""
 OPTIMISTIC: dict[str, Any] = {"gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
-MIN_DECIDE_WITHIN = 6
-"""The `min_decide_within` of this network's genesis, which gives the earliest timeout and suspension (A21, A13)."""
+SHORTEST_TIMEOUT: dict[str, Any] = {"timeout_ticks": 12}
+"""The parameter with which a bundle of block 1 that delays another one times out in block `TIMEOUT_HEIGHT` (A8f)."""
+TIMEOUT_HEIGHT = 18
 STEP_MS = 50
 """The time after each step, in which a node sends its next request or batch."""
 
@@ -124,10 +125,10 @@ class RollupScenario(Scenario):
         self._is_merging = step.get("merge", False)
         super().step(**step)
 
-    def add_bundle(self, *legs: Leg, within: int = 40, **changes: Any) -> Digest:
+    def add_bundle(self, *legs: Leg, **changes: Any) -> Digest:
         """Put a bundle in the next block, and return its id.
 
-        Its first signer pays, and its legs declare their implied access sets. `within` is its `decide_within`.
+        Its first signer pays, and its legs declare their implied access sets.
         """
         payer = legs[0].signer
         bundle = make_bundle(
@@ -135,11 +136,10 @@ class RollupScenario(Scenario):
             network_id=self.genesis.network_id,
             payer=payer,
             sequence=self._sequences[payer],
-            decide_within=within,
             **changes,
         )
         self._sequences[payer] += 1
-        if within:
+        if not bundle.no_verdict and not self.state.rollups.external.isdisjoint(bundle.rollups):
             declared = [part if part.gas or part.client_gas else self._declare(bundle, part) for part in legs]
             bundle = replace(bundle, legs=tuple(declared))
         self._items.append(sign_bundle(bundle).item_bytes)
@@ -151,15 +151,19 @@ class RollupScenario(Scenario):
         keys = read_access(replace(bundle, legs=(part,)), all_embedded)[part.rollup] or {}
         return replace(part, access=tuple((key, WRITE if keys[key] else READ) for key in sorted(keys)))
 
+    def add_dependent(self, *deps: Digest) -> None:
+        """Put an embedded bundle in the next block that waits for these deps, so that they use their ticks (A25)."""
+        self.add_bundle(leg(ALPHA), deps=deps)
+
     def add_transfer(self, destination: int = OWN) -> None:
         """Put a transfer from `ALPHA` in the next block, whose delivery changes a rollup without a verdict."""
-        self.add_bundle(leg(ALPHA, op("send", destination, "usd", BOB, 1)), within=0)
+        self.add_bundle(leg(ALPHA, op("send", destination, "usd", BOB, 1)))
 
     def set_key(self, rollup: int, key: str) -> None:
         """Put an item in the next block that gives seat 0 a new key."""
         proof = sign(get_seed(key), compute_possession_bytes(self.genesis.network_id, CAROL, get_key(key)))
         request = encode(ExecutorKey(rollup, 0, get_key(key), proof))
-        self.add_bundle(leg(0, op("set_executor", request), signer=CAROL), within=0)
+        self.add_bundle(leg(0, op("set_executor", request), signer=CAROL))
 
     def extend(self, *items: bytes | Attestation | BundleVerdict) -> FinalizedBlock:
         """Return the next block, which has the added bundles and then these items or certificates."""

@@ -263,7 +263,7 @@ def _add_resent_bundles(suite: Suite) -> None:
     first = network.make_item()
     scenario.step(submit=[to_hex(first)])
     _order(scenario, first)
-    _resend(scenario, [network.make_item(put(OWN), sequence=1)])
+    _resend(scenario, [network.make_item(put(OWN), sequence=1, no_verdict=True)])
 
 
 def _add_resent_transactions(suite: Suite) -> None:

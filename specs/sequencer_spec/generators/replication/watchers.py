@@ -50,7 +50,7 @@ def _start(observe: str, spare: int = 10**9, **parameters: Any) -> RollupScenari
     }
     scenario = RollupScenario(observe, OPTIMISTIC, **defaults | parameters)
     for value in (1, 2, 3):
-        scenario.add_bundle(put(OWN, value=value), within=0)
+        scenario.add_bundle(put(OWN, value=value), no_verdict=True)
     scenario.deliver_blocks(2)
     return scenario
 
@@ -79,7 +79,7 @@ def _order_part(scenario: RollupScenario) -> None:
 def _upload(scenario: RollupScenario, content: object) -> None:
     """Put an upload by Alice in the next block."""
     data = encode(content)
-    scenario.add_bundle(leg(0, op("upload", len(data), 0), entries=[data]), within=0)
+    scenario.add_bundle(leg(0, op("upload", len(data), 0), entries=[data]))
 
 
 def _add_assertions(suite: Suite) -> None:
@@ -91,7 +91,7 @@ def _add_assertions(suite: Suite) -> None:
     # Height 4 is skipped, because it is less than `ASSERTION_HEIGHTS` above that of the first signature.
     scenario.deliver_blocks(6)
     scenario.expect_published(["assertion 8"])
-    scenario.add_bundle(put(OWN), within=0)
+    scenario.add_bundle(put(OWN), no_verdict=True)
     scenario.deliver_blocks(3)
     scenario.deliver_block(make_true_assertion(scenario.state, OWN, 0))
     scenario.expect_published(["assertion 12"])
@@ -104,7 +104,7 @@ def _add_assertions(suite: Suite) -> None:
     name = "No assertion follows a false root, even a final one"
     scenario = suite.case(name, "W10.4", _start("assertion", challenge_ms=2_000), is_negative=True)
     scenario.rely_on(Choice.UPLOADS)
-    scenario.add_bundle(put(OWN), within=0)
+    scenario.add_bundle(put(OWN), no_verdict=True)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[2]))
     scenario.deliver_blocks(5)
     scenario.expect_published([])
@@ -131,7 +131,7 @@ def _add_assertions(suite: Suite) -> None:
     name = "No assertion follows a false one that has the true last root"
     scenario = suite.case(name, "W10.4", _start("assertion"))
     scenario.rely_on(Choice.UPLOADS)
-    scenario.add_bundle(put(OWN), within=0)
+    scenario.add_bundle(put(OWN), no_verdict=True)
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
     scenario.deliver_block()
     scenario.expect_published([])
@@ -240,7 +240,7 @@ def _add_costs(suite: Suite) -> None:
     scenario = suite.case(name, "W13.1", _start("upload", spare=SMALL_SPARE, challenge_ms=challenge_ms))
     scenario.rely_on(Choice.UPLOADS)
     # The reward from so small a bond is less than the fees of the first challenge.
-    scenario.add_bundle(leg(0, op("bond", BOND)), within=0)
+    scenario.add_bundle(leg(0, op("bond", BOND)))
     scenario.deliver_block(_make_false_assertion(scenario, steps=[0]))
     scenario.expect_published(["upload 0 * announcement"])
     _order_part(scenario)
@@ -267,7 +267,7 @@ def _add_skipped_steps(suite: Suite) -> None:
     name = "An executor votes after a snapshot that skips unasserted steps"
     scenario = suite.case(name, "A49c.1", RollupScenario("verdict", own=OPTIMISTIC))
     scenario.rely_on(Choice.SNAPSHOTS)
-    scenario.add_bundle(put(OWN), within=0)
+    scenario.add_bundle(put(OWN), no_verdict=True)
     scenario.grow(3)
     scenario.install_snapshot()
     scenario.send_state()

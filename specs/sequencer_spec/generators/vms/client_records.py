@@ -25,18 +25,18 @@ def _run(given: Json) -> Json:
     return {"record": to_hex(encode(record)), "hash": to_hex(compute_block_hash(record))}
 
 
-def _make_bundle(*legs: Leg, within: int) -> Bundle:
-    return make_bundle(*legs, network_id=fill(1), valid_until=9999, decide_within=within)
+def _make_bundle(*legs: Leg, no_verdict: bool = False) -> Bundle:
+    return make_bundle(*legs, network_id=fill(1), valid_until=9999, no_verdict=no_verdict)
 
 
 def _list_cases() -> Iterator[Case]:
     """Return the consecutive blocks of one chain."""
-    plain = _make_bundle(execute(gas=50_000, entries=[b"first", b"second"]), within=0)
-    shared = _make_bundle(put(ALPHA), execute(signer=BOB), execute(rollup=OTHER_LEDGER), execute(gas=30_000), within=20)
+    plain = _make_bundle(execute(gas=50_000, entries=[b"first", b"second"]), no_verdict=True)
+    shared = _make_bundle(put(ALPHA), execute(signer=BOB), execute(rollup=OTHER_LEDGER), execute(gas=30_000))
     bundles_by_case: dict[str, list[Bundle]] = {
         "A block whose items have all aborted has a record": [],
         "A plain bundle has no binding": [plain],
-        "A single leg with a deadline has a binding": [_make_bundle(execute(), within=20)],
+        "A single leg that needs a verdict has a binding": [_make_bundle(execute())],
         "Legs keep their indices and signers, and those of other rollups are left out": [shared, plain],
     }
     parent = to_hex(ZERO_DIGEST)

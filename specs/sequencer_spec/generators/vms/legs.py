@@ -163,7 +163,7 @@ def _(scenario: Scenario) -> None:
 )
 def _(scenario: Scenario) -> None:
     for nonce in range(4):
-        scenario.bundle(make_plain_leg(pay(GETH, nonce), rollup=GETH))
+        scenario.bundle(make_plain_leg(pay(GETH, nonce), rollup=GETH), no_verdict=True)
         scenario.advance(interval_ms=400)
     bundle = wrap(scenario, pay(GETH, nonce=4), pay(GETH, nonce=5))
     scenario.yes(bundle, GETH)

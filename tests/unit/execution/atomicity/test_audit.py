@@ -12,7 +12,16 @@ from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.attestation import Attestation, BundleVerdict
 from sequencer.protocol.items.bundle import HeightWindow, Operation, OutputReference
 from tests.support.core.execution import ALPHA, BALANCE, BOB, make_leg, transfer
-from tests.support.core.external_rollups import DELTA, EPSILON, NodePair, burn, certify, mint, no_verdict, yes_verdict
+from tests.support.core.external_rollups import (
+    DELTA,
+    EPSILON,
+    NodePair,
+    burn,
+    certify,
+    mint,
+    negative_verdict,
+    yes_verdict,
+)
 
 
 def assert_disputed(pair: NodePair, attestation: Attestation | BundleVerdict, is_frozen: bool) -> None:
@@ -57,8 +66,8 @@ def test_A12b_false_yes_that_the_reserve_stops_is_disputed_without_a_freeze() ->
 def test_A12b_false_no_or_false_reason_is_disputed_without_a_freeze(amount: int) -> None:
     pair = NodePair()
     bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, amount)))
-    pair.run(bundle, no_verdict(bundle))
-    assert_disputed(pair, no_verdict(bundle), is_frozen=False)
+    pair.run(bundle, negative_verdict(bundle))
+    assert_disputed(pair, negative_verdict(bundle), is_frozen=False)
     assert pair.executor.get_balance(DELTA, BOB) == BALANCE
 
 

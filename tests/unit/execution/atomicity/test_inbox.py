@@ -26,7 +26,7 @@ from sequencer.protocol.items.extensions.inbox import (
     compute_entry_id,
 )
 from sequencer.protocol.items.item import check_item
-from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light import verify_receipt
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
 from sequencer.protocol.results.block_layout import list_block_items
@@ -46,11 +46,14 @@ from tests.support.core.execution import (
 )
 from tests.support.core.external_rollups import (
     DELTA,
+    EPSILON,
     EXTERNAL_GENESIS,
     ExternalHarness,
     burn,
     declare,
+    link,
     mint,
+    write_leg,
     yes_verdict,
 )
 from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
@@ -162,6 +165,20 @@ def test_B5_genesis_with_an_l1_and_unbacked_ether_is_rejected() -> None:
         start_engine(replace(genesis, rollups=rollups, l1=None))
         with pytest.raises(LocalError, match="must hold no ether"):
             start_engine(replace(genesis, rollups=rollups))
+
+
+def test_B8_forced_bundle_times_out_for_its_own_rollup_and_one_behind_it_keeps_its_time() -> None:
+    bridge = Bridge()
+    holder = bridge.bundle(write_leg(DELTA), write_leg(EPSILON, "pool"))
+    swap = bridge.bundle(write_leg(ALPHA, "pool"), write_leg(EPSILON, "pool"))
+    payment = bridge.bundle(write_leg(ALPHA, "pool"))
+    assert bridge.enter(*map(bridge.force, (holder, swap, payment))) == ["PENDING"] * 3
+    bridge.run(yes_verdict(holder, EPSILON))
+    bridge.run_until(30)
+    assert bridge.get_reasons() == ["TIMEOUT:delta"]
+    bridge.run_until(47)  # The swap would have timed out by now if it had used the holder's ticks too.
+    bridge.run(yes_verdict(swap, EPSILON, links=[link(holder, Status.ABORT)]))
+    assert bridge.get_reasons() == ["COMMIT", "COMMIT"]
 
 
 def test_B8_invalid_bytes_are_consumed_without_effect() -> None:

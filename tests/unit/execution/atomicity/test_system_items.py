@@ -76,7 +76,7 @@ def test_A27_failed_or_self_payment_costs_only_the_predicted_fee(leg: Leg, code:
     ("changes", "path"),
     [
         ({"legs": (make_leg(ALPHA), PAYMENT)}, "legs"),
-        ({"decide_within": 9}, "decide_within"),
+        ({"no_verdict": True}, "no_verdict"),
         ({"deps": (bytes(32),)}, "deps"),
         ({"payer": BOB}, "legs[0].signer"),
         ({"legs": (replace(PAYMENT, conditions=(NonceIs(ALICE, 0),)),)}, "legs[0].conditions"),

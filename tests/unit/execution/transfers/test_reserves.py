@@ -7,7 +7,7 @@ import pytest
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.items.bundle import Bundle, Operation
 from tests.support.core.execution import ACCOUNTS, ALPHA, BALANCE, BETA, BOB, make_leg
-from tests.support.core.external_rollups import DELTA, EPSILON, burn, declare, mint, no_verdict, yes_verdict
+from tests.support.core.external_rollups import DELTA, EPSILON, burn, declare, mint, negative_verdict, yes_verdict
 from tests.support.core.reference import ComparedHarness
 
 HELD = BALANCE * len(ACCOUNTS)
@@ -54,5 +54,5 @@ def test_A24_falsely_approved_sends_take_at_most_the_reserve_even_while_they_wai
         chain.run(send, yes_verdict(send))
         assert chain.get_reasons() == ["COMMIT" if amount == HELD else "RESERVE:delta"]
     assert (get_reserves(chain, DELTA, EPSILON), chain.get(0, "in_transit/USD")) == ([0, HELD], HELD)
-    chain.run(no_verdict(blocker, EPSILON))
+    chain.run(negative_verdict(blocker, EPSILON))
     assert (get_reserves(chain, DELTA, EPSILON), chain.get(0, "in_transit/USD")) == ([0, 2 * HELD], None)

@@ -29,7 +29,7 @@ TRANSACTION = sign_transaction(Transaction(chain_id=901, gas=30_000, to=bytes(20
 
 
 def make_trace(*legs: Leg) -> BundleTrace:
-    bundle = Bundle(EXTERNAL_GENESIS.network_id, ALICE, 0, 0, 0, 2**40, 64, (), legs)
+    bundle = Bundle(EXTERNAL_GENESIS.network_id, ALICE, 0, 0, 0, 2**40, (), legs)
     return BundleTrace(bundle.id, bundle)
 
 

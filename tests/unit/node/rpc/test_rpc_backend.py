@@ -65,8 +65,7 @@ async def test_dry_run_waits_for_the_end_of_the_block(autojump_clock: MockClock)
         nursery.start_soon(simulate)
         await wait_all_tasks_blocked()
         assert not heights
-        node.engine.step(1)
-        node.publisher.on_executed(node.engine.finish())
+        node.publisher.on_executed(node.engine.complete())
     assert heights == [2]
 
 
@@ -81,8 +80,7 @@ async def test_dry_run_is_unavailable_if_the_block_does_not_end(autojump_clock: 
 async def test_certificate_is_not_served_before_its_block() -> None:
     """A node that catches up learns certificates of blocks that it has yet to execute."""
     node = Node()
-    node.engine.step(1)
-    node.publisher.on_executed(node.engine.finish())
+    node.publisher.on_executed(node.engine.complete())
     ahead = CommitmentCertificate(0, 3, ZERO_DIGEST, b"", ())
     node.publisher.on_certified(ahead)
     assert await node.backend.get_certificate(2) is None

@@ -23,7 +23,7 @@ from tests.support.core.external_rollups import (
     EXTERNAL_GENESIS,
     ExternalHarness,
     Item,
-    no_verdict,
+    negative_verdict,
     write_leg,
     yes_verdict,
 )
@@ -104,7 +104,7 @@ def test_stale_certificate_is_listed_with_its_rejection_reason(tmp_path: Path) -
     store = open_store(make_home(tmp_path))
     bundle = chain.bundle(write_leg(DELTA, "m"))
     run_stored(chain, store, bundle)
-    run_stored(chain, store, no_verdict(bundle), yes_verdict(bundle))
+    run_stored(chain, store, negative_verdict(bundle), yes_verdict(bundle))
     trace = read_bundle_trace(store.reader, EXTERNAL_GENESIS, bundle.id)
     assert trace is not None
     assert [entry.result.reason for entry in trace.certificates] == ["", "STALE"]

@@ -134,7 +134,7 @@ async def test_O8_rejected_item_is_charged_for_its_own_signatures_whatever_its_n
 ) -> None:
     signers = [TOKEN_SCHEME.make_signer(f"signer {index}") for index in range(16)]
     legs = tuple(Leg(1, signer.public_key, (), (), None) for signer in signers)
-    bundle = Bundle(GENESIS.network_id, signers[0].public_key, 0, 0, 0, 2**40, 0, (), legs)
+    bundle = Bundle(GENESIS.network_id, signers[0].public_key, 0, 0, 0, 2**40, (), legs)
     forged = SignedBundle(bundle, (bytes(64),) * len(signers)).item_bytes
 
     charge = await harness.measure_charge((forged, *make_items(neighbours)), monkeypatch)

@@ -147,9 +147,8 @@ def test_A17_fee_balance_must_cover_pending_transactions_in_other_nonce_keys() -
 @pytest.mark.parametrize("missing", [0, 1])
 def test_A17_fee_balance_must_cover_the_fees_of_pending_transactions(missing: int) -> None:
     pool = MempoolHarness()
-    within = 10
     pool.accounts.fee_balances[ALICE] = FEE + FEE - missing
-    pool.submit(make_bundle(0, decide_within=within))
+    pool.submit(make_bundle(0, needs_verdict=True))
     assert get_reason(pool, sequence=1) == (Reason.UNFUNDED if missing else None)
 
 
@@ -309,7 +308,9 @@ def test_A17_incremental_fee_reservations_match_a_full_recount(seed: int) -> Non
     reservations = FeeReservations(PARAMETERS)
     held: dict[tuple[int, int], Bundle] = {}
     for _ in range(300):
-        bundle = make_bundle(rng.randrange(6), nonce_key=rng.randrange(3), decide_within=rng.randrange(1, 9)).bundle
+        bundle = make_bundle(
+            rng.randrange(6), nonce_key=rng.randrange(3), needs_verdict=True, label=rng.randrange(1, 9)
+        ).bundle
         slot = (bundle.nonce_key, bundle.sequence)
         if slot in held and rng.random() < 0.5:
             del held[slot]

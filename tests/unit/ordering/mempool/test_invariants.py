@@ -33,7 +33,7 @@ def test_invariants_hold_while_bundles_are_replaced_requeued_and_expire(seed: in
             sequence,
             payer,
             label=random.randrange(2),
-            decide_within=random.choice((0, 8)),
+            needs_verdict=random.choice((False, True)),
             valid_until=node.accounts.height + random.choice((2, 50)),
         )
         return known.setdefault(bundle.id, bundle)

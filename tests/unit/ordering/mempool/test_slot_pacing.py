@@ -18,14 +18,14 @@ from tests.support.core.mempool import MempoolHarness, make_bundle
 
 
 def make_bundles(count: int) -> list[SignedBundle]:
-    return [make_bundle(payer=number.to_bytes(32), decide_within=10) for number in range(count)]
+    return [make_bundle(payer=number.to_bytes(32), needs_verdict=True) for number in range(count)]
 
 
 def make_bundles_of_rank(rank: int, count: int) -> list[SignedBundle]:
     """Return bundles for which validator 0 has this rank."""
     payers = (number.to_bytes(32) for number in range(1_000, 2_000))
     ranked = [payer for payer in payers if compute_nonce_key_rank((payer, 0), 0, 4, frozenset()) == rank]
-    return [make_bundle(payer=payer, decide_within=10) for payer in ranked[:count]]
+    return [make_bundle(payer=payer, needs_verdict=True) for payer in ranked[:count]]
 
 
 def test_O12_bundles_enter_the_lane_in_order_as_slots_become_free() -> None:
@@ -79,7 +79,7 @@ def test_O12_bundles_that_wait_for_other_validators_do_not_shut_out_those_that_t
 def test_O12_overloaded_node_refuses_a_new_bundle_before_decoding_it_but_passes_all_others() -> None:
     node = MempoolHarness(index=None, has_lane=False)
     *held, refused = make_bundles(MIN_UNDECIDED + MAX_HELD_BUNDLES + 1)
-    replacement = make_bundle(payer=held[-1].bundle.payer, decide_within=11)
+    replacement = make_bundle(payer=held[-1].bundle.payer, needs_verdict=True, label=2)
     embedded = make_bundle(payer=refused.bundle.payer, sequence=1)
     screen = ItemScreen(refused.bundle.network_id, node.mempool.by_bytes, node.mempool.check_header)
     items = [bundle.item_bytes for bundle in (refused, held[0], replacement, embedded)]
@@ -130,8 +130,8 @@ def test_O12_successor_of_a_refused_bundle_is_refused_although_a_slot_has_become
     node = MempoolHarness()
     node.accounts.free_slots = 0
     node.submit(*make_bundles(MAX_HELD_BUNDLES))
-    first = make_bundle(sequence=0, decide_within=10)
-    second = make_bundle(sequence=1, decide_within=10)
+    first = make_bundle(sequence=0, needs_verdict=True)
+    second = make_bundle(sequence=1, needs_verdict=True)
     node.submit(first)
     node.accounts.free_slots = 10
     node.execute()

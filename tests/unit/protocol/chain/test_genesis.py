@@ -163,9 +163,10 @@ def test_A9_executor_threshold_exceeds_the_tolerated_faults(count: int, faults: 
     assert (rollup.executor_set.fault_count, rollup.executor_threshold) == (faults, threshold)
 
 
-def test_A21_minimum_timeout_grows_with_the_longest_run_of_faulty_leaders() -> None:
-    sizes = [make_genesis((1,) * size).item_rules.min_decide_within for size in (4, 7, 10, 13)]
-    assert sizes == [6, 9, 12, 13]
+def test_A8f_grace_period_and_shortest_timeout_grow_with_the_longest_run_of_faulty_leaders() -> None:
+    rules = [make_genesis((1,) * size).deadline_rules for size in (4, 7, 10, 13)]
+    assert [each.grace_ticks for each in rules] == [6, 9, 12, 13]
+    assert [each.timeout_ticks for each in rules] == [24, 24, 24, 26]
 
 
 def test_genesis_header_depends_on_the_network_id() -> None:

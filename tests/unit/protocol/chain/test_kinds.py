@@ -73,8 +73,8 @@ class Network:
         self.payer = TrafficPayer(self.account, 0, 0)
         self.payment = Legs(genesis).make_plain(self.rollup, self.account.address, b"\x77" * 32, 0)
 
-    def make_bundle(self, *legs: Leg) -> Bundle:
-        return Bundle(self.genesis.network_id, self.account.address, 0, 0, 0, 2**40, 0, (), legs)
+    def make_bundle(self, *legs: Leg, no_verdict: bool = False) -> Bundle:
+        return Bundle(self.genesis.network_id, self.account.address, 0, 0, 0, 2**40, (), legs, no_verdict=no_verdict)
 
     def commits(self, item: bytes | Bundle) -> bool:
         """Execute a block with one item, and return whether everything in it has committed."""
@@ -148,7 +148,7 @@ def try_escapes(example: str) -> bool:
     leg = network.payment
     if not isinstance(leg, Leg):
         leg = make_plain_leg(network.rollup.id, [network.sender.sign_plain(leg)], network.account.address)
-    bundle = network.make_bundle(leg)
+    bundle = network.make_bundle(leg, no_verdict=True)
     return network.commits(bundle) and is_escape(bundle, network.genesis.item_rules.secured_kinds)
 
 

@@ -119,7 +119,7 @@ def test_operation_argument_of_wrong_type_or_size_is_rejected(argument: object) 
 def test_A6_counter_that_cannot_be_incremented_is_rejected(sequence: int, nonce: int, path: str) -> None:
     leg = make_leg(ALPHA, conditions=(NonceIs(ALICE, nonce),))
     with raises(DecodeError, path):
-        convert(Bundle(bytes(32), ALICE, 0, sequence, 0, 9, 0, (), (leg,)), Bundle, "bundle")
+        convert(Bundle(bytes(32), ALICE, 0, sequence, 0, 9, (), (leg,)), Bundle, "bundle")
 
 
 def test_A19b_delivery_in_a_batch_is_rejected() -> None:
@@ -176,7 +176,7 @@ def test_A20_bundle_with_unbalanced_or_malformed_burns_and_mints_is_rejected(leg
     ],
 )
 def test_A15b_references_without_a_cycle_through_an_external_rollup_are_accepted(legs: tuple[Leg, ...]) -> None:
-    assert isinstance(check_legs(*(replace(leg, access=()) for leg in legs), decide_within=9), SignedBundle)
+    assert isinstance(check_legs(*(replace(leg, access=()) for leg in legs)), SignedBundle)
 
 
 @pytest.mark.parametrize(
@@ -194,7 +194,7 @@ def test_A15b_references_without_a_cycle_through_an_external_rollup_are_accepted
     ],
 )
 def test_A15b_reference_cycle_through_an_external_rollup_is_rejected(legs: tuple[Leg, ...]) -> None:
-    assert get_rejection(check_legs(*legs, decide_within=9)) == (Reason.BAD_REFERENCE, "item.body.legs")
+    assert get_rejection(check_legs(*legs)) == (Reason.BAD_REFERENCE, "item.body.legs")
 
 
 def test_A9_certificate_signed_by_another_rollups_executor_is_rejected() -> None:
@@ -216,7 +216,7 @@ def test_A9_certificate_with_any_corrupted_byte_is_rejected(
 def test_counting_references_retains_no_memory_per_reference() -> None:
     """Bundles can wait in the mempool without paying, together with their cached properties."""
     leg = Leg(1, bytes(32), (), (Operation("a", (OutputReference(0, "a"),) * 8),) * 64, None)
-    bundle = Bundle(bytes(32), bytes(32), 0, 0, 0, 0, 0, (), (leg,) * 16)
+    bundle = Bundle(bytes(32), bytes(32), 0, 0, 0, 0, (), (leg,) * 16)
     tracemalloc.start()
     try:
         assert (bundle.has_references, bundle.work) == (True, 769)

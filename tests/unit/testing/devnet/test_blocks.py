@@ -101,7 +101,7 @@ def test_bundle_decided_in_a_later_block_is_shown_with_its_rollups() -> None:
     first = summarize([(2, Status.PENDING, "")], {2: [1, 3]})
     second = summarize([], {2: [1, 3]}, ((2, Status.ABORT, "TIMEOUT:gamma"),), certificates=3)
     assert format_block(TIMESTAMP, first).endswith("alpha:1  gamma:1   1 pending")
-    assert "alpha+gamma aborted: The deadline passed without a verdict on gamma." in format_block(TIMESTAMP, second)
+    assert "alpha+gamma aborted: The bundle timed out without a verdict on gamma." in format_block(TIMESTAMP, second)
 
 
 def test_block_with_only_certificates_counts_as_empty() -> None:

@@ -137,7 +137,7 @@ function describeTrouble({ status, cluster }, nodes, troubled) {
     ...(cluster?.summary ?? []),
     ...conditions.map(({ names, condition }) => `${joinNames(names)} ${names.length > 1 ? "are" : "is"} ${condition}.`),
     status.halt_reason && `Leaders propose only empty blocks: ${status.halt_reason}.`,
-    suspended.length && `Bundles on ${joinNames(suspended)} abort because the executors missed a deadline.`,
+    suspended.length && `Bundles on ${joinNames(suspended)} abort because the executors let one time out.`,
     listReports(nodes).some(({ isExplained }) => !isExplained) && "See the reports under Nodes.",
   ].filter(Boolean).join(" ");
 }

@@ -61,7 +61,6 @@ async def _send_entry(node: RpcBackend, backend: EvmBackend, entry: Control | Fr
         sequence=backend.get_pending_sequence(payer),
         valid_from=0,
         valid_until=valid_until,
-        decide_within=0,
         deps=(),
         legs=(leg,),
     )

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from sequencer.api.encoding import read_hex, state_value_to_json, to_hex
+from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.committees import read_epoch_start
 from sequencer.execution.engine.capture import capture_snapshot, take_snapshot
 from sequencer.execution.engine.engine import ExecutionEngine
@@ -175,7 +176,8 @@ def run_until(chain: CaseChain, block: Json) -> Json:
         "results": [_render_outcome(result) for result in executed[-1].results],
         "decisions": [{"height": height, **_render_outcome(decision)} for height, decision in decisions],
         "pending": [
-            {"id": to_hex(record.id), "deadline": record.leaf_deadline} for record in chain.engine.state.latest.pending
+            {"id": to_hex(record.id), "used_ticks": _count_used_ticks(record, chain.engine.state.tick)}
+            for record in chain.engine.state.latest.pending
         ],
         "published": [
             {"rollup": chain.names[leg.rollup], "signer": to_hex(leg.signer), "entry": to_hex(entry)}
@@ -213,6 +215,10 @@ def _render_executor(engine: ExecutionEngine, rollup: RollupId) -> Json:
         "entry": None if own is None else {"resolved_height": own.resolved_height, **_render_roots(own)},
         "disputes": disputes,
     }
+
+
+def _count_used_ticks(record: PendingRecord, tick: int) -> int | None:
+    return record.used_ticks.count_until(tick) if record.status is Status.PENDING else None
 
 
 def _render_outcome(result: ItemResult | Decision) -> Json:

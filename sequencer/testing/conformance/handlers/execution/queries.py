@@ -84,7 +84,7 @@ class _Answers:
         digest = from_hex(item_id)
         rollups = list(self._chain.names)
         return {
-            "deadline": engine.state.items.get_deadline(digest),
+            "deadline": engine.state.get_deadline(digest),
             "rollups": [rollup for rollup in rollups if engine.state.items.is_waiting_on(digest, rollup)],
             "final": [rollup for rollup in rollups if engine.state.items.is_assumption_final(digest, rollup)],
         }

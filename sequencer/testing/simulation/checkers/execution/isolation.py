@@ -81,14 +81,13 @@ class IsolationChecker(LogObserver):
                 sequence=self.probes,
                 valid_from=0,
                 valid_until=FOREVER,
-                decide_within=0,
                 deps=(),
                 legs=(leg,),
                 max_price=MAX_PRICE,
             )
             signed = SignedBundle(bundle, (self._bystander.sign(bundle.signing_bytes),))
-            # This outlasts the faulty leaders of two epochs (A21).
-            deadline = max(self._history.log, default=0) + 2 * genesis.item_rules.min_decide_within
+            # This outlasts the faulty leaders of two epochs (A8f).
+            deadline = max(self._history.log, default=0) + 2 * genesis.deadline_rules.grace_ticks
             self._probe = signed, deadline if self._is_healthy() else None
         for node in validators:
             node.submit(-self._scheduler.now_us, (self._probe[0].item_bytes,))

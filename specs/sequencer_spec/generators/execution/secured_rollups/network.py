@@ -93,7 +93,7 @@ def make_secured_genesis(
 
 def escape(scenario: Scenario, *legs: Leg, **options: Any) -> Digest:
     """Add a bundle that needs no verdict (W3)."""
-    return scenario.bundle(*legs, within=0, **options)
+    return scenario.bundle(*legs, no_verdict=True, **options)
 
 
 def get_progress(scenario: Scenario) -> SecuredRollup:

@@ -108,26 +108,25 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     escaped = escape(scenario, PAY, at=1)
     for legs in ([put(EPSILON)], [PAY, put(ALPHA)], [PAY, put(ZETA)]):
-        escape(scenario, *legs, expect="BAD_DECIDE_WITHIN")
-    escape(scenario, PAY, deps=[escaped], expect="BAD_DECIDE_WITHIN")
-    scenario.bundle(PAY, within=1, expect="BAD_DECIDE_WITHIN")
+        escape(scenario, *legs, expect="MALFORMED")
+    escape(scenario, PAY, deps=[escaped], expect="MALFORMED")
 
 
 @STEPS.case(
-    "neither a false NO nor silence locks funds", "W3.3 W10.3 W7.5 W15.1 W15.2", stake_unit=10**9, max_blocking_ticks=6
+    "neither a false NO nor silence locks funds", "W3.3 W10.3 W7.5 W15.1 W15.2", stake_unit=10**9, timeout_ticks=12
 )
 def _(scenario: Scenario) -> None:
     censored = scenario.bundle(SEND, expect="NO:*")
     scenario.no(censored, is_false=True)
     scenario.suspend(DELTA)
     scenario.bundle(SEND, expect="SUSPENDED:delta")
-    escaped = escape(scenario, SEND, at=8)
+    escaped = escape(scenario, SEND, at=19)
     scenario.yes(escaped, expect="STALE")
     run(scenario, ALICE, "bond", BOND)
     scenario.advance(3)
     upload(scenario, AccountAssertion(get_truth(scenario)))
     scenario.advance(4)
-    scenario.expected_credits = {15: [5]}
+    scenario.expected_credits = {26: [5]}
 
 
 @STEPS.case("complete uploads raise the price of uploads", "A54b.1 A54c.1", upload_deposit=1)
@@ -248,17 +247,17 @@ def _(scenario: Scenario) -> None:
     run(scenario, ALICE, "bond", unit)
 
 
-@STEPS.case("a signature counts only while its seat's account is bonded", "W5.1 W5.2 W5.3", max_blocking_ticks=6)
+@STEPS.case("a signature counts only while its seat's account is bonded", "W5.1 W5.2 W5.3", timeout_ticks=12)
 def _(scenario: Scenario) -> None:
     escape(scenario, PAY)
     scenario.suspend(DELTA)
     run(scenario, SEAT_KEY, "unbond", 1)
     scenario.heartbeat(height=1, expect="STALE")
     scenario.advance()
-    scenario.heartbeat(height=8, expect="UNBONDED")
+    scenario.heartbeat(height=19, expect="UNBONDED")
     scenario.roots(of_height=1, expect="UNBONDED")
     add_assertion(scenario, get_truth(scenario), expect="UNBONDED")
-    scenario.certify(HeartbeatAttestation(DELTA, 8), "heartbeat at height 8", signers={0: 0, 1: 1, 2: 2})
+    scenario.certify(HeartbeatAttestation(DELTA, 19), "heartbeat at height 19", signers={0: 0, 1: 1, 2: 2})
     bundle = scenario.bundle(PAY)
     scenario.yes(bundle, expect="UNBONDED")
     run(scenario, SEAT_KEY, "bond", 1)
@@ -321,7 +320,7 @@ def _(scenario: Scenario) -> None:
         wrappers.wrap(scenario, *legs, messages={0: [message]}, expect="NOT_FINAL")
     wrappers.publish(scenario, pay(REMOTE))
     wrappers.publish(scenario, pay(REMOTE))  # Its nonce is used, so its step is void.
-    wrappers.wrap(scenario, pay(REMOTE, nonce=1), pay(REMOTE, nonce=2), within=0)
+    wrappers.wrap(scenario, pay(REMOTE, nonce=1), pay(REMOTE, nonce=2), no_verdict=True)
     mixed = wrappers.wrap(scenario, pay(REMOTE, nonce=3), pay(wrappers.ONE))
     scenario.yes(mixed, REMOTE)
     scenario.advance(2)

@@ -81,7 +81,7 @@ def test_Z6_recorded_proofs_release_the_honest_transfer_and_slash_for_the_forged
     log = ValidityLog()
     restart = log.restart if restarts else lambda: None
     log.escape(pay("transfer", "USD", BOB, 100), pay("send", EPSILON, "USD", UNFUNDED_ACCOUNT, 70))
-    log.run(forged := log.bundle(pay("send", ALPHA, "USD", BOB, 500_000, signer=BOB), within=10))
+    log.run(forged := log.bundle(pay("send", ALPHA, "USD", BOB, 500_000, signer=BOB), no_verdict=False))
     log.run(yes_verdict(forged))
     height = log.validator.engine.state.height
     log.escape()
@@ -200,7 +200,7 @@ def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: Simulat
     kinds = set()
     for _ in range(40):
         legs = draw_legs(rng)
-        log.run(bundle := log.bundle(*legs, within=10 * (len(legs) > 1)), step_ms=300)
+        log.run(bundle := log.bundle(*legs, no_verdict=len(legs) == 1), step_ms=300)
         if len(legs) > 1:
             balance = log.validator.get_balance(ALPHA, ALICE, str(legs[0].operations[0].arguments[0]))
             assert isinstance(balance, int)
@@ -423,7 +423,7 @@ def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes(
     send = pay("send", DELTA, "USD", BOB, 5, rollup=ALPHA)
     log.escape(*[send] * 4)
     log.escape(TRANSFER, TRANSFER)
-    ordinary = log.bundle(TRANSFER, within=10, payer=BOB)
+    ordinary = log.bundle(TRANSFER, no_verdict=False, payer=BOB)
     escape = log.bundle(TRANSFER, payer=ACCOUNTS[3])
     assert log.run(ordinary, log.bundle(TRANSFER), escape) == ["PENDING_FULL", "COMMIT", "PENDING_FULL"]
     assert log.run(log.bundle(send)) == ["PENDING_FULL"]
