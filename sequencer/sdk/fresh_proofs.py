@@ -32,6 +32,7 @@ from sequencer.protocol.primitives import SYSTEM_NAME, Height, RollupId
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.freshness import MinHeights, find_external_rollup
 from sequencer.sdk.proof_requests import check_matches_request
+from sequencer.sdk.state_keys import KeyResolver
 from sequencer.sdk.transport import Params
 
 SystemReader: TypeAlias = Callable[[str, Height], Awaitable[int]]
@@ -67,6 +68,8 @@ async def fetch_proof(
         await client.sync_rollups(client.max_age_seconds)
     elif name not in (SYSTEM_NAME, *(rollup.name for rollup in client.genesis.rollups)):
         await client.sync_rollups()
+    if isinstance(request, methods.StateProofParams):
+        request = _resolve_key(request, client.genesis)
     if isinstance(request, methods.StateProofParams) and (external := find_external_rollup(client.genesis, name)):
         proven = cast(_Verified, await _prove_external_state(client, request, external))
     else:
@@ -78,6 +81,14 @@ async def fetch_proof(
         client.light.check_current(proven, get_time_ms(), client.max_age_seconds)
         client.min_heights.include(proven.resolved_height, [proven.namespace])
     return proven
+
+
+def _resolve_key(request: methods.StateProofParams, genesis: Genesis) -> methods.StateProofParams:
+    """Return a request for the stored spelling of its key, because a misspelt key is always provably absent."""
+    for rollup in genesis.rollups:
+        if rollup.name == request.rollup:
+            return structs.replace(request, key=KeyResolver(genesis, rollup).resolve_key(request.key, "key"))
+    return request
 
 
 async def _request_proof(

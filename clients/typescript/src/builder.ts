@@ -1,8 +1,9 @@
-/** Builds bundles from rollup names, and fills in the timeout and the access sets. */
+/** Builds bundles from rollup names, checks their keys, and fills in the access sets. */
 import type { Hex } from "viem";
 import {
   bundleCodec,
   isBytes,
+  leg as legCodec,
   type Access,
   type Argument,
   type Bundle,
@@ -10,10 +11,10 @@ import {
   type Operation,
 } from "./bundle.js";
 import { check, checkFields } from "./codec.js";
-import { getNamespace, type Genesis } from "./genesis.js";
+import { getNamespace, type Genesis, type Rollup } from "./genesis.js";
+import { accountNonceKey, balanceKey, checkAsset, isBuiltIn, reserveKey, resolveKey, withdrawnKey } from "./keys.js";
 
 const DEFAULT_VALID_SECONDS = 600n;
-const BUILT_IN_VMS = ["key_value", "transfer", "amm", "data"];
 const HEADER_FIELDS = ["payer", "nonceKey", "sequence", "validFrom", "validUntil", "deps"];
 
 export interface LegRequest {
@@ -73,16 +74,17 @@ export function clientLeg(leg: { rollup: string; signer?: Hex; transactions: Hex
   return { ...rest, operations: [operation("execute", gas)], entries: transactions };
 }
 
-/** Returns the state key of an account's balance on a built-in VM. */
-export const balanceKey = (asset: string, address: Hex) => `balance/${asset}/${address.slice(2).toLowerCase()}`;
-
 /** Returns the default `validUntil`: ten minutes after the local clock, or after block time if that is later. */
 export function chooseValidUntil(blockTimeMs = 0n): bigint {
   const now = BigInt(Date.now());
   return (blockTimeMs > now ? blockTimeMs : now) / 1000n + DEFAULT_VALID_SECONDS;
 }
 
-/** Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field. */
+/**
+ * Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field.
+ *
+ * A misspelt key would read as zero, so a key that a built-in VM can never hold is invalid.
+ */
 export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
   checkFields(request, "bundle", [...HEADER_FIELDS, "legs", "noWait", "noVerdict", "maxPrice"]);
   const { payer, sequence, validFrom, nonceKey = 0, deps = [] } = request;
@@ -91,10 +93,11 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
   const touchesExternal = rollups.some((rollup) => rollup?.kind === "external");
   const legs = request.legs.map((leg, i) => {
     checkFields(leg, `bundle.legs[${i}]`, ["rollup", "signer", "conditions", "operations", "access", "entries"]);
-    const { signer = payer, conditions = [], operations = [], entries = [] } = leg;
+    const { signer = payer, entries = [] } = leg;
     const rollup = getNamespace(genesis, leg.rollup, `bundle.legs[${i}].rollup`);
-    const isBuiltIn = BUILT_IN_VMS.includes(rollups[i]?.vm ?? "");
-    const access = leg.access ?? (touchesExternal && isBuiltIn ? impliedAccess(signer, conditions, operations) : null);
+    const { conditions, operations, declared } = resolveKeys(genesis, rollups[i], { ...leg, signer }, `bundle.legs[${i}]`);
+    const canDerive = touchesExternal && isBuiltIn(rollups[i]);
+    const access = declared ?? (canDerive ? impliedAccess(signer, conditions, operations) : null);
     const needsAccess = touchesExternal && rollups[i]?.kind === "embedded";
     check(access || !needsAccess, `bundle.legs[${i}].access`, "given, because the bundle touches an external rollup");
     return { rollup, signer, conditions, operations, access: access && mergeAccess(access), entries };
@@ -116,6 +119,39 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
   return bundleCodec.read(bundleCodec.write(bundle, "bundle"), "bundle");
 }
 
+/**
+ * Returns a leg's conditions, operations and declared access set with their keys in the stored spelling.
+ *
+ * An operation that writes needs no check, because it fails on a key that cannot exist.
+ */
+function resolveKeys(genesis: Genesis, rollup: Rollup | undefined, leg: LegRequest & { signer: Hex }, path: string) {
+  // Encoding the leg first reports a field that has the wrong name or type.
+  const fields = { rollup: 0, signer: leg.signer, access: null, entries: [] };
+  const { conditions = [], operations = [], access } = leg;
+  legCodec.write({ ...fields, conditions, operations }, path);
+  if (!isBuiltIn(rollup)) return { conditions, operations, declared: access };
+
+  const resolve = (key: string, field: string) => resolveKey(genesis, rollup, key, `${path}.${field}`);
+  const resolvedConditions = conditions.map((condition, i) =>
+    "key" in condition ? { ...condition, key: resolve(condition.key, `conditions[${i}].key`) } : condition,
+  );
+  const resolvedOperations = operations.map((entry, i) => {
+    const [first, ...others] = entry.arguments;
+    const field = `operations[${i}].arguments[0]`;
+    if (entry.name === "read_balance") checkAsset(genesis, asText(first), `${path}.${field}`);
+    return entry.name === "read" ? operation("read", { text: resolve(asText(first), field) }, ...others) : entry;
+  });
+  // A leg must declare what it writes, even if the rollup does not keep it.
+  const written = impliedAccess(leg.signer, [], operations).filter(({ mode }) => mode === "write");
+  const declared = access?.map((entry, i) =>
+    written.some(({ key }) => key === entry.key) ? entry : { ...entry, key: resolve(entry.key, `access[${i}].key`) },
+  );
+  return { conditions: resolvedConditions, operations: resolvedOperations, declared };
+}
+
+const asText = (value: Argument | undefined) =>
+  typeof value === "object" && "text" in value ? value.text : String(value);
+
 /** Sorts an access set and lists each key once, for writing if any entry writes it. */
 function mergeAccess(access: Access[]): Access[] {
   const written = new Set(access.filter(({ mode }) => mode === "write").map(({ key }) => key));
@@ -129,7 +165,7 @@ const write = (key: string): Access => ({ key, mode: "write" });
 /** Returns the keys that a leg on a built-in VM touches if it succeeds (specs/core/vms.md, "Built-in VMs"). */
 function impliedAccess(signer: Hex, conditions: Condition[], operations: Operation[]): Access[] {
   const conditionKeys = conditions.flatMap((condition) => {
-    if (condition.kind === "nonceIs") return [write(`nonce/${signer.slice(2).toLowerCase()}`)];
+    if (condition.kind === "nonceIs") return [write(accountNonceKey(signer))];
     return "key" in condition ? [read(condition.key)] : [];
   });
   return [...conditionKeys, ...operations.flatMap((entry) => operationKeys(signer, entry))];
@@ -137,11 +173,10 @@ function impliedAccess(signer: Hex, conditions: Condition[], operations: Operati
 
 /** An argument of the wrong type yields a wrong key, which is harmless because the operation then reverts. */
 function operationKeys(signer: Hex, { name, arguments: args }: Operation): Access[] {
-  const text = (i: number, value = args[i]) =>
-    typeof value === "object" && "text" in value ? value.text : String(value);
+  const text = (i: number) => asText(args[i]);
   const address = (i: number, value = args[i]) => (isBytes(value) ? value : signer);
   const balance = (asset: number, owner = signer) => write(balanceKey(text(asset), owner));
-  const reserve = (asset: number) => write(`pool/${[text(0), text(1)].sort().join("-")}/${text(asset)}`);
+  const reserve = (asset: number) => write(reserveKey(text(asset), text(1 - asset)));
   switch (name) {
     case "set":
     case "delete":
@@ -160,7 +195,7 @@ function operationKeys(signer: Hex, { name, arguments: args }: Operation): Acces
     case "send":
       return [balance(1)];
     case "withdraw":
-      return [write(balanceKey("eth", signer)), write(`withdrawn/${address(0).slice(2)}`)];
+      return [write(balanceKey("eth", signer)), write(withdrawnKey(address(0)))];
     case "swap":
     case "add_liquidity":
       return [balance(0), balance(1), reserve(0), reserve(1)];

@@ -7,13 +7,34 @@ import { encodeItem, ItemKind, type SignedBundle } from "./item.js";
 
 const counter = c.bigUint(0n, MAX_U64 - 1n);
 
+/** The fields of one kind of condition. Any other field is an error, because its author would rely on it in vain. */
+function conditionFields<T extends object>(fields: { [Name in keyof T]: c.Codec<T[Name]> }): c.Codec<T> {
+  const codec = c.struct<T>(fields);
+  return {
+    ...codec,
+    write(object, path) {
+      c.checkFields(object, path, ["kind", ...Object.keys(fields)]);
+      return codec.write(object, path);
+    },
+  };
+}
+
+const valueOrAbsence = c.nullable(c.stateValue);
+const expectedValue: typeof valueOrAbsence = {
+  ...valueOrAbsence,
+  write(value, path) {
+    c.check(value !== 0n && value !== "0x", path, "null instead, because a key that would hold it is absent");
+    return valueOrAbsence.write(value, path);
+  },
+};
+
 const condition = c.union({
-  equals: [1n, c.struct({ key: c.stateKey, value: c.nullable(c.stateValue) })],
-  atLeast: [2n, c.struct({ key: c.stateKey, low: c.u64 })],
-  inRange: [3n, c.struct({ key: c.stateKey, low: c.u64, high: c.u64 })],
-  nonceIs: [4n, c.struct({ account: c.publicKey, nonce: counter })],
-  heightWindow: [5n, c.struct({ low: c.u64, high: c.u64 })],
-  timeWindow: [6n, c.struct({ lowMs: c.u64, highMs: c.u64 })],
+  equals: [1n, conditionFields({ key: c.stateKey, value: expectedValue })],
+  atLeast: [2n, conditionFields({ key: c.stateKey, low: c.u64 })],
+  inRange: [3n, conditionFields({ key: c.stateKey, low: c.u64, high: c.u64 })],
+  nonceIs: [4n, conditionFields({ account: c.publicKey, nonce: counter })],
+  heightWindow: [5n, conditionFields({ low: c.u64, high: c.u64 })],
+  timeWindow: [6n, conditionFields({ lowMs: c.u64, highMs: c.u64 })],
 });
 export type Condition = c.Decoded<typeof condition>;
 

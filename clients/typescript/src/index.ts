@@ -1,4 +1,4 @@
-export { balanceKey, buildBundle, clientLeg, makeBinding, operation, type BundleRequest, type LegRequest } from "./builder.js";
+export { buildBundle, clientLeg, makeBinding, operation, type BundleRequest, type LegRequest } from "./builder.js";
 export { bundleId, requiredSigners, signBundle } from "./bundle.js";
 export type { Access, Argument, Bundle, Condition, Leg, Operation, Reference } from "./bundle.js";
 export { Client, type ClientOptions } from "./client.js";
@@ -27,6 +27,7 @@ export { verifyEvidence } from "./evidence.js";
 export { signEvmBundle, type EvmBundle, type EvmCondition, type EvmLeg } from "./evm.js";
 export { decodeGenesis, type Genesis, type Rollup } from "./genesis.js";
 export type { ItemIdentity, SignedBundle } from "./item.js";
+export { balanceKey, reserveKey } from "./keys.js";
 export { LightClient, type LightClientOptions } from "./light.js";
 export type { SendOptions, TransactionRequest } from "./preparation.js";
 export { disclose, seal, type SealedTransaction } from "./private.js";

@@ -73,6 +73,8 @@ def balance(
     from sequencer.api import methods
     from sequencer.cli.sending.wallet import run_with_wallet
     from sequencer.sdk.errors import ResponseError, UnreachableError
+    from sequencer.sdk.state_keys import require_asset
+    from sequencer.vm.registry import is_builtin
 
     async def query(wallet: Wallet) -> dict[str, object]:
         client = wallet.client
@@ -90,6 +92,8 @@ def balance(
                 # One rollup's executors may be down, which must not hide the balances on the others.
                 print_diagnostic(f"warning: the balances on {name} are missing: {error}", "yellow")
                 continue
+            if asset is not None and is_builtin(client.genesis.get_rollup_by_name(name)):
+                require_asset(client.genesis, asset, "--asset")
             for asset_name in balances if asset is None else [asset]:
                 result[f"{name}/{asset_name}"] = str(balances.get(asset_name, 0))
         return result

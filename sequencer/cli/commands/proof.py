@@ -158,6 +158,9 @@ def get(
             raise CommandError(f"`proof get {kind}` requires --{name}")
         if value is not None and name not in required + optional:
             raise CommandError(f"`proof get {kind}` does not accept --{name}")
+    if rollup is not None and key is not None:
+        key = _resolve_key(url, rollup, key)
+        options["key"] = key
     request = {"kind": kind} | {name: value for name, value in options.items() if value is not None}
     with connect(url) as client:
         if kind == "state" and height is None:
@@ -180,6 +183,18 @@ def get(
     shown = (*to_json(response), *{"solvency": ("epoch", "balances", "total"), "effects": ("effects",)}.get(kind, ()))
     result = {"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}
     print_result(result if as_json else explain_reason(result), as_json)
+
+
+def _resolve_key(url: str | None, name: str, key: str) -> str:
+    """Return the stored spelling of a key, or raise if the rollup can never hold it."""
+    from sequencer.cli.sending.wallet import Wallet, run_with_wallet
+    from sequencer.protocol.primitives import SYSTEM_NAME
+
+    async def resolve(wallet: Wallet) -> str:
+        rollup = wallet.client.genesis.get_rollup_by_name(name)
+        return wallet.make_key_resolver(rollup).resolve_key(key, "--key")
+
+    return key if name == SYSTEM_NAME else run_with_wallet(url, keys=(), passphrase=None, action=resolve)
 
 
 def _fetch_proof(client: SyncClient, request: Mapping[str, object]) -> ProofResponse:

@@ -11,13 +11,14 @@ from sequencer.protocol.primitives import Address, StateValue
 from sequencer.vm.builtin.context import LegContext, Revert
 from sequencer.vm.interface import BlockContext
 
+NONCE_PREFIX = "nonce/"
 MAX_SHOWN_BYTES = 32
 """Longer values are truncated in explanations, which are held in memory."""
 
 
 def make_account_nonce_key(account: Address) -> str:
     """Return the key of an account's nonce in a rollup's state."""
-    return f"nonce/{account.hex()}"
+    return NONCE_PREFIX + account.hex()
 
 
 def check_condition(condition: Condition, context: LegContext, block: BlockContext) -> None:

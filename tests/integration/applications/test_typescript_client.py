@@ -18,7 +18,9 @@ from sequencer.sdk.private_rollups.keys import Secret
 from sequencer.testing import ledger
 from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY
 from tests.support.devnet import start_devnet
+from tests.support.guides import read_blocks
 from tests.support.repository import ROOT
+from tests.support.state_keys import CASES, make_genesis
 from tests.support.tools import needs_node
 from tests.support.typescript import SOURCE, TIMEOUT_SECONDS, TSC, compile_package, run_node
 
@@ -138,6 +140,31 @@ def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(
         GAMMA_RPC=urls["gamma-0"],
         BOOK_RPC=urls["book-0"],
     )
+
+
+def test_keys_are_respelt_or_refused_as_in_python(package: Path) -> None:
+    cases = [case._asdict() for case in CASES]
+    geneses = {name: make_genesis(has_l1=name == "withL1").to_bytes().hex() for name in ("withL1", "withoutL1")}
+    (package / "keys.json").write_text(json.dumps({"cases": cases, **geneses}))
+    run_node(package, "dist/test/keys.test.js")
+
+
+def test_condition_in_the_guide_aborts_and_a_proof_needs_a_key_that_can_exist(package: Path, rpc_url: str) -> None:
+    (example,) = read_blocks("bundles", "Conditions", "js")
+    (package / "condition.js").write_text(
+        """import assert from "node:assert";
+        import { Client, seedToAccount, signBundle } from "sequencer-client";
+        const client = await Client.connect(process.env.RPC);
+        const [alice, bob] = (await client.request("dev_accounts")).map(({ seed }) => seedToAccount(seed));
+        """
+        + example
+        + """
+        const bundle = await client.prepareBundle({ payer: alice.address, legs: [leg] });
+        assert.match((await client.sendAndWait(await signBundle(bundle, [alice]))).reason, /^NO:alpha:OUT_OF_RANGE/);
+        assert.ok((await client.getState({ rollup: "alpha", key: `balance/gold/${bob.address}` })).value);
+        await assert.rejects(client.getState({ rollup: "alpha", key: "sold" }), /write 'kv.sold'/);"""
+    )
+    run_node(package, "condition.js", RPC=rpc_url)
 
 
 @pytest.mark.release

@@ -24,7 +24,7 @@ from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
 from tests.unit.specs.markdown import read_document, read_fenced
 
 TRANSFER = ("account", "send", "--from", "alice", "--to", "bob", "--amount", "5")
-FALSE_CONDITION = {"kind": "at_least", "key": "balance/silver/ff", "low": "1"}
+FALSE_CONDITION = {"kind": "at_least", "key": "kv/absent", "low": "1"}
 
 
 async def send_transfer(shell: Shell) -> CommandResult:
@@ -340,13 +340,13 @@ async def test_trace_of_an_address_points_to_its_balances(shell: Shell) -> None:
 
 
 async def test_balance_lists_every_rollup_unless_options_narrow_it(shell: Shell) -> None:
-    async def list_assets(*options: str) -> set[str]:
-        result = (await shell.run_json("account", "balance", "alice", *options)).result
+    async def list_assets(*options: str, account: str = "alice") -> set[str]:
+        result = (await shell.run_json("account", "balance", account, *options)).result
         return set(result) - {"address", "fee_balance"}
 
     assert await list_assets() >= {"alpha/gold", "beta/silver"}
     assert {name.partition("/")[0] for name in await list_assets("--rollup", "beta")} == {"beta"}
-    assert await list_assets("--rollup", "beta", "--asset", "tin") == {"beta/tin"}
+    assert await list_assets("--rollup", "beta", "--asset", "copper", account="0x" + "ab" * 32) == {"beta/copper"}
 
 
 async def test_rpc_prints_the_method_result(shell: Shell) -> None:

@@ -87,6 +87,23 @@ def test_simulation_in_the_guide_predicts_a_commit(url: str) -> None:
     assert run_script(source).splitlines()[0] == "commit"
 
 
+def test_condition_in_the_guide_aborts_because_bob_is_rich(url: str) -> None:
+    with SyncClient(url) as client:
+        builder = BundleBuilder(client.fetch_genesis())
+        alice, bob = (Account(entry.seed) for entry in client.get_dev_accounts()[:2])
+        exec(read_example("Conditions", url), {"builder": builder, "alice": alice, "bob": bob})
+        assert client.transact(builder, alice).reason.startswith("NO:alpha:OUT_OF_RANGE")
+
+
+def test_proof_of_a_balance_takes_a_printed_address_and_none_is_given_for_a_misspelt_key(url: str) -> None:
+    with SyncClient(url) as client:
+        client.fetch_genesis()
+        address = client.get_dev_accounts()[0].address.hex()
+        assert client.get_state_proof("state", rollup="alpha", key=f"balance/gold/0x{address}").value
+        with pytest.raises(LocalError, match="key: alpha can never have the key 'sold'"):
+            client.get_proof_file("state", rollup="alpha", key="sold")
+
+
 def test_signature_of_the_seller_in_the_guide_is_void_without_the_payment(url: str) -> None:
     section = "A leg cannot require another leg"
     (output,) = read_blocks("bundles", section, "text")

@@ -42,7 +42,7 @@ def make_cases() -> dict[str, tuple[bytes, dict[str, Any]]]:
     harness = EngineHarness()
     commitment, engine, bundle_id = harness.execute().commitment, harness.engine, PROOF_FIXTURE.committed.id
     key_proofs = (
-        prove_state(engine.state, 1, ALPHA, "a"),
+        prove_state(engine.state, 1, ALPHA, "kv/a"),
         prove_sequence(engine.state, 1, ALICE, 0),
         prove_fee_balance(engine.state, 1, ALICE),
     )
@@ -50,7 +50,7 @@ def make_cases() -> dict[str, tuple[bytes, dict[str, Any]]]:
         build_state_proof_file(proof, (commitment,), sign_certificate(commitment)) for proof in key_proofs
     )
     return {
-        "state": (state, {"kind": "state", "rollup": "alpha", "key": "a", "height": 1}),
+        "state": (state, {"kind": "state", "rollup": "alpha", "key": "kv/a", "height": 1}),
         "sequence": (sequence, {"kind": "sequence", "address": ALICE, "nonce_key": 0, "height": 1}),
         "fee_balance": (balance, {"kind": "fee_balance", "address": to_hex(ALICE), "height": 1}),
         "outcome": (PROOF_FIXTURE.receipt(bundle_id), {"kind": "outcome", "id": bundle_id}),
@@ -62,7 +62,7 @@ def make_cases() -> dict[str, tuple[bytes, dict[str, Any]]]:
 
 
 CASES = make_cases()
-OTHER_VALUES = {"rollup": "gamma", "key": "b", "height": 3, "address": BOB, "nonce_key": 1, "id": bytes(32)}
+OTHER_VALUES = {"rollup": "gamma", "key": "kv/b", "height": 3, "address": BOB, "nonce_key": 1, "id": bytes(32)}
 
 
 async def get_failed_check(proof: bytes, request: dict[str, Any]) -> str:

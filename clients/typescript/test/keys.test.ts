@@ -1,0 +1,64 @@
+/** Checks the keys that a user types. The Python tests write their own cases and two geneses to keys.json. */
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { hexToBytes, type Hex } from "viem";
+import { buildBundle, decodeGenesis, operation, type Condition, type LegRequest } from "sequencer-client";
+
+interface KeyCase {
+  rollup: string;
+  typed: string;
+  stored: string;
+  error: string;
+  has_l1: boolean;
+}
+type LegFields = Omit<LegRequest, "rollup">;
+
+const file = JSON.parse(readFileSync("keys.json", "utf8")) as { cases: KeyCase[]; withL1: string; withoutL1: string };
+const withL1 = decodeGenesis(hexToBytes(`0x${file.withL1}`));
+const withoutL1 = decodeGenesis(hexToBytes(`0x${file.withoutL1}`));
+const payer: Hex = `0x${"11".repeat(32)}`;
+
+function buildLeg(rollup: string, fields: LegFields, genesis = withoutL1) {
+  return buildBundle(genesis, { payer, sequence: 0n, validFrom: 0n, legs: [{ rollup, ...fields }] }).legs[0]!;
+}
+
+/** For each field in which a user can type a key, a leg that has a key there. */
+const PLACES: Record<string, (key: string) => LegFields> = {
+  "conditions[0].key": (key) => ({ conditions: [{ kind: "inRange", key, low: 0n, high: 10n }] }),
+  "operations[0].arguments[0]": (key) => ({ operations: [operation("read", key)] }),
+  "access[0].key": (key) => ({ access: [{ key, mode: "read" }] }),
+};
+
+for (const { rollup, typed, stored, error, has_l1: hasL1 } of file.cases) {
+  test(`${typed} on ${rollup} is ${error ? "refused" : "signed in its stored spelling"}`, () => {
+    for (const [field, place] of Object.entries(PLACES)) {
+      const build = () => buildLeg(rollup, place(typed), hasL1 ? withL1 : withoutL1);
+      if (error) {
+        assert.throws(build, ({ message }: Error) => message.includes(`legs[0].${field}: `) && message.includes(error));
+      } else {
+        const leg = build();
+        assert.deepEqual({ ...leg, ...place(stored) }, leg);
+        assert.ok((leg.access ?? []).every(({ key }) => key === stored));
+      }
+    }
+  });
+}
+
+test("the balance of an unknown asset cannot be read", () => {
+  const operations = [operation("read_balance", "glod", payer)];
+  assert.throws(() => buildLeg("ledger", { operations }), /arguments\[0\]: this network has no asset 'glod'/);
+});
+
+test("the derived access set of a secured withdrawal is accepted again", () => {
+  const operations = [operation("withdraw", `0x${"cd".repeat(20)}`, 1n)];
+  const leg = buildLeg("secured", { operations }, withL1);
+  assert.deepEqual(buildLeg("secured", { operations, access: leg.access! }, withL1), leg);
+});
+
+test("a mistake in a condition is refused with what would be valid", () => {
+  const build = (condition: object) => () => buildLeg("notes", { conditions: [condition as Condition] });
+  assert.throws(build({ kind: "atMost", key: "kv/a", high: 1n }), /kind: must be one of equals, atLeast, inRange/);
+  assert.throws(build({ kind: "atLeast", key: "kv/a", low: 0n, high: 1n }), /high: .* the fields are kind, key, low$/);
+  assert.throws(build({ kind: "equals", key: "kv/a", value: 0n }), /value: must be null/);
+});

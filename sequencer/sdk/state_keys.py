@@ -1,0 +1,217 @@
+"""Check the state keys that a user types, and convert them to the spelling under which a rollup stores them.
+
+An absent key reads as zero. An upper bound on a misspelt key therefore always holds, and so does a test that it is
+absent. Nodes accept any key, so only the client can notice the mistake, and it must do so before it signs.
+
+A built-in VM holds the keys of its genesis and those that its operations write. Plug-ins, Ethereum rollups and client
+rollups choose their own keys, so this module leaves those alone.
+"""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from msgspec import structs
+
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.assets import (
+    BALANCE_PREFIX,
+    ETHER,
+    POOL_PREFIX,
+    WITHDRAWN_PREFIX,
+    make_balance_key,
+    make_withdrawn_key,
+    sum_genesis_assets,
+)
+from sequencer.protocol.items.bundle import (
+    WITHDRAW,
+    AccessMode,
+    AccessSet,
+    AtLeast,
+    Condition,
+    Equals,
+    InRange,
+    Leg,
+    Operation,
+)
+from sequencer.protocol.primitives import Address
+from sequencer.protocol.results.claims import NO_PAYEE
+from sequencer.vm.builtin.amm import make_reserve_key
+from sequencer.vm.builtin.conditions import NONCE_PREFIX, make_account_nonce_key
+from sequencer.vm.builtin.context import ADDRESS_BYTES
+from sequencer.vm.builtin.key_value import KV_PREFIX
+from sequencer.vm.builtin.tracing import trace_access
+from sequencer.vm.extensions.secured_rollups.payments import HAS_LEAF_PREFIX, LEAF_COUNT_KEY, LEAF_PREFIX
+from sequencer.vm.registry import BUILTIN_VMS, is_builtin
+
+_FORMS = {
+    KV_PREFIX: "NAME",
+    NONCE_PREFIX: "ACCOUNT",
+    BALANCE_PREFIX: "ASSET/ACCOUNT",
+    POOL_PREFIX: "ASSET-OTHER/ASSET",
+    WITHDRAWN_PREFIX: "L1_ADDRESS",
+}
+"""What follows each prefix, in the words of an error message."""
+
+
+def list_assets(genesis: Genesis) -> set[str]:
+    """Return the assets that can ever exist. No operation creates one, and only ether enters from the L1 (A20)."""
+    assets = set(sum_genesis_assets(genesis))
+    if genesis.l1 is not None:
+        assets.add(ETHER)
+    return assets
+
+
+def require_asset(genesis: Genesis, asset: str, field: str) -> None:
+    """Raise a `LocalError` that names `field` unless the asset can exist in this network."""
+    assets = list_assets(genesis)
+    if asset not in assets:
+        known = ", ".join(sorted(assets)) or "none"
+        raise LocalError(f"{field}: this network has no asset {asset!r}; its assets are: {known}")
+
+
+def _refuse_name(name: str, field: str) -> Address:
+    remedy = "write its address as 64 hex digits, or call `make_balance_key`"
+    raise LocalError(f"{field}: {name!r} is not the address of an account; {remedy}")
+
+
+@dataclass(frozen=True, slots=True)
+class KeyResolver:
+    """Converts the keys that a user has typed for one rollup to their stored spelling.
+
+    An address may have the prefix `0x` and upper-case digits, and a pool's assets may come in either order. Each method
+    raises a `LocalError` that names `field` if the rollup can never hold one of the keys.
+    """
+
+    genesis: Genesis
+    rollup: Rollup
+    find_account: Callable[[str, str], Address] = _refuse_name
+    """Takes an account's name and the field in which it occurs, and returns its address or raises."""
+
+    def resolve_leg(self, leg: Leg, field: str) -> Leg:
+        """Resolve the keys of a leg's conditions, of its reads and of its access set.
+
+        An operation that writes needs no check, because it fails on a key that cannot exist.
+        """
+        if not self._has_known_keys:
+            return leg
+        conditions = tuple(
+            self.resolve_condition(condition, f"{field}.conditions[{index}].key")
+            for index, condition in enumerate(leg.conditions)
+        )
+        operations = tuple(
+            self._resolve_operation(operation, f"{field}.operations[{index}].arguments[0]")
+            for index, operation in enumerate(leg.operations)
+        )
+        access = self._resolve_access(leg, f"{field}.access")
+        return structs.replace(leg, conditions=conditions, operations=operations, access=access)
+
+    def resolve_condition(self, condition: Condition, field: str) -> Condition:
+        """Resolve the key of a condition, if it has one."""
+        if not isinstance(condition, Equals | AtLeast | InRange):
+            return condition
+        return structs.replace(condition, key=self.resolve_key(condition.key, field))
+
+    def resolve_key(self, key: str, field: str) -> str:
+        """Return a key in its stored spelling."""
+        if not isinstance(key, str):
+            raise LocalError(f"{field}: expected a key as a str, got {type(key).__name__}")
+        if not self._has_known_keys or self._is_initial(key) or self._is_leaf_record(key):
+            return key
+        prefixes = self._list_prefixes()
+        prefix = next((candidate for candidate in prefixes if key.startswith(candidate)), None)
+        if prefix is not None and (resolved := self._resolve_form(prefix, key.removeprefix(prefix), field)):
+            return resolved
+        if prefix is not None:
+            remedy = f"write {prefix}{_FORMS[prefix]}"
+        elif KV_PREFIX in prefixes and key and "/" not in key:
+            remedy = f"write {KV_PREFIX + key!r}"
+        else:
+            forms = ", ".join(candidate + _FORMS[candidate] for candidate in prefixes) or "none"
+            remedy = f"its keys are: {forms}"
+        raise LocalError(f"{field}: {self.rollup.name} can never have the key {key!r}; {remedy}")
+
+    @property
+    def _has_known_keys(self) -> bool:
+        return is_builtin(self.rollup) and (self.rollup.has_operations or self.rollup.is_data)
+
+    def _is_initial(self, key: str) -> bool:
+        state = self.rollup.state
+        position = bisect_left(state, key, key=lambda entry: entry[0])
+        return position < len(state) and state[position][0] == key
+
+    def _is_leaf_record(self, key: str) -> bool:
+        """Return whether this is one of the keys under which a validity rollup lists its balances for provers."""
+        is_record = key == LEAF_COUNT_KEY or key.startswith((LEAF_PREFIX, HAS_LEAF_PREFIX))
+        return is_record and self.rollup.has_validity_proofs
+
+    def _list_prefixes(self) -> list[str]:
+        """Return the prefixes of the keys that the rollup's legs can write."""
+        if self.rollup.has_validity_proofs:
+            return [BALANCE_PREFIX]
+        operations = BUILTIN_VMS[self.rollup.vm].operations
+        # A secured rollup turns a withdrawal into a transfer, and keeps no total.
+        keeps_withdrawals = self.genesis.l1 is not None and not self.rollup.is_external
+        is_written = {
+            KV_PREFIX: "set" in operations,
+            NONCE_PREFIX: self.rollup.has_operations,
+            BALANCE_PREFIX: "transfer" in operations,
+            POOL_PREFIX: "add_liquidity" in operations,
+            WITHDRAWN_PREFIX: WITHDRAW in operations and keeps_withdrawals,
+        }
+        return [prefix for prefix in _FORMS if is_written[prefix]]
+
+    def _resolve_form(self, prefix: str, rest: str, field: str) -> str | None:
+        """Build a key from the parts that follow its prefix, as the VM does, or return None if they do not fit."""
+        if prefix == KV_PREFIX and rest:
+            return prefix + rest
+        if prefix == NONCE_PREFIX and rest:
+            return make_account_nonce_key(self._resolve_account(rest, field))
+        if prefix == BALANCE_PREFIX and (parts := re.fullmatch(r"([^/]+)/(.+)", rest)):
+            asset, account = parts.groups()
+            require_asset(self.genesis, asset, field)
+            return make_balance_key(asset, self._resolve_account(account, field))
+        if prefix == POOL_PREFIX and (parts := re.fullmatch(r"([^/-]+)-([^/-]+)/([^/]+)", rest)):
+            first, second, asset = parts.groups()
+            for name in (first, second, asset):
+                require_asset(self.genesis, name, field)
+            if first != second and asset in (first, second):
+                return make_reserve_key(asset, second if asset == first else first)
+        if prefix == WITHDRAWN_PREFIX and (payee := _parse_hex(rest, len(NO_PAYEE))) and payee != NO_PAYEE:
+            return make_withdrawn_key(payee)
+        return None
+
+    def _resolve_account(self, account: str, field: str) -> Address:
+        return _parse_hex(account, ADDRESS_BYTES) or self.find_account(account, field)
+
+    def _resolve_operation(self, operation: Operation, field: str) -> Operation:
+        match operation:
+            case Operation("read", (str(key),)):
+                return Operation("read", (self.resolve_key(key, field),))
+            case Operation("read_balance", (str(asset), _)):
+                require_asset(self.genesis, asset, field)
+        return operation
+
+    def _resolve_access(self, leg: Leg, field: str) -> AccessSet | None:
+        """Resolve an access set, and restore its order. A key that occurs twice is written if either entry says so."""
+        if not leg.access:
+            return leg.access
+        used = trace_access(leg, BUILTIN_VMS[self.rollup.vm].operations)
+        modes: dict[str, AccessMode] = {}
+        for index, (typed_key, mode) in enumerate(leg.access):
+            # A leg must declare what it writes, even if the rollup does not keep it.
+            is_written = used.get(typed_key) is AccessMode.WRITE
+            key = typed_key if is_written else self.resolve_key(typed_key, f"{field}[{index}].key")
+            if modes.get(key) is not AccessMode.WRITE:
+                modes[key] = mode
+        return tuple(sorted(modes.items()))
+
+
+def _parse_hex(text: str, size: int) -> bytes | None:
+    """Return the bytes of a hex string with or without `0x`, or None unless it has exactly `size` of them."""
+    digits = text.removeprefix("0x")
+    return bytes.fromhex(digits) if re.fullmatch(rf"[0-9a-fA-F]{{{2 * size}}}", digits) else None
