@@ -271,6 +271,8 @@ def _to_state_value(value: str, path: str) -> StateValue:
         raise DecodeError(path, "must not be 0; use null for an absent key")
     if value.startswith("0x"):
         return read_hex(value, path, MAX_VALUE_BYTES, 1)
+    if not _starts_with_digit(value):
+        raise DecodeError(path, "must be an amount in decimal, bytes in hex with 0x, or null")
     return read_amount(value, path)
 
 

@@ -3,8 +3,8 @@
 An absent key reads as zero. An upper bound on a misspelt key therefore always holds, and so does a test that it is
 absent. Nodes accept any key, so only the client can notice the mistake, and it must do so before it signs.
 
-A built-in VM holds the keys of its genesis and those that its operations write. Plug-ins, Ethereum rollups and client
-rollups choose their own keys, so this module leaves those alone.
+A built-in VM holds the keys of its genesis and those that its operations write. A plug-in chooses its own keys, so this
+module only respells the account in its balances. It leaves the keys of Ethereum rollups and client rollups alone.
 """
 
 from __future__ import annotations
@@ -46,16 +46,17 @@ from sequencer.vm.builtin.context import ADDRESS_BYTES
 from sequencer.vm.builtin.key_value import KV_PREFIX
 from sequencer.vm.builtin.tracing import trace_access
 from sequencer.vm.extensions.secured_rollups.payments import HAS_LEAF_PREFIX, LEAF_COUNT_KEY, LEAF_PREFIX
-from sequencer.vm.registry import BUILTIN_VMS, is_builtin
+from sequencer.vm.registry import BUILTIN_VMS, has_balances, is_builtin
 
 _FORMS = {
     KV_PREFIX: "NAME",
     NONCE_PREFIX: "ACCOUNT",
     BALANCE_PREFIX: "ASSET/ACCOUNT",
-    POOL_PREFIX: "ASSET-OTHER/ASSET",
+    POOL_PREFIX: "A-B/A",
     WITHDRAWN_PREFIX: "L1_ADDRESS",
 }
 """What follows each prefix, in the words of an error message."""
+_ASSET_AND_ACCOUNT = re.compile(r"([^/]+)/(.+)")
 
 
 def list_assets(genesis: Genesis) -> set[str]:
@@ -74,11 +75,6 @@ def require_asset(genesis: Genesis, asset: str, field: str) -> None:
         raise LocalError(f"{field}: this network has no asset {asset!r}; its assets are: {known}")
 
 
-def _refuse_name(name: str, field: str) -> Address:
-    remedy = "write its address as 64 hex digits, or call `make_balance_key`"
-    raise LocalError(f"{field}: {name!r} is not the address of an account; {remedy}")
-
-
 @dataclass(frozen=True, slots=True)
 class KeyResolver:
     """Converts the keys that a user has typed for one rollup to their stored spelling.
@@ -89,16 +85,14 @@ class KeyResolver:
 
     genesis: Genesis
     rollup: Rollup
-    find_account: Callable[[str, str], Address] = _refuse_name
-    """Takes an account's name and the field in which it occurs, and returns its address or raises."""
+    find_account: Callable[[str], Address | None] = lambda name: None
+    """Returns the address of the account with a name, or None if there is none."""
 
     def resolve_leg(self, leg: Leg, field: str) -> Leg:
         """Resolve the keys of a leg's conditions, of its reads and of its access set.
 
         An operation that writes needs no check, because it fails on a key that cannot exist.
         """
-        if not self._has_known_keys:
-            return leg
         conditions = tuple(
             self.resolve_condition(condition, f"{field}.conditions[{index}].key")
             for index, condition in enumerate(leg.conditions)
@@ -120,19 +114,21 @@ class KeyResolver:
         """Return a key in its stored spelling."""
         if not isinstance(key, str):
             raise LocalError(f"{field}: expected a key as a str, got {type(key).__name__}")
-        if not self._has_known_keys or self._is_initial(key) or self._is_leaf_record(key):
+        if self._is_initial(key) or self._is_leaf_record(key):
             return key
+        if not self._has_known_keys:
+            return self._respell_balance(key)
         prefixes = self._list_prefixes()
         prefix = next((candidate for candidate in prefixes if key.startswith(candidate)), None)
         if prefix is not None and (resolved := self._resolve_form(prefix, key.removeprefix(prefix), field)):
             return resolved
         if prefix is not None:
             remedy = f"write {prefix}{_FORMS[prefix]}"
-        elif KV_PREFIX in prefixes and key and "/" not in key:
-            remedy = f"write {KV_PREFIX + key!r}"
         else:
-            forms = ", ".join(candidate + _FORMS[candidate] for candidate in prefixes) or "none"
-            remedy = f"its keys are: {forms}"
+            forms = [candidate + _FORMS[candidate] for candidate in prefixes]
+            remedy = f"its keys are {', '.join([*forms, 'those of its genesis'])}"
+            if KV_PREFIX in prefixes and re.fullmatch(r"\w+", key):
+                remedy += f" (did you mean {KV_PREFIX + key!r}?)"
         raise LocalError(f"{field}: {self.rollup.name} can never have the key {key!r}; {remedy}")
 
     @property
@@ -171,7 +167,7 @@ class KeyResolver:
             return prefix + rest
         if prefix == NONCE_PREFIX and rest:
             return make_account_nonce_key(self._resolve_account(rest, field))
-        if prefix == BALANCE_PREFIX and (parts := re.fullmatch(r"([^/]+)/(.+)", rest)):
+        if prefix == BALANCE_PREFIX and (parts := _ASSET_AND_ACCOUNT.fullmatch(rest)):
             asset, account = parts.groups()
             require_asset(self.genesis, asset, field)
             return make_balance_key(asset, self._resolve_account(account, field))
@@ -185,14 +181,28 @@ class KeyResolver:
             return make_withdrawn_key(payee)
         return None
 
+    def _respell_balance(self, key: str) -> str:
+        """Respell the account in the key of a plug-in's balance. A plug-in may also keep funds under other names."""
+        if not has_balances(self.rollup) or not key.startswith(BALANCE_PREFIX):
+            return key
+        parts = _ASSET_AND_ACCOUNT.fullmatch(key.removeprefix(BALANCE_PREFIX))
+        address = parts and self._find_address(parts[2])
+        return make_balance_key(parts[1], address) if parts and address else key
+
+    def _find_address(self, account: str) -> Address | None:
+        return _parse_hex(account, ADDRESS_BYTES) or self.find_account(account)
+
     def _resolve_account(self, account: str, field: str) -> Address:
-        return _parse_hex(account, ADDRESS_BYTES) or self.find_account(account, field)
+        address = self._find_address(account)
+        if address is None:
+            raise LocalError(f"{field}: unknown account {account!r}; write its address as 64 hex digits")
+        return address
 
     def _resolve_operation(self, operation: Operation, field: str) -> Operation:
         match operation:
             case Operation("read", (str(key),)):
                 return Operation("read", (self.resolve_key(key, field),))
-            case Operation("read_balance", (str(asset), _)):
+            case Operation("read_balance", (str(asset), _)) if self._has_known_keys:
                 require_asset(self.genesis, asset, field)
         return operation
 
@@ -200,7 +210,7 @@ class KeyResolver:
         """Resolve an access set, and restore its order. A key that occurs twice is written if either entry says so."""
         if not leg.access:
             return leg.access
-        used = trace_access(leg, BUILTIN_VMS[self.rollup.vm].operations)
+        used = trace_access(leg, BUILTIN_VMS[self.rollup.vm].operations) if self._has_known_keys else {}
         modes: dict[str, AccessMode] = {}
         for index, (typed_key, mode) in enumerate(leg.access):
             # A leg must declare what it writes, even if the rollup does not keep it.

@@ -33,27 +33,29 @@ def _unchanged(rollup: str, key: str, *, has_l1: bool = False) -> KeyCase:
     return KeyCase(rollup, key, stored=key, has_l1=has_l1)
 
 
-_NO_ADDRESS = "is not the address of an account"
-_BASIC_FORMS = "its keys are: kv/NAME, nonce/ACCOUNT"
+_NO_ADDRESS = "write its address as 64 hex digits"
+_BASIC_FORMS = "its keys are kv/NAME, nonce/ACCOUNT"
 CASES = [
     _unchanged("notes", "kv/sold"),
     _unchanged("notes", "motto"),  # The genesis has this key.
     _unchanged("custom", "sold"),
-    _unchanged("custom", f"balance/gold/0x{ACCOUNT}"),
+    _unchanged("custom", "balance/gold/escrow"),
+    _unchanged("custom", f"shares/0x{ACCOUNT}"),
     _unchanged("proven", "leaves"),
     _unchanged("market", "pool/copper-gold/gold"),  # Anybody can create this pool.
     _unchanged("ledger", f"balance/eth/{ACCOUNT}", has_l1=True),
     KeyCase("ledger", f"balance/gold/0x{ACCOUNT}", stored=f"balance/gold/{ACCOUNT}"),
     KeyCase("attested", f"balance/gold/{ACCOUNT.upper()}", stored=f"balance/gold/{ACCOUNT}"),
     KeyCase("proven", f"balance/gold/0x{ACCOUNT}", stored=f"balance/gold/{ACCOUNT}"),
+    KeyCase("custom", f"balance/gold/0x{ACCOUNT}", stored=f"balance/gold/{ACCOUNT}"),
     KeyCase("notes", f"nonce/0x{ACCOUNT}", stored=f"nonce/{ACCOUNT}"),
     KeyCase("market", "pool/silver-gold/gold", stored="pool/gold-silver/gold"),
     KeyCase("ledger", f"withdrawn/0x{PAYEE.upper()}", stored=f"withdrawn/{PAYEE}", has_l1=True),
-    KeyCase("notes", "sold", error="write 'kv/sold'"),
-    KeyCase("ledger", "motto", error="write 'kv/motto'"),
+    KeyCase("notes", "sold", error="did you mean 'kv/sold'"),
+    KeyCase("ledger", "motto", error="did you mean 'kv/motto'"),
     KeyCase("notes", "kv/", error="write kv/NAME"),
-    KeyCase("notes", "KV/sold", error=_BASIC_FORMS),
-    KeyCase("notes", f"balance/gold/{ACCOUNT}", error=_BASIC_FORMS),
+    KeyCase("notes", "KV/sold", error=f"{_BASIC_FORMS}, those of"),
+    KeyCase("notes", f"balance/gold/{ACCOUNT}", error=f"{_BASIC_FORMS}, those of"),
     KeyCase("ledger", f"balances/gold/{ACCOUNT}", error="balance/ASSET/ACCOUNT"),
     KeyCase("ledger", f"balance/{ACCOUNT}", error="write balance/ASSET/ACCOUNT"),
     KeyCase("ledger", "balance/gold/bob", error=_NO_ADDRESS),
@@ -63,17 +65,17 @@ CASES = [
     KeyCase("ledger", f"balance/Gold/{ACCOUNT}", error="no asset 'Gold'; its assets are: copper, gold, silver"),
     KeyCase("ledger", f"balance/{ACCOUNT}/gold", error="its assets are: copper, gold, silver"),
     KeyCase("ledger", f"balance/eth/{ACCOUNT}", error="no asset 'eth'"),
-    KeyCase("ledger", "pool/gold-silver/gold", error=f"{_BASIC_FORMS}, balance/ASSET/ACCOUNT"),
-    KeyCase("market", "pool/gold-silver", error="write pool/ASSET-OTHER/ASSET"),
-    KeyCase("market", "pool/gold-silver/copper", error="write pool/ASSET-OTHER/ASSET"),
-    KeyCase("market", "pool/gold-gold/gold", error="write pool/ASSET-OTHER/ASSET"),
+    KeyCase("ledger", "pool/gold-silver/gold", error="balance/ASSET/ACCOUNT, those of"),
+    KeyCase("market", "pool/gold-silver", error="write pool/A-B/A"),
+    KeyCase("market", "pool/gold-silver/copper", error="write pool/A-B/A"),
+    KeyCase("market", "pool/gold-gold/gold", error="write pool/A-B/A"),
     KeyCase("market", "pool/gold-sliver/gold", error="no asset 'sliver'"),
     KeyCase("ledger", f"withdrawn/{PAYEE}", error="can never have the key"),
     KeyCase("ledger", f"withdrawn/{'00' * 20}", error="write withdrawn/L1_ADDRESS", has_l1=True),
     KeyCase("attested", f"withdrawn/{PAYEE}", error="can never have the key", has_l1=True),
     KeyCase("secured", f"withdrawn/{PAYEE}", error="can never have the key", has_l1=True),
-    KeyCase("proven", "kv/sold", error="its keys are: balance/ASSET/ACCOUNT"),
-    KeyCase("blobs", "kv/sold", error="its keys are: none"),
+    KeyCase("proven", "kv/sold", error="its keys are balance/ASSET/ACCOUNT"),
+    KeyCase("blobs", "kv/sold", error="its keys are those of its genesis"),
 ]
 
 

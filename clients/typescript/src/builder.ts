@@ -129,7 +129,6 @@ function resolveKeys(genesis: Genesis, rollup: Rollup | undefined, leg: LegReque
   const fields = { rollup: 0, signer: leg.signer, access: null, entries: [] };
   const { conditions = [], operations = [], access } = leg;
   legCodec.write({ ...fields, conditions, operations }, path);
-  if (!isBuiltIn(rollup)) return { conditions, operations, declared: access };
 
   const resolve = (key: string, field: string) => resolveKey(genesis, rollup, key, `${path}.${field}`);
   const resolvedConditions = conditions.map((condition, i) =>
@@ -137,12 +136,15 @@ function resolveKeys(genesis: Genesis, rollup: Rollup | undefined, leg: LegReque
   );
   const resolvedOperations = operations.map((entry, i) => {
     const [first, ...others] = entry.arguments;
+    const isText = typeof first === "string" ? !isBytes(first) : typeof first === "object" && "text" in first;
+    if (!isText) return entry;
     const field = `operations[${i}].arguments[0]`;
-    if (entry.name === "read_balance") checkAsset(genesis, asText(first), `${path}.${field}`);
+    if (entry.name === "read_balance" && isBuiltIn(rollup)) checkAsset(genesis, asText(first), `${path}.${field}`);
     return entry.name === "read" ? operation("read", { text: resolve(asText(first), field) }, ...others) : entry;
   });
   // A leg must declare what it writes, even if the rollup does not keep it.
-  const written = impliedAccess(leg.signer, [], operations).filter(({ mode }) => mode === "write");
+  const used = isBuiltIn(rollup) ? impliedAccess(leg.signer, [], operations) : [];
+  const written = used.filter(({ mode }) => mode === "write");
   const declared = access?.map((entry, i) =>
     written.some(({ key }) => key === entry.key) ? entry : { ...entry, key: resolve(entry.key, `access[${i}].key`) },
   );

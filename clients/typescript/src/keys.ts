@@ -12,14 +12,17 @@ import type { Genesis, Rollup } from "./genesis.js";
 const digits = (address: string) => address.replace(/^0x/, "").toLowerCase();
 
 /** Returns the state key of an account's balance on a built-in VM. */
-export const balanceKey = (asset: string, address: Hex) => `balance/${asset}/${digits(address)}`;
+export function balanceKey(asset: string, address: Hex): string {
+  check(typeof address === "string", "address", "an account's address in hex");
+  return `balance/${asset}/${digits(address)}`;
+}
 export const accountNonceKey = (address: Hex) => `nonce/${digits(address)}`;
 export const withdrawnKey = (payee: Hex) => `withdrawn/${digits(payee)}`;
 /** Returns the key of the reserve of `asset` in the pool that pairs it with `other`. */
 export const reserveKey = (asset: string, other: string) => `pool/${[asset, other].sort().join("-")}/${asset}`;
 
 /** Returns whether this client knows the rollup's operations, and therefore its keys. */
-export const isBuiltIn = (rollup: Rollup | undefined): rollup is Rollup =>
+export const isBuiltIn = (rollup: Rollup | undefined): boolean =>
   rollup?.plugin === null && ["key_value", "transfer", "amm", "data"].includes(rollup.vm);
 
 /** What follows each prefix, in the words of an error message. */
@@ -27,7 +30,7 @@ const FORMS = {
   "kv/": "NAME",
   "nonce/": "ACCOUNT",
   "balance/": "ASSET/ACCOUNT",
-  "pool/": "ASSET-OTHER/ASSET",
+  "pool/": "A-B/A",
   "withdrawn/": "L1_ADDRESS",
 };
 type Prefix = keyof typeof FORMS;
@@ -48,16 +51,21 @@ export function checkAsset(genesis: Genesis, asset: string, path: string): void 
  */
 export function resolveKey(genesis: Genesis, rollup: Rollup | undefined, key: string, path: string): string {
   check(typeof key === "string", path, "a text");
-  if (!isBuiltIn(rollup)) return key;
+  if (!rollup) return key;
   const isLeafRecord = rollup.security === "validity" && /^(leaves$|leaf\/|has_leaf\/)/.test(key);
   if (isLeafRecord || rollup.state.some((entry) => entry.key === key)) return key;
+  if (!isBuiltIn(rollup)) {
+    // A plug-in chooses its own keys, apart from the balances of accounts.
+    const [, asset, account] = /^balance\/([^/]+)\/((?:0x)?[0-9a-fA-F]{64})$/.exec(key) ?? [];
+    return rollup.plugin?.hasTransfers && asset && account ? balanceKey(asset, account as Hex) : key;
+  }
   const prefixes = listPrefixes(genesis, rollup);
   const prefix = prefixes.find((candidate) => key.startsWith(candidate));
   const resolved = prefix && resolveForm(genesis, prefix, key.slice(prefix.length), path);
   if (resolved) return resolved;
-  let remedy = `its keys are: ${prefixes.map((candidate) => candidate + FORMS[candidate]).join(", ") || "none"}`;
-  if (prefix) remedy = `write ${prefix}${FORMS[prefix]}`;
-  else if (prefixes.includes("kv/") && /^[^/]+$/.test(key)) remedy = `write 'kv/${key}'`;
+  const forms = [...prefixes.map((candidate) => candidate + FORMS[candidate]), "those of its genesis"];
+  const guess = prefixes.includes("kv/") && /^\w+$/.test(key) ? ` (did you mean 'kv/${key}'?)` : "";
+  const remedy = prefix ? `write ${prefix}${FORMS[prefix]}` : `its keys are ${forms.join(", ")}${guess}`;
   throw new MalformedError(path, `${rollup.name} can never have the key '${key}'; ${remedy}`);
 }
 
@@ -102,6 +110,5 @@ function resolveForm(genesis: Genesis, prefix: Prefix, rest: string, path: strin
 
 function parseAccount(account: string, path: string): Hex {
   if (/^(0x)?[0-9a-fA-F]{64}$/.test(account)) return `0x${digits(account)}`;
-  const remedy = "write its address as 64 hex digits, or call `balanceKey`";
-  throw new MalformedError(path, `'${account}' is not the address of an account; ${remedy}`);
+  throw new MalformedError(path, `unknown account '${account}'; write its address as 64 hex digits`);
 }

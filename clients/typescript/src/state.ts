@@ -61,5 +61,9 @@ export function verifyState(root: TrustRoot, proof: Uint8Array, query: StateQuer
 export function amendGenesis(genesis: Genesis, directory: Uint8Array, state: ProvenState): Genesis | null {
   const expected = directory.length > 0 ? hash("DIRECTORY", directory) : null;
   if (state.namespace !== 0 || state.key !== "directory" || state.value !== expected) return null;
-  return expected === null ? genesis : { ...genesis, rollups: decodeDirectory(directory) };
+  if (expected === null) return genesis;
+  // The directory omits the initial states, which never change.
+  const states = new Map(genesis.rollups.map(({ id, state }) => [id, state]));
+  const rollups = decodeDirectory(directory).map((rollup) => ({ ...rollup, state: states.get(rollup.id) ?? [] }));
+  return { ...genesis, rollups };
 }

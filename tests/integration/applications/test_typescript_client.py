@@ -162,7 +162,7 @@ def test_condition_in_the_guide_aborts_and_a_proof_needs_a_key_that_can_exist(pa
         const bundle = await client.prepareBundle({ payer: alice.address, legs: [leg] });
         assert.match((await client.sendAndWait(await signBundle(bundle, [alice]))).reason, /^NO:alpha:OUT_OF_RANGE/);
         assert.ok((await client.getState({ rollup: "alpha", key: `balance/gold/${bob.address}` })).value);
-        await assert.rejects(client.getState({ rollup: "alpha", key: "sold" }), /write 'kv.sold'/);"""
+        await assert.rejects(client.getState({ rollup: "alpha", key: "sold" }), /did you mean 'kv.sold'/);"""
     )
     run_node(package, "condition.js", RPC=rpc_url)
 
@@ -187,6 +187,7 @@ def test_A50_client_verifies_the_directory_and_solvency_in_later_epochs(package:
             import { Client, operation, seedToAccount, signBundle } from "sequencer-client";
             const client = await Client.connect(process.env.RPC);
             const payer = seedToAccount((await client.request("dev_accounts"))[0].seed);
+            console.log(client.genesis.rollups.map(({ state }) => state.length > 0).join());
             const legs = [{ rollup: "notes", operations: [operation("set", "kv/a", 1n)] }];
             const signed = await signBundle(await client.prepareBundle({ payer: payer.address, legs }), [payer]);
             console.log((await client.sendAndWait(signed)).status);
@@ -199,4 +200,4 @@ def test_A50_client_verifies_the_directory_and_solvency_in_later_epochs(package:
             console.log(await client.syncRollups().catch((error) => error.constructor.name));"""
         )
         output = run_node(package, "directory.js", NO_COLOR="1", RPC=devnet.ready["validators"][0]["rpc"])
-    assert output.split() == ["committed", "1", "VerificationError"]
+    assert output.split() == ["true,true,false", "committed", "1", "VerificationError"]

@@ -192,7 +192,7 @@ async def test_invalid_input_exits_2_with_its_error_code_or_field(
     ("line", "subject"),
     [
         ("status --height 0", "--height 0"),
-        ("query reserves g%d", "ASSET g%d"),
+        ("query reserves g%d", "ASSET"),
         ("account balance alice --rollup omega", "--rollup omega"),
         ("account send --from 0x12 --to bob --amount 1", "--from"),
         ("account send --from alice --to zoe --amount 1", "--to"),

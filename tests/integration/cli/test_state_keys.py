@@ -43,13 +43,18 @@ async def test_condition_in_the_guide_aborts_because_bob_is_rich(shell: Shell) -
     [
         (
             {"conditions": [{"kind": "equals", "key": "sold", "value": None}]},
-            "conditions[0].key: alpha can never have the key 'sold'; write 'kv/sold'",
+            "conditions[0].key: alpha can never have the key 'sold'; its keys are kv/NAME, nonce/ACCOUNT, "
+            "balance/ASSET/ACCOUNT, those of its genesis (did you mean 'kv/sold'?)",
         ),
         (
             {"conditions": [{"kind": "equals", "key": "balance/gold/bbo", "value": None}]},
             "conditions[0].key: unknown account 'bbo'",
         ),
         ({"operations": [{"name": "read", "arguments": ["sold"]}]}, "operations[0].arguments[0]: alpha can never"),
+        (
+            {"conditions": [{"kind": "equals", "key": "kv/a", "value": "blue"}]},
+            "conditions[0].value: must be an amount in decimal, bytes in hex",
+        ),
         ({"access": [{"key": "sold", "mode": "read"}]}, "access[0].key: alpha can never"),
         ({"conditional": {"knownAccounts": {"bob": {"sold": None}}}}, "conditional.knownAccounts: alpha can never"),
         (
@@ -85,12 +90,23 @@ async def test_proof_of_a_balance_takes_a_name_and_none_is_given_for_a_misspelt_
     get = ("proof", "get", "state", "--rollup", "alpha", "--out", str(path), "--genesis", shell.write_genesis())
     refused = await shell.run_json(*get, "--key", "sold")
     assert (refused.status, path.exists()) == (2, False)
-    assert "--key: alpha can never have the key 'sold'; write 'kv/sold'" in refused.result["message"]
+    assert "--key: alpha can never have the key 'sold'" in refused.result["message"]
     proven = await shell.run_json(*get, "--key", "balance/gold/bob")
     assert proven.result["value"] == "1000000"
 
 
-async def test_balance_of_a_misspelt_asset_is_an_error_instead_of_zero(shell: Shell) -> None:
-    command = await shell.run_json("account", "balance", "bob", "--asset", "glod")
+async def test_file_in_which_a_repeated_field_would_hide_the_conditions_is_refused(shell: Shell) -> None:
+    (conditions,) = read_blocks("bundles", "Conditions", "json")
+    leg = f'{{"rollup": "alpha", "signer": "alice", "operations": [], {conditions}, "conditions": []}}'
+    path = shell.directory / "bundle.json"
+    path.write_text(f'{{"payer": "alice", "legs": [{leg}]}}')
+    command = await shell.run_json("bundle", "send", str(path))
+    assert (command.status, shell.node.submissions) == (2, 0)
+    assert "duplicate key" in command.result["message"]
+
+
+@pytest.mark.parametrize("words", ["account balance bob --asset glod", "query reserves glod"])
+async def test_amount_of_a_misspelt_asset_is_an_error_instead_of_zero(shell: Shell, words: str) -> None:
+    command = await shell.run_json(*words.split())
     assert command.status == 2
-    assert "--asset: this network has no asset 'glod'; its assets are: copper, gold" in command.result["message"]
+    assert "this network has no asset 'glod'; its assets are: copper, gold" in command.result["message"]

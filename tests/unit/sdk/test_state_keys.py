@@ -97,7 +97,7 @@ def test_complete_legs_and_data_legs_are_checked_too() -> None:
     unsold = sdk.Equals("sold", None)
     with pytest.raises(sdk.LocalError, match=r"legs\[1\].conditions\[0\].key"):
         builder.add_legs([Leg(genesis.get_rollup_by_name("notes").id, ALICE.address, (unsold,), (), None)])
-    with pytest.raises(sdk.LocalError, match="its keys are: none"):
+    with pytest.raises(sdk.LocalError, match="its keys are those of its genesis"):
         builder.add_data("blobs", ALICE, [b"entry"], [unsold])
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
@@ -23,6 +23,8 @@ BUILDER = sdk.BundleBuilder(GENESIS).add_leg("alpha", ALICE, [READ])
         (("alpha", ALICE, READ), "operations: expected a list"),
         (("alpha", ALICE, [sdk.AtLeast("kv/a", 1)]), r"operations\[0\].*got AtLeast"),
         (("alpha", ALICE, [], [READ]), r"conditions\[0\].*got Operation"),
+        (("alpha", ALICE, [], [sdk.NonceIs(cast(bytes, ALICE), 0)]), r"conditions\[0\].account.*pass its `address`"),
+        (("alpha", ALICE, [], [], {"kv/a": sdk.AccessMode.READ}), r"access\[0\]: expected a pair"),
     ],
 )
 def test_leg_with_a_wrong_argument_is_refused(arguments: tuple[Any, ...], message: str) -> None:
