@@ -29,14 +29,18 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.parameters import MAX_STATE_QUOTA
 from sequencer.protocol.primitives import NAME_PATTERN
 
-BUILTIN_ROLLUPS = "alpha,beta,gamma"
+BUILTIN_ROLLUPS = "alpha,beta,gamma:key_value"
+"""One embedded rollup for each built-in VM with operations."""
 BUILTIN_ROLLUPS_WITH_EXECUTOR = "alpha,beta,gamma:transfer:executors=1"
 """A devnet starts with these, so that it shows gossip and external execution."""
+BUILTIN_ROLLUPS_WITHOUT_EXECUTOR = "alpha,beta,gamma:transfer"
+"""A devnet without gossip starts with these, which have the same VMs."""
 EVM_ROLLUPS = "evm-a:evm,evm-b:evm"
 """`sequencer devnet --evm` adds these."""
 DEFAULT_ROLLUPS = f"{BUILTIN_ROLLUPS},{EVM_ROLLUPS}"
 """The default of `sequencer init`, which needs no nodes but the validators."""
-DEFAULT_VM_BY_ROLLUP = {"alpha": "transfer", "beta": "amm", "gamma": "key_value"}
+EXCHANGE_ROLLUP = "beta"
+"""The only name with a default VM of its own, `amm`. The guides and the examples trade in its pools."""
 DEFAULT_VM = "transfer"
 MAX_LOCAL_EXECUTORS = 256
 """Limit on the total number of executors across all rollups."""
@@ -82,6 +86,7 @@ def describe_entry() -> list[tuple[str, str]]:
     """Return each part of an entry of `--rollups` with its meaning, for the help."""
     return [
         ("VM", f"{', '.join(VM_NAMES)} or an installed plug-in"),
+        ("(default VM)", f"{DEFAULT_VM}, but amm for a rollup named {EXCHANGE_ROLLUP}"),
         *((f"{name}=N", option.meaning) for name, option in _OPTIONS.items()),
         ("security=KIND", f"what keeps executors honest: {'|'.join(Security)}"),
         ("fee_recipient=ADDRESS", "the account that receives the tips of an Ethereum rollup"),
@@ -142,7 +147,8 @@ def _parse_rollup(part: str) -> RollupConfig:
     if not NAME_PATTERN.match(name):
         raise LocalError(f"--rollups {part}: names must start with a letter and have 1..32 characters from [a-z0-9-]")
     has_vm = options and not options[0].startswith((*_OPTIONS, "security", "fee_recipient"))
-    vm = options.pop(0) if has_vm else DEFAULT_VM_BY_ROLLUP.get(name, DEFAULT_VM)
+    default_vm = "amm" if name == EXCHANGE_ROLLUP else DEFAULT_VM
+    vm = options.pop(0) if has_vm else default_vm
     given = dict(_parse_option(part, option) for option in options)
     if len(given) < len(options):
         raise LocalError(f"--rollups {part}: an option is repeated")

@@ -19,7 +19,7 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.testing.devnet.configs import make_configs
-from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.network import DevnetConfig, choose_default_rollups, generate_network
 from sequencer.vm.builtin.amm import make_reserve_key
 
 CONFIG = DevnetConfig(4, DEFAULT_ROLLUPS, 42)
@@ -197,3 +197,14 @@ def test_W13_genesis_lets_each_executor_of_an_optimistic_rollup_pay_for_a_challe
 def test_powers_of_the_wrong_number_or_size_are_refused(powers: tuple[int, ...]) -> None:
     with pytest.raises(LocalError, match="--powers: "):
         generate_network(DevnetConfig(2, "alpha", 1, powers=powers))
+
+
+def test_only_the_name_beta_selects_another_vm() -> None:
+    rollups = parse_rollups("alpha,beta,gamma:executors=1,delta:executors=1")
+    assert [rollup.vm for rollup in rollups] == ["transfer", "amm", "transfer", "transfer"]
+
+
+@pytest.mark.parametrize("is_gossip_enabled", [True, False])
+def test_default_devnet_has_the_same_vms_with_and_without_gossip(is_gossip_enabled: bool) -> None:
+    rollups = parse_rollups(choose_default_rollups(is_gossip_enabled=is_gossip_enabled))
+    assert [rollup.vm for rollup in rollups] == ["transfer", "amm", "transfer"]
