@@ -222,11 +222,35 @@ def test_run_in_which_everything_is_skipped_fails(run: Run) -> None:
         (make_adapter("say(output=r['input'], unsupported=True)"), "instead of"),
         (make_adapter("say(unsupported=False)"), "instead of"),
         (make_adapter("print('[' * 100_000, flush=True)"), "instead of"),
-        (make_adapter("say(error='not today')"), "not today"),
     ],
 )
-def test_broken_adapter_fails_every_case(run: Run, command: str, message: str) -> None:
+def test_adapter_that_answers_nothing_ends_the_run_with_one_error(run: Run, command: str, message: str) -> None:
     code, result = run(command)
+    assert (code, result["error"]) == (2, "adapter_failed")
+    assert message in result["message"]
+
+
+@pytest.mark.parametrize("options", [[], ["--fail-fast"], ["--require", "core"], ["--random", "3"]])
+def test_missing_adapter_prints_only_the_cause_and_saves_no_vector(
+    options: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert main(["conformance", "--command", f"{PYTHON} typo.py", "--handler", "thresholds", *options]) == 2
+    output = capsys.readouterr()
+    assert output.out == ""
+    assert "typo.py" in output.err.splitlines()[-1]
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("statement", "message"),
+    [
+        ("say(error='not today')", "not today"),
+        ("assert r['handler'] == 'unknown_handler', 'a bug'; say(unsupported=True)", "a bug"),
+    ],
+)
+def test_adapter_with_broken_handlers_fails_every_case(run: Run, statement: str, message: str) -> None:
+    code, result = run(make_adapter(statement))
     assert (code, get_counts(result)) == (1, (0, 5, 0))
     assert message in result["failures"][0]["message"]
 
@@ -237,12 +261,19 @@ def test_adapter_that_never_reads_times_out_once_and_leaves_no_process(run: Run,
     write_vectors(tmp_path, "a_large_one", {"V1": "x" * (1 << 20)})
     pids = shlex.quote(str(tmp_path / "pids"))
     code, result = run(f"trap '' TERM; {work} & echo $$ $! >> {pids}; wait", "--timeout", "1")
-    assert (code, get_counts(result)) == (1, (0, 6, 0))
-    assert "did not read" in result["failures"][0]["message"]
+    assert (code, result["error"]) == (2, "adapter_failed")
+    assert "did not read" in result["message"]
     started = list(map(int, (tmp_path / "pids").read_text().split()))
     assert len(started) == 2
     _, alive = psutil.wait_procs([each for each in psutil.process_iter() if each.pid in started], timeout=3)
     assert [each for each in alive if each.status() != psutil.STATUS_ZOMBIE] == []
+
+
+@pytest.mark.release
+def test_timeout_after_the_first_answer_fails_the_remaining_cases(run: Run) -> None:
+    code, result = run(make_adapter("r['id'] == 1 and say(output=r['input'])"), "--timeout", "3")
+    assert (code, get_counts(result)) == (1, (1, 4, 0))
+    assert "not run" in result["failures"][-1]["message"]
 
 
 def test_adapter_is_restarted_after_a_crash(run: Run) -> None:

@@ -17,12 +17,20 @@ from typing import TextIO
 import psutil
 
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.conformance.results import UNSUPPORTED, CaseFailed, CaseSkipped, call_node_handler
+from sequencer.testing.conformance.results import (
+    UNSUPPORTED,
+    AdapterStartError,
+    CaseFailed,
+    CaseSkipped,
+    call_node_handler,
+)
 from sequencer.testing.conformance.vectors import Json
 
 MAX_RESPONSE_BYTES = 16 << 20
 STDERR_TAIL_BYTES = 2_000
 MAX_CONSECUTIVE_FAULTS = 3
+UNKNOWN_HANDLER = "unknown_handler"
+"""No vector has this handler, so every adapter can answer "unsupported"."""
 POLL_SECONDS = 0.1
 EXIT_SECONDS = 1
 """How long an adapter has to exit once its input or output is closed."""
@@ -84,8 +92,9 @@ class _Support:
 class CommandAdapter:
     """Runs a shell command as an `Implementation`. The caller must call `close`.
 
-    After a crash or a malformed response, the case fails and the next one gets a new process. After a timeout or
-    several such faults in a row, all remaining cases fail without being sent.
+    A call raises `AdapterStartError` if the adapter fails before its first answer, and the case is not the cause.
+    Otherwise, after a crash or a malformed response, the case fails and the next one gets a new process. After a
+    timeout or several such faults in a row, all remaining cases fail without being sent.
     """
 
     def __init__(self, command: str, timeout_seconds: float) -> None:
@@ -94,22 +103,20 @@ class CommandAdapter:
         self._process: _Process | None = None
         self._request_id = 0
         self._faults = 0
+        self._has_answered = False
         self._support: defaultdict[str, _Support] = defaultdict(_Support)
 
     def __call__(self, handler: str, value: Json, extensions: tuple[str, ...]) -> Json:
         if self._faults >= MAX_CONSECUTIVE_FAULTS:
             raise CaseFailed("not run, because the adapter timed out or kept failing")
-        process = self._process = self._process or _Process(self._command)
-        self._request_id += 1
-        members = {"id": self._request_id, "handler": handler, "extensions": extensions, "input": value}
-        request = json.dumps(members).encode() + b"\n"
         try:
-            response = self._parse(process.exchange(request, self._timeout_seconds))
+            response = self._exchange(handler, value, extensions)
         except (_ProtocolError, TimeoutError) as error:
-            self._faults += MAX_CONSECUTIVE_FAULTS if isinstance(error, TimeoutError) else 1
-            self.close(wait_seconds=0)
-            tail = process.stderr_tail.decode(errors="replace").strip()
-            raise CaseFailed(f"the adapter {error}" + (f"\nits stderr ends with:\n{tail}" if tail else "")) from None
+            is_timeout = isinstance(error, TimeoutError)
+            if not self._has_answered and (is_timeout or not self._can_answer()):
+                raise AdapterStartError(f"--command: no case could run, because the adapter {error}") from None
+            self._faults += MAX_CONSECUTIVE_FAULTS if is_timeout else 1
+            raise CaseFailed(f"the adapter {error}") from None
         self._faults = 0
         is_supported = "unsupported" not in response
         self._support[handler].record(frozenset(extensions), is_supported=is_supported)
@@ -125,6 +132,30 @@ class CommandAdapter:
         self._process = None
         if process is not None:
             process.stop(wait_seconds)
+
+    def _exchange(self, handler: str, value: Json, extensions: tuple[str, ...]) -> dict[str, Json]:
+        """Return the response to a request, or stop the adapter and raise an error that quotes its stderr."""
+        process = self._process = self._process or _Process(self._command)
+        self._request_id += 1
+        members = {"id": self._request_id, "handler": handler, "extensions": extensions, "input": value}
+        request = json.dumps(members).encode() + b"\n"
+        try:
+            response = self._parse(process.exchange(request, self._timeout_seconds))
+        except (_ProtocolError, TimeoutError) as error:
+            self.close(wait_seconds=0)
+            if tail := process.stderr_tail.decode(errors="replace").strip():
+                raise type(error)(f"{error}\nits stderr ends with:\n{tail}") from None
+            raise
+        self._has_answered = True
+        return response
+
+    def _can_answer(self) -> bool:
+        """Return whether a new process answers a request that needs none of its handlers."""
+        try:
+            self._exchange(UNKNOWN_HANDLER, None, ())
+        except (_ProtocolError, TimeoutError):
+            return False
+        return True
 
     def _parse(self, line: bytes) -> dict[str, Json]:
         with suppress(ValueError, RecursionError):

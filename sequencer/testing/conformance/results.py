@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from functools import cache
 from typing import Literal, TypeAlias
 
-from sequencer.protocol.errors import MissingEngineError
+from sequencer.protocol.errors import LocalError, MissingEngineError
 from sequencer.testing.conformance.binding import select_binding
 from sequencer.testing.conformance.comparison import Difference, find_difference
 from sequencer.testing.conformance.handlers import find_handlers
@@ -40,6 +40,12 @@ class CaseFailed(Exception):
     def __init__(self, message: str, difference: Difference | None = None) -> None:
         super().__init__(message)
         self.difference = difference
+
+
+class AdapterStartError(LocalError):
+    """The user's adapter answers no request at all, which ends the run because no case is to blame."""
+
+    reason = "adapter_failed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +194,8 @@ def run_check(check: Check) -> Result:
         status = "skipped"
         message = MISSING_ENGINE
         lacks_engine = True
+    except AdapterStartError:
+        raise
     except Exception as error:  # noqa: BLE001
         message = "".join(traceback.format_exception(error, limit=-2)).strip()
     return Result(
