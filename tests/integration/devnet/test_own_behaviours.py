@@ -6,15 +6,18 @@ import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from sequencer import sdk
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host.events import ItemsSubmitted
 from sequencer.testing import Checker, Devnet, DevnetError, wait_until
 from sequencer.testing.behaviours import (
     Behaviour,
     Effect,
+    Event,
     ExecutorBehaviour,
     FollowerResponse,
     SyncResponse,
@@ -104,6 +107,30 @@ def guide_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[st
     monkeypatch.syspath_prepend(tmp_path)
     yield "guide_behaviours"
     sys.modules.pop("guide_behaviours", None)
+
+
+def test_client_of_the_guide_submits_to_the_byzantine_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    behaviour, *_ = read_blocks("fault-injection", "Write a behaviour", "python")
+    (script,) = read_blocks("fault-injection", "Send transactions to a Byzantine node", "python")
+    (tmp_path / "slow_voter.py").write_text(behaviour)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setenv("SEQUENCER_TIME", "virtual")
+    monkeypatch.setenv("SEQUENCER_SEED", "1")
+    submissions = []
+
+    def record_submission(self: Behaviour, event: Event) -> bool:
+        if isinstance(event, ItemsSubmitted):
+            submissions.append(event)
+        return True
+
+    names: dict[str, Any] = {}
+    try:
+        monkeypatch.setattr("slow_voter.SlowVoter.on_event", record_submission)
+        exec(script, names)
+    finally:
+        sys.modules.pop("slow_voter", None)
+    assert names["receipt"].status is sdk.Status.COMMIT
+    assert submissions
 
 
 @pytest.mark.release
