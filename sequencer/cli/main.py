@@ -17,7 +17,7 @@ from p2p.lazy_imports import defer_imports
 from sequencer import __version__
 from sequencer.cli.commands import account, bridge, build, bundle, new, node, proof, prove, query, rollup, stake
 from sequencer.cli.commands.init.command import init
-from sequencer.cli.common import ExitCode, find_cause, run_guarded
+from sequencer.cli.common import ExitCode, add_node_names, explain_missing_devnet, find_cause, run_guarded
 from sequencer.cli.help import use_sections
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 from sequencer.cli.testing import chaos, conformance, fault, simulate, workloads
@@ -97,7 +97,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     def invoke() -> None:
         # Calling `app()` would apply typer's own exit codes and error format.
         command = build_command()
-        with command.make_context("sequencer", list(arguments)) as context:
+        with explain_missing_devnet(arguments), command.make_context("sequencer", list(arguments)) as context:
             command.invoke(context)
 
     def invoke_with_engine() -> None:
@@ -114,7 +114,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             invoke()
 
     def reword(message: str) -> str:
-        return reword_error(build_command(), arguments, message)
+        return add_node_names(reword_error(build_command(), arguments, message))
 
     with defer_imports("httpx._main"):  # httpx imports its own command line, and with it rich and pygments.
         return run_guarded(invoke_with_engine, as_json="--json" in arguments, reword=reword)

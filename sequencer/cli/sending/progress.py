@@ -10,6 +10,7 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.results.traces import BundleReceiptResponse
+from sequencer.cli.common import add_node_names
 from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.primitives import Digest
@@ -62,7 +63,7 @@ class Progress:
         while True:
             await trio.sleep(UNUSUAL_WAIT_SECONDS)
             if problems := await self.client.describe_problems():
-                print_diagnostic(f"Still waiting: {'; '.join(problems)}")
+                print_diagnostic(add_node_names(f"Still waiting: {'; '.join(problems)}"))
                 return
 
 

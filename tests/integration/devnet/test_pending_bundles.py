@@ -49,6 +49,14 @@ def test_pending_bundle_names_only_the_silent_rollup_once_and_leaves_the_json_in
     assert f"Ordered at height {result['height']}." in command.stderr
 
 
+def test_long_wait_and_an_error_name_the_silent_node(devnet: Devnet, tmp_path: Path) -> None:
+    devnet.pause("hotel-0")
+    node = f"hotel-0 ({devnet.get_url('hotel-0')})"
+    command = run_cli(devnet, "bundle", "send", write_payments(tmp_path, "bank", "hotel"))
+    assert re.search(rf"(?m)^Still waiting: .*no status from {re.escape(node)}$", command.stderr)
+    assert run_cli(devnet, "status", "--rpc", "hotel-0").stderr.startswith(f"error: {node}: ")
+
+
 def test_payment_behind_other_bundles_names_the_rollup_that_the_first_awaits(devnet: Devnet, tmp_path: Path) -> None:
     devnet.kill("hotel-0")
     run_json(devnet, "bundle", "send", write_payments(tmp_path, "bank", "hotel"), "--no-wait")
