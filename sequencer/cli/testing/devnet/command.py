@@ -331,6 +331,7 @@ def devnet(
 
 def _run_devnet(options: DevnetOptions, *, launcher: VirtualLauncher | None) -> None:
     """Run the devnet in its directory. There is a `launcher` if `Devnet` runs this command in virtual time."""
+    from sequencer.testing.devnet.lock import lock_directory
     from sequencer.testing.devnet.temporary import temporary_directory
 
     if launcher is not None:
@@ -340,6 +341,8 @@ def _run_devnet(options: DevnetOptions, *, launcher: VirtualLauncher | None) -> 
     with ExitStack() as stack:
         stop = StopFlag() if launcher else stack.enter_context(prepare_to_fork())
         directory = options.home.absolute() if options.home else stack.enter_context(temporary_directory())
+        if options.home and launcher is None:  # A temporary directory has its lock already.
+            stack.enter_context(lock_directory(directory))
         # This import is slow, so it waits until the signals are deferred.
         from sequencer.cli.testing.devnet.startup import DevnetStartup
 
