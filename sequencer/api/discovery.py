@@ -1,6 +1,7 @@
 """Find the descriptions of the user's running devnets, from which commands take their defaults.
 
-Each devnet publishes its own discovery file, whose name contains its start time and the id of its process.
+Each devnet publishes its own discovery file, whose name contains its rank, its start time and the id of its process.
+The *default devnet* is the latest that the user has started by hand or, if there is none, the latest of a script.
 """
 
 from __future__ import annotations
@@ -22,13 +23,14 @@ def get_runtime_directory() -> Path:
     return Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
 
 
-def make_discovery_path() -> Path:
-    """Return the path of the discovery file for a devnet that this process starts now."""
-    return get_runtime_directory() / f"devnet-{time.time_ns()}-{os.getpid()}.json"
+def make_discovery_path(*, is_scripted: bool = False) -> Path:
+    """Return the path of the discovery file for a devnet that this process starts now, by hand or for a script."""
+    rank = 0 if is_scripted else 1
+    return get_runtime_directory() / f"devnet-{rank}-{time.time_ns()}-{os.getpid()}.json"
 
 
 def list_published() -> list[dict[str, Any]]:
-    """Return the descriptions of the running devnets, the latest first.
+    """Return the descriptions of the running devnets in order of preference, starting with the default devnet.
 
     Files that are invalid or belong to another user are ignored. Those that a killed devnet has left are deleted.
     """
@@ -45,7 +47,7 @@ def list_published() -> list[dict[str, Any]]:
 
 
 def read_published() -> dict[str, Any] | None:
-    """Return the description of the latest running devnet, or None if there is none."""
+    """Return the description of the default devnet, or None if no devnet is running."""
     return next(iter(list_published()), None)
 
 

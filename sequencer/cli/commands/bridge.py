@@ -51,7 +51,7 @@ L1Url = Annotated[
         metavar="URLS",
         envvar="SEQUENCER_L1_URL",
         show_envvar=True,
-        help="Comma-separated endpoints of the L1, each a URL, env:NAME or file:PATH. Defaults to the latest devnet's.",
+        help="Comma-separated endpoints of the L1, each a URL, env:NAME or file:PATH. Defaults to the devnet's.",
     ),
 ]
 PrivateKey = Annotated[
@@ -479,7 +479,7 @@ def _choose_payee(text: str | None, key: bytes) -> bytes:
 
 
 def _choose_devnet(url: str | None) -> dict[str, Any]:
-    """Return the devnet that has started the node at `url` or that this node has joined, or else the latest one."""
+    """Return the devnet that has started the node at `url` or that this node has joined, or else the default one."""
     from sequencer.api.discovery import list_published
 
     devnet = find_devnet(url)

@@ -17,7 +17,7 @@ Node = Annotated[str, Argument(metavar="NODE", help="A node's name, such as val0
 Fraction = Annotated[float, Argument(metavar="FRACTION", help="A number from 0 to 1, such as 0.1 for 10%.")]
 Blocks = Annotated[int, Argument(metavar="BLOCKS", help="A number of L1 blocks.")]
 ReadyFile = Annotated[
-    Path | None, Option(metavar="FILE", help="The ready file of the devnet to use. Defaults to the latest devnet.")
+    Path | None, Option(metavar="FILE", help="The ready file of the devnet to use, if several are running.")
 ]
 _NUMERIC = {"ignore_unknown_options": True}
 """The settings of a command that takes a number, because a negative one looks like an option."""

@@ -131,7 +131,7 @@ def load(
         Option(
             "--rpc",
             metavar="NODE",
-            help="URL or name of a node to send to. Repeatable. Defaults to the latest devnet's validators.",
+            help="URL or name of a node to send to. Repeatable. Defaults to the devnet's validators.",
         ),
     ] = None,
     rate: Annotated[float, Option(metavar="N", help="Total transactions per second.")] = 100,

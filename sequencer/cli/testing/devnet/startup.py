@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from sequencer.api.discovery import make_discovery_path
 from sequencer.cli.commands.node import load_mutant
 from sequencer.cli.common import find_cause, get_reason
 from sequencer.cli.testing.devnet.config import choose_config, make_run_options
@@ -144,7 +145,13 @@ class DevnetStartup:
         if self._stop.is_set:
             return
         reporter = self._make_reporter()
-        supervisor = make_supervisor(children=start_processes(homes), reporter=reporter, start_node=spawn_process)
+        supervisor = make_supervisor(
+            children=start_processes(homes),
+            reporter=reporter,
+            start_node=spawn_process,
+            # A program that starts a devnet ties it to its own lifetime with this option, as `Devnet` does.
+            discovery_path=make_discovery_path(is_scripted=self._options.stop_when_stdin_closes),
+        )
         supervise = partial(supervisor.run, self._options.stop_when_stdin_closes)
         trio.run(run_until_signal, supervise, supervisor.kill, self._stop)
 
@@ -157,7 +164,6 @@ class DevnetStartup:
             children=[launcher.start_node(home.config.name, home.path, NodeFaults()) for home in homes],
             reporter=launcher,
             start_node=launcher.start_node,
-            is_published=False,
         )
         trio.run(launcher.start, supervisor)
 

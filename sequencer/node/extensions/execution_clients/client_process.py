@@ -109,4 +109,4 @@ class ClientProcess(ABC):
 
     def _make_start_error(self, output: bytes) -> LocalError:
         last_line = (output.decode(errors="replace").strip().splitlines() or ["no output"])[-1][:200]
-        return LocalError(f"the client failed to start: {last_line}; see {self.directory}, or {self.remedy}")
+        return LocalError(f"{last_line}; {self.remedy}")

@@ -41,6 +41,8 @@ PROBE_SECONDS = 1.0
 """An idle client is checked this often, so that it is rebuilt before the next bundle needs it."""
 MIN_RETRY_SECONDS = 0.05
 MAX_RETRY_SECONDS = 2.0
+START_FAILURE = "the client failed to start"
+"""Begins the error of an `OpenClient`, unless it has timed out. A devnet looks for it in the executor's health."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -180,9 +182,14 @@ class ExecutionClient:
         except StoreError:
             raise
         except (SequencerError, OSError) as error:
-            return ExecutionCallError(clean_message(str(error)))
+            reason = str(error)
+            if isinstance(error, SequencerError) and error.check == "timeout":  # The client may only be slow.
+                return ExecutionCallError(clean_message(reason))
         except (LookupError, TypeError, ValueError, AttributeError, OverflowError) as error:
-            return ExecutionCallError(clean_message(f"the client sent an unexpected response: {error!r}"))
+            reason = f"the client sent an unexpected response: {error!r}"
+        if isinstance(call, OpenClient):
+            reason = f"{START_FAILURE}: {reason}"
+        return ExecutionCallError(clean_message(reason))
 
     async def _commit(self, block: ClientBlock) -> ClientHead:
         """Commit the store's unfinished block, and store its result."""

@@ -18,7 +18,7 @@ from sequencer.protocol.primitives import NAME_PATTERN
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults, get_provider_faults
 from sequencer.testing.devnet.l1.provider import L1Provider
-from sequencer.testing.devnet.process import NodeHandle
+from sequencer.testing.devnet.process import NodeHandle, read_log_tail
 
 if TYPE_CHECKING:
     from sequencer.testing.devnet.message_faults import MessageFault
@@ -155,7 +155,8 @@ class FaultController:
                 self._interruptions[node] += 1
                 await child.stop()
                 if child.exit_code:
-                    raise DevnetError(f"{node} was asked to stop, but {child.describe_exit()}", "node_failed")
+                    problem = f"{node} was asked to stop, but {child.describe_exit()}"
+                    raise DevnetError(f"{problem}; {read_log_tail(child.home)}", "node_failed")
             await self._kill(index)
             await self._start(index)
 

@@ -37,6 +37,7 @@ from sequencer.testing.devnet.accounts import FundedAccounts
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.l1.anvil import run_l1_anvil
 from sequencer.testing.devnet.ports import HOST
+from sequencer.testing.devnet.process import read_log_tail
 from sequencer.vm.registry import has_balances
 
 ANVIL = "anvil"
@@ -164,8 +165,12 @@ def _list_deposits(network: NetworkSpec, accounts: FundedAccounts) -> Iterator[t
             yield from ((rollup.id, address, wei // WEI_PER_GWEI) for address, wei in balances.items() if wei)
 
 
-async def wait_for_funds(access: L1Access, genesis: Genesis, urls: Sequence[str]) -> None:
-    """Wait until a node has credited the deposits on the devnet's own anvil. Another chain may take many minutes."""
+async def wait_for_funds(access: L1Access, genesis: Genesis, urls: Sequence[str], home: Path) -> None:
+    """Wait until a node has credited the deposits on the devnet's own anvil. Another chain may take many minutes.
+
+    Raises:
+        DevnetError: It has taken too long. The message quotes the log of the node in `home`.
+    """
     if access.pid is None:
         return
     async with L1Client(access.url) as l1, Client(urls, genesis) as client:
@@ -177,7 +182,8 @@ async def wait_for_funds(access: L1Access, genesis: Genesis, urls: Sequence[str]
                         return
                 client.switch_endpoint()
                 await trio.sleep(POLL_SECONDS)
-    raise DevnetError(f"the deposits are not credited after {FUNDING_TIMEOUT_SECONDS} s; see node.log", "timeout")
+    problem = f"{home.name} has not credited the deposits after {FUNDING_TIMEOUT_SECONDS} s"
+    raise DevnetError(f"{problem}; {read_log_tail(home)}", "timeout")
 
 
 async def relay(

@@ -13,7 +13,7 @@ import pytest
 
 from sequencer.api.discovery import make_discovery_path, read_published
 from sequencer.cli.commands import bridge
-from sequencer.cli.common import CommandError, find_devnet, list_urls
+from sequencer.cli.common import CommandError, add_node_names, find_devnet, list_urls
 from sequencer.cli.testing.reporters import TextReporter, suggest_commands
 from sequencer.cli.testing.workloads import find_executors
 from sequencer.testing.devnet import ready
@@ -92,9 +92,26 @@ def test_second_devnet_is_the_default_only_while_it_runs() -> None:
     assert read_published() is None
 
 
+def test_devnet_of_a_script_is_the_default_only_while_none_was_started_by_hand() -> None:
+    own = make_discovery_path()
+    ready.publish(own, READY)
+    ready.publish(make_discovery_path(is_scripted=True), SECOND)
+    assert read_published() == READY
+    assert find_devnet(network_id=SECOND["network_id"]) == SECOND
+    own.unlink()
+    assert read_published() == SECOND
+
+
+def test_message_names_only_the_urls_of_a_devnets_nodes() -> None:
+    ready.publish(make_discovery_path(), READY)
+    url = READY["validators"][1]["rpc"]
+    assert add_node_names(f"no status from {url}/, {url}0/") == f"no status from val1 ({url}), {url}0/"
+    assert add_node_names(f"{url}/evm/left") == f"{url}/evm/left"
+
+
 def test_file_of_a_killed_devnet_is_ignored_and_deleted() -> None:
     with subprocess.Popen(["true"]) as ended:
-        path = make_discovery_path().with_name(f"devnet-1-{ended.pid}.json")
+        path = make_discovery_path().with_name(f"devnet-1-1-{ended.pid}.json")
     ready.publish(path, READY)
     assert read_published() is None
     assert not path.exists()

@@ -55,6 +55,7 @@ class GethProcess(ClientProcess):
         command = [find_geth(), "--datadir", str(self.directory), "--cache", "16", "init", str(draft)]
         result = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
         if result.returncode:
+            self._log(result.stderr)
             raise self._make_start_error(result.stderr)
         draft.rename(path)
 

@@ -17,9 +17,8 @@ from sequencer.api.execution import (
     describe_block,
 )
 from sequencer.node.extensions.execution_clients.adapter import BlockHashes, CommittedBlock, clean_message
-from sequencer.node.extensions.execution_clients.client_process import LOG_FILE
 from sequencer.node.extensions.execution_clients.remote.connection import RemoteClient, check_head
-from sequencer.node.extensions.execution_clients.remote.process import CLIENT_DIRECTORY, RemoteProcess
+from sequencer.node.extensions.execution_clients.remote.process import RemoteProcess
 from sequencer.protocol.codec import U64, WireStruct, decode, encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import LocalError
@@ -95,11 +94,9 @@ class RemoteAdapter:
         try:
             yield
         except UnreachableError as error:
-            if self._process is None:
-                raise
-            if error.check in ("connect", "timeout"):
+            if self._process is not None and error.check in ("connect", "timeout"):
                 self._process.stop()
-            raise LocalError(f"{error}; its output is in {CLIENT_DIRECTORY}/{LOG_FILE}") from None
+            raise
 
     async def open(self) -> None:
         if self._process is not None:
