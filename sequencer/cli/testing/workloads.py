@@ -142,7 +142,7 @@ def load(
     """Send traffic to a devnet and check every outcome.
 
     One bundle in ten is designed to abort. Exits with 1 if an outcome is missing or unexpected, or if a bundle took
-    effect on only some of its rollups.
+    effect on only some of its rollups. Warns if the run could not test that.
     """
     import trio
 
@@ -156,10 +156,16 @@ def load(
             urls = [validator["rpc"] for validator in validators]
         else:
             urls = [DEFAULT_RPC_URL]
-    executors = list(find_executors(find_devnet(urls[0]), urls[0]).values())
+    executors = [executor["rpc"] for executor in find_devnet(urls[0]).get("executors", ())]
     on_second = None if as_json else _print_progress
     report = trio.run(run_mixed_load, urls, Phase(rate, seconds), bundles, on_second, executors)
     print_result(report.to_json(), as_json)
+    for warning in report.list_warnings():
+        print_diagnostic(f"warning: {warning}", "yellow")
+    if report.bundles_partial:
+        print_diagnostic(
+            f"atomicity failed: the effects of {report.bundles_partial} bundles contradict their outcomes", "red"
+        )
     _require_clean([report.load])
     if report.bundles_partial:
         raise Exit(ExitCode.CHECK_FAILED)

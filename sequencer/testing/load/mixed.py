@@ -10,7 +10,8 @@ import enum
 import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import trio
 
@@ -54,6 +55,13 @@ class TxKind(enum.Enum):
     """A bundle that ends with a failing leg. This is the only kind that is expected to abort."""
 
 
+class Marker(NamedTuple):
+    """What shows whether one leg has taken effect."""
+
+    rollup: Rollup
+    mark: Mark
+
+
 class _Route(enum.Enum):
     """A class of items that stay in order although each is sent before the previous one is decided.
 
@@ -69,17 +77,6 @@ class _Route(enum.Enum):
     EMBEDDED_WRAPPER = range(7, 8)
     EXTERNAL_WRAPPER = range(8, 9)
     NATIVE = range(0)
-
-
-def _list_ordered_groups(legs: Legs) -> list[list[Rollup]]:
-    """Return the groups of rollups that share bundles, reduced so that their items stay in order.
-
-    Only one external rollup shares bundles with an embedded EVM rollup, because two could overtake each other.
-    """
-    others = {rollup.id for rollup in [rollup for rollup in legs.rollups if rollup.is_external_ethereum][1:]}
-    return [
-        [rollup for rollup in group if not (rollup.is_embedded_evm and group[0].id in others)] for group in legs.groups
-    ]
 
 
 def get_kind(number: int, bundle_share: float) -> TxKind:
@@ -113,7 +110,6 @@ class MixedTraffic:
                 sys.stderr.write(f"warning: {rollup.name} gets no load, because its transactions are unknown\n")
         self._signer = TrafficSigner(genesis, height)
         self._bundle_share = bundle_share
-        self._groups = _list_ordered_groups(self._legs)
         self._plain_rollups = [
             rollup for rollup in self._legs.rollups if not takes_one_payment(rollup)
         ] or self._legs.rollups
@@ -125,8 +121,9 @@ class MixedTraffic:
         ]
         self.senders = [EthereumSender(key) for key in LOAD_KEYS]
         self._turns = Counter[_Route]()
-        self.markers: dict[Digest, list[tuple[str, str]]] = {}
-        """The (rollup, key) markers of every bundle signed so far, by bundle id."""
+        self._aborts = Counter[tuple[str, ...]]()
+        self.markers: dict[Digest, list[Marker]] = {}
+        """The markers of every bundle signed so far, by bundle id. A leg on a data rollup has none."""
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         kind = get_kind(number, self._bundle_share)
@@ -134,8 +131,9 @@ class MixedTraffic:
         if kind is TxKind.PLAIN:
             turn, index = divmod(number - bundles, len(self._plain_rollups))
             return LoadTx.from_signed(number, self._sign_plain(self._plain_rollups[index], turn))
+        groups = self._legs.groups
         # The groups shift after every ten bundles, so that the aborts do not always fall on the same one.
-        group = self._groups[(bundles + bundles // 10) % len(self._groups)]
+        group = groups[(bundles + bundles // 10) % len(groups)]
         item = self._sign_bundle(group if len(group) > 1 or takes_one_payment(group[0]) else group * 2, kind)
         return LoadTx.from_signed(number, item, expected=Status.ABORT if kind is TxKind.ABORTING else Status.COMMIT)
 
@@ -161,20 +159,27 @@ class MixedTraffic:
             further = [operation("transfer", LOAD_ASSET, address, 1)] if is_hot else []
             drafts.append(self._legs.make_marked(rollup, self._hot.address if is_hot else address, mark, further))
             if not rollup.is_data:
-                markers.append((rollup.name, mark.get_state_key(rollup)))
+                markers.append(Marker(rollup, mark))
         if kind is TxKind.ABORTING:
-            drafts = self._legs.add_failure(drafts, rollups[-1], address)
+            drafts = self._legs.add_failure(drafts, self._take_refusing_rollup(rollups), address)
         signed = self._signer.sign(drafts, payer, sender, [self._hot])
         sender.record(signed, kind is not TxKind.ABORTING)
         self.markers[signed.item.id] = markers
         return signed.item
+
+    def _take_refusing_rollup(self, rollups: Sequence[Rollup]) -> Rollup:
+        """Choose the rollups of a group in turn, so that each must also undo legs because of another's refusal."""
+        names = tuple(rollup.name for rollup in rollups)
+        self._aborts[names] += 1
+        return rollups[-self._aborts[names] % len(rollups)]
 
     def _take_accounts(self, rollups: Sequence[Rollup]) -> tuple[TrafficPayer, EthereumSender]:
         """Choose who signs legs on these rollups, and use up the payer's sequence number if the item needs it."""
         if all(rollup.is_embedded_evm for rollup in rollups):
             route = _Route.EVM_PLAIN if len(rollups) == 1 else _Route.EVM_BUNDLE
         elif rollups[0].chain_id:
-            route = _Route.EXTERNAL_WRAPPER if rollups[0].executors else _Route.EMBEDDED_WRAPPER
+            is_external = any(rollup.is_external for rollup in rollups)
+            route = _Route.EXTERNAL_WRAPPER if is_external else _Route.EMBEDDED_WRAPPER
         else:
             route = _Route.NATIVE
         self._turns[route] += 1
@@ -195,6 +200,24 @@ class MixedReport:
     bundles_aborted: int = 0
     bundles_partial: int = 0
     """Bundles whose effects differ between rollups or contradict their outcome."""
+    bundles_compared: int = 0
+    """Decided bundles whose effects were read on at least two rollups. Only these test atomicity across rollups."""
+    untested_rollups: set[str] = field(default_factory=set)
+    """The rollups on which none of those bundles was read."""
+    unread_rollups: set[str] = field(default_factory=set)
+    """The external rollups whose state none of the nodes has."""
+
+    def list_warnings(self) -> list[str]:
+        """Return clauses that name the rollups on which the run could not test atomicity, with the reason."""
+        reasons = {
+            "none of the nodes has the state; add an executor with --rpc": self.unread_rollups,
+            "no bundle's effects were read there and on a second rollup": self.untested_rollups - self.unread_rollups,
+        }
+        return [
+            f"atomicity was not tested on {', '.join(sorted(rollups))}, because {reason}"
+            for reason, rollups in reasons.items()
+            if rollups
+        ]
 
     def to_json(self) -> dict[str, object]:
         return {
@@ -202,6 +225,7 @@ class MixedReport:
             "bundles_committed": self.bundles_committed,
             "bundles_aborted": self.bundles_aborted,
             "bundles_partial": self.bundles_partial,
+            "bundles_compared": self.bundles_compared,
         }
 
 
@@ -210,30 +234,39 @@ async def run_mixed_load(
 ) -> MixedReport:
     """Send the transactions, wait for their outcomes and check each bundle for partial effects.
 
-    The URLs in `executors` only supply the nonces on external Ethereum rollups.
+    The URLs in `executors` get no transactions. They supply the nonces and the state of the external rollups.
     """
+    all_urls = list(dict.fromkeys([*urls, *executors]))
     async with Client(urls) as client:
         await require_one_network(client, await client.fetch_genesis())
-        traffic = await make_traffic(client, bundle_share, [*urls, *executors])
+        traffic = await make_traffic(client, bundle_share, all_urls)
         generator = LoadGenerator(traffic, ACCEPT_SECONDS)
         (load,) = await generator.run(client, [phase], on_second)
-        report = MixedReport(load)
-        bundles = iter(traffic.markers.items())
+    report = MixedReport(load, untested_rollups={rollup.name for rollup in client.genesis.rollups})
+    bundles = iter(traffic.markers.items())
 
-        async def check_bundles() -> None:
-            for bundle_id, markers in bundles:
-                status = generator.tracker.get_status(bundle_id)
-                report.bundles_committed += status is Status.COMMIT
-                report.bundles_aborted += status is Status.ABORT
-                try:
-                    present = await read_markers(client, markers, generator.tracker.height)
-                    report.bundles_partial += is_partial(present, None if status is None else status is Status.COMMIT)
-                except (UnreachableError, ResponseError) as error:
-                    load.add_mismatch(bundle_id, f"has unreadable markers: {error}")
+    async def check_bundles(reader: Client) -> None:
+        for bundle_id, markers in bundles:
+            status = generator.tracker.get_status(bundle_id)
+            report.bundles_committed += status is Status.COMMIT
+            report.bundles_aborted += status is Status.ABORT
+            try:
+                present = await read_markers(reader, markers, generator.tracker.height)
+            except (UnreachableError, ResponseError) as error:
+                load.add_mismatch(bundle_id, f"has unreadable markers: {error}")
+                continue
+            report.bundles_partial += is_partial(
+                (is_present for _, is_present in present), None if status is None else status is Status.COMMIT
+            )
+            read = {marker.rollup.name for marker, _ in present}
+            report.unread_rollups |= {marker.rollup.name for marker in markers} - read
+            if status is not None and len(read) > 1:
+                report.bundles_compared += 1
+                report.untested_rollups -= read
 
-        async with trio.open_nursery() as nursery:
-            for _ in range(CONCURRENT_CHECKS):
-                nursery.start_soon(check_bundles)
+    async with Client(all_urls, client.genesis) as reader, trio.open_nursery() as nursery:
+        for _ in range(CONCURRENT_CHECKS):
+            nursery.start_soon(check_bundles, reader)
     return report
 
 
@@ -272,25 +305,33 @@ async def make_traffic(client: Client, bundle_share: float, urls: Sequence[str])
     return traffic
 
 
-async def read_markers(client: Client, markers: Sequence[tuple[str, str]], min_height: int) -> list[bool]:
-    """Return whether each marker exists, reading all of them at one height of at least `min_height`.
+async def read_markers(client: Client, markers: Sequence[Marker], min_height: int) -> list[tuple[Marker, bool]]:
+    """Return the markers, each with whether it exists at one height of at least `min_height`.
 
-    Markers on rollups that the node does not execute are omitted.
+    An external Ethereum rollup is read at its latest block that includes this height, because its state may be in geth.
+    Markers on rollups that none of the nodes executes are omitted.
 
     Raises:
-        ResponseError: The node rejected a request or does not reach `min_height` in time.
-        UnreachableError: The node is unreachable.
+        ResponseError: A node rejected a request or does not reach `min_height` in time, or the executors of a rollup
+            have stopped serving its state (A12).
+        UnreachableError: The nodes are unreachable.
     """
-    present: list[bool] = []
+    present: list[tuple[Marker, bool]] = []
     height = None
-    for rollup, key in markers:
+    for marker in markers:
+        rollup, mark = marker
         client.min_heights.include(height or min_height)
         try:
-            state = await client.request(methods.GET_STATE, methods.StateParams(rollup, key, height=height))
+            if rollup.is_external_ethereum:
+                is_present = await EvmClient(client).get_balance(rollup.name, mark.recipient) > 0
+            else:
+                query = methods.StateParams(rollup.name, mark.get_state_key(rollup), height=height)
+                state = await client.request(methods.GET_STATE, query)
+                height = state.height
+                is_present = state.value is not None
         except ResponseError as error:
-            if error.code == ErrorCode.NOT_EXECUTED:
+            if error.code == ErrorCode.NOT_EXECUTED and not await client.router.has_executor(rollup.name):
                 continue
             raise
-        height = state.height
-        present.append(state.value is not None)
+        present.append((marker, is_present))
     return present

@@ -55,14 +55,23 @@ def test_each_nonce_key_continues_from_its_current_sequence(network: NetworkSpec
     assert len(sent) == 32
 
 
-def test_kind_determines_the_rollups_conditions_and_signers(network: NetworkSpec) -> None:
+def test_kind_determines_the_rollups_and_signers(network: NetworkSpec) -> None:
     hot = next(account.address for account in network.accounts if account.name == "hot")
     bundles = make_checked_bundles(network, make_traffic(network))
     assert {bundle.rollups for kind, bundle in bundles if kind is TxKind.PLAIN} == {(1,), (2,), (3,)}
     assert {len(bundle.rollups) for kind, bundle in bundles if kind is TxKind.BUNDLE} == {3}
     for kind, bundle in bundles:
-        assert sum(len(leg.conditions) for leg in bundle.legs) == (kind is TxKind.ABORTING)
         assert (hot in bundle.signers) == (kind is TxKind.HOT)
+
+
+def test_only_aborting_bundles_have_a_failing_leg_and_each_rollup_gets_one() -> None:
+    network = generate_network(DevnetConfig(1, "a:key_value,b:key_value,c:key_value", 1))
+    refusing = set()
+    for kind, bundle in make_checked_bundles(network, make_traffic(network)):
+        failing = [leg.rollup for leg in bundle.legs if leg.conditions]
+        assert len(failing) == (kind is TxKind.ABORTING)
+        refusing.update(failing)
+    assert refusing == {1, 2, 3}
 
 
 @pytest.mark.parametrize("rollups", [BUILTIN_ROLLUPS, "solo", "a:key_value,b:key_value", "one:amm"])
@@ -75,7 +84,7 @@ def test_every_leg_of_a_bundle_has_its_own_marker(rollups: str) -> None:
         if kind is not TxKind.PLAIN
     ]
     assert min(legs) >= 2
-    assert len({marker for markers in traffic.markers.values() for marker in markers}) == sum(legs)
+    assert len({marker.mark for markers in traffic.markers.values() for marker in markers}) == sum(legs)
 
 
 @pytest.mark.parametrize("others", ["", "alpha,"])

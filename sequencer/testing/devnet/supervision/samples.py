@@ -34,6 +34,15 @@ class SampleSender:
         self.unordered: dict[Digest, list[str]] = {}
         """The rollup names of the latest samples by id, oldest first. The caller removes the ordered ones."""
 
+    def take_rollups(self, legs: Legs, should_commit: bool) -> list[Rollup]:
+        """Return the rollup of each leg of a button's next bundle."""
+        turn, index = divmod(self._counts[should_commit], len(legs.groups))
+        self._counts[should_commit] += 1
+        group = sorted(legs.groups, key=_is_embedded)[index]
+        first = group[turn % len(group)]
+        second = group[(turn + 1) % len(group)]
+        return [first] if first is second and takes_one_payment(first) else [first, second]
+
     async def send(self, urls: Sequence[str], should_commit: bool) -> Digest:
         """Submit a bundle without waiting for its outcome, and return its id.
 
@@ -43,12 +52,7 @@ class SampleSender:
         """
         legs = Legs(self._genesis)
         sender = EthereumSender(SAMPLE_KEY)
-        turn, index = divmod(self._counts[should_commit], len(legs.groups))
-        self._counts[should_commit] += 1
-        group = sorted(legs.groups, key=_is_embedded)[index]
-        first = group[turn % len(group)]
-        second = group[(turn + 1) % len(group)]
-        rollups = [first] if first is second and takes_one_payment(first) else [first, second]
+        rollups = self.take_rollups(legs, should_commit)
         async with Client(urls) as client:
             await client.fetch_genesis()  # The nodes are this process's own, so no trusting period applies.
             await sender.synchronize(evm := EvmClient(client), rollups)
@@ -58,7 +62,7 @@ class SampleSender:
             state = await client.get_account(hot.address)
             drafts = [legs.make_marked(rollup, hot.address, Mark.draw()) for rollup in rollups]
             if not should_commit:
-                drafts[-1] = legs.make_failing(second, hot.address)
+                drafts[-1] = legs.make_failing(rollups[-1], hot.address)
             payer = TrafficPayer(hot, _NONCE_KEY, state.pending_sequences[_NONCE_KEY])
             item, transactions = TrafficSigner(client.genesis, state.height).sign(drafts, payer, sender)
             if isinstance(item, SignedBundle):
