@@ -1,4 +1,8 @@
-"""Say what the checker's bundles have exercised, and what they have not."""
+"""Say what the checker's bundles have exercised, and what they have not.
+
+The devnet's summary gets what limits the meaning of a passing run. The rarer cases that the bundles have not reached
+say nothing about the scenario's faults, so only the report lists them.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +26,23 @@ _FOREIGN = "waited for a further rollup"
 _CONTENDED = "was undecided under no_wait"
 
 
-def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverage) -> None:
-    """Add the counts of a passing run to the devnet's summary. Whatever has not occurred is listed as not checked."""
+def summarize_atomicity(
+    devnet: Devnet, workload: ChaosWorkload, coverage: Coverage, untrusted: Collection[str]
+) -> None:
+    """Add an exception to the verdict for each rollup without bundles, and if no bundle has tested two rollups."""
+    for rollup in workload.skipped_rollups:
+        devnet.exceptions.append(
+            f"atomicity and progress were not tested on {rollup.name}, which got none of the checker's bundles"
+        )
+    compared = {rollup.name for rollup in workload.genesis.rollups if not rollup.is_data}.difference(untrusted)
+    if not any(len(compared.intersection(bundle.rollups)) > 1 for bundle in coverage.bundles):
+        devnet.exceptions.append(
+            "atomicity across rollups was not tested, because no bundle ran on two rollups whose state was checked"
+        )
+
+
+def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverage) -> list[str]:
+    """Add the counts of a passing run to the devnet's summary, and return the cases that have not occurred."""
     followers = {node["name"] for node in devnet.control("fault_list")["nodes"] if node["role"] != "validator"}
     external = devnet.list_executors_by_rollup().keys()
     decided = [submission for submission in workload.submissions if submission.decision is not None]
@@ -45,18 +64,18 @@ def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverag
     if coverage.bundles:
         phrases = [f"{subject} ({count})" for subject, count in counts.items() if count]
         devnet.checked.append(f"atomicity against the model, with {', '.join(phrases)}")
-    devnet.unchecked += [subject for subject, count in counts.items() if not count]
+    gaps = [subject for subject, count in counts.items() if not count]
     for holds, adjective in ((True, "true"), (False, "false")):
         kinds = [kind.__name__ for kind in get_args(Condition) if not coverage.conditions[kind.__name__, holds]]
         if kinds and counts[f"{adjective} conditions"]:
-            devnet.unchecked.append(f"a {adjective} {' or '.join(kinds)}")
+            gaps.append(f"a {adjective} {' or '.join(kinds)}")
     if coverage.dependencies and (forms := _list_missing_dependencies(workload, coverage, external)):
-        devnet.unchecked.append(f"a dependency that {_join_alternatives(forms)}")
+        gaps.append(f"a dependency that {_join_alternatives(forms)}")
     if counts["large bundles"]:
         direct = [submission for submission in decided if submission.accepted_by not in followers]
-        devnet.unchecked += _list_missing_sizes("batching", decided, bulk_candidates=direct)
+        gaps += _list_missing_sizes("batching", decided, bulk_candidates=direct)
         if gossiped:
-            devnet.unchecked += _list_missing_sizes("gossiping", gossiped, bulk_candidates=gossiped)
+            gaps += _list_missing_sizes("gossiping", gossiped, bulk_candidates=gossiped)
     judged = {bundle.id for bundle in coverage.bundles}
     causes = Counter(
         submission.decision.reason.partition(":")[0]
@@ -66,6 +85,7 @@ def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverag
     if causes:
         listing = ", ".join(f"{cause} ({count})" for cause, count in sorted(causes.items()))
         devnet.unchecked.append(f"the reasons of some aborts, which the model cannot predict: {listing}")
+    return gaps
 
 
 def summarize_predictions(devnet: Devnet, workload: ChaosWorkload, executors: Mapping[str, Collection[str]]) -> None:
@@ -82,7 +102,7 @@ def summarize_predictions(devnet: Devnet, workload: ChaosWorkload, executors: Ma
         if name in revised:
             continue
         if name not in executors or name not in workload.rollups:
-            cause = ""  # Another phrase says that it was untrusted or got no bundles.
+            cause = ""  # The verdict says that it was untrusted or got no bundles.
         elif name not in paired:
             cause = ", which needs another external or EVM rollup"
         elif devnet.seed is None:

@@ -15,7 +15,7 @@ A slow executor is correct, because the network should delay or refuse the bundl
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 
 from sequencer.protocol.parameters import Parameters
@@ -56,17 +56,29 @@ class Promises:
     def has_quorum(self) -> bool:
         return bool(self.connected)
 
-    def list_exceeded_assumptions(self) -> list[str]:
-        """Return a phrase for each promise that does not apply, with the assumption that it needs."""
+    def list_exceeded_assumptions(self, ignored: Collection[str] = ()) -> list[str]:
+        """Return a clause for each promise that does not apply, with the reason, except for the `ignored` rollups."""
         if not self.has_quorum:
-            return ["progress while no quorum of correct validators was connected, which the guarantees assume"]
+            return ["progress was not guaranteed while no quorum of correct validators was connected"]
         exceeded = [
-            f"progress on {rollup} while it lacked a majority of correct executors, which the guarantees assume"
-            for rollup in sorted(self.stopped_rollups)
+            f"progress was not guaranteed on {rollup} while it lacked a majority of correct executors"
+            for rollup in sorted(self.stopped_rollups.difference(ignored))
         ]
         if self.slow_link_ms:
-            exceeded.append("the usual pace and the deadlines of bundles while a validator's quorum needed a slow link")
+            exceeded.append(
+                "the deadlines of bundles were not guaranteed while a validator's quorum needed a slow link"
+            )
         return exceeded
+
+
+def list_untrusted_rollups(byzantine: Set[str], executors: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return the external rollups that lack a majority of honest executors, so that atomicity is not guaranteed."""
+    return [rollup for rollup, names in executors.items() if 2 * len(byzantine & set(names)) >= len(names)]
+
+
+def has_byzantine_third(byzantine: Set[str], powers: Mapping[str, int]) -> bool:
+    """Return whether Byzantine validators hold a third of a committee's power, so that no guarantee applies."""
+    return 3 * sum(power for name, power in powers.items() if name in byzantine) >= sum(powers.values())
 
 
 def find_promises(

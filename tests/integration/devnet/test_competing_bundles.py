@@ -22,16 +22,17 @@ ROLLUPS = "alpha,gamma:transfer:executors=1,delta:transfer:executors=1"
 LOAD_SECONDS = 6
 
 
-def run_checker(rollups: str = ROLLUPS, *, seconds: float = LOAD_SECONDS, options: Sequence[str] = ()) -> None:
-    """Send bundles for some virtual seconds, or until the first violation."""
+def run_checker(rollups: str = ROLLUPS, *, seconds: float = LOAD_SECONDS, options: Sequence[str] = ()) -> str:
+    """Send bundles for some virtual seconds, or until the first violation, and return the notes of the report."""
     devnet = Devnet(1, rollups, options=options, time="virtual", seed=1)
     with devnet, Checker(devnet, recovery_seconds=15) as checker:
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline and not checker.violations:
             trio.run(pass_virtual_time, 0.5)
+    return " ".join(checker.notes)
 
 
-def test_summary_counts_what_has_occurred_and_disclaims_the_rest(capsys: pytest.CaptureFixture[str]) -> None:
+def test_summary_counts_what_has_occurred_and_the_report_disclaims_the_rest(capsys: pytest.CaptureFixture[str]) -> None:
     subjects = (
         "false conditions",
         "conflicts",
@@ -40,16 +41,16 @@ def test_summary_counts_what_has_occurred_and_disclaims_the_rest(capsys: pytest.
         "gossiped bundles",
         "large bundles",
     )
-    run_checker()
-    _, checked, unchecked = capsys.readouterr().err.splitlines()
-    assert "batching more bytes at once than a batch holds" in unchecked
+    notes = run_checker()
+    _, checked, _, _ = capsys.readouterr().err.splitlines()
+    assert "batching more bytes at once than a batch holds" in notes
     assert [subject for subject in subjects if f"{subject} (" not in checked] == []
 
-    run_checker("feed:data")
-    _, checked, unchecked = capsys.readouterr().err.splitlines()
+    notes = run_checker("feed:data")
+    _, checked, _, _ = capsys.readouterr().err.splitlines()
     for subject in subjects[1:]:
         assert subject not in checked
-        assert subject in unchecked
+        assert subject in notes
 
 
 def test_ignored_conditions_violate_atomicity(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -84,13 +85,10 @@ def test_executor_that_does_not_gossip_some_bundles_violates_durability(
         run_checker()
 
 
-def test_longer_run_reaches_every_size_and_every_dependency_that_is_not_too_old(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    run_checker(seconds=25)
-    _, _, unchecked = capsys.readouterr().err.splitlines()
-    assert "a dependency that was too old;" in unchecked
-    assert "bytes" not in unchecked
+def test_longer_run_reaches_every_size_and_every_dependency_that_is_not_too_old() -> None:
+    notes = run_checker(seconds=25)
+    assert "a dependency that was too old." in notes
+    assert "bytes" not in notes
 
 
 @pytest.mark.parametrize("mutant", ["deps_ignored", "unknown_dependency_accepted"])
@@ -124,3 +122,17 @@ def test_validator_that_loses_the_items_behind_a_full_batch_fails(monkeypatch: p
     monkeypatch.setattr(OwnLane, "_pop_items", pop_and_lose_the_rest)
     with pytest.raises(ViolationError, match=r"^(Durability|Progress)"):
         run_checker("alpha", seconds=10)
+
+
+def test_only_embedded_rollup_gets_a_bundle_that_overtakes_its_predecessor() -> None:
+    with Devnet(1, "alpha,gamma:executors=1", time="virtual", seed=1) as devnet, Checker(devnet) as checker:
+        assert checker.wait(lambda: any(sent.has_gap and sent.is_held for sent in checker.workload.submissions))
+
+
+def test_each_bundle_of_the_checker_spans_two_rollups_if_all_rollups_are_external() -> None:
+    rollups = "red:executors=1,green:executors=1,blue:executors=1"
+    with Devnet(1, rollups, time="virtual", seed=1) as devnet, Checker(devnet) as checker:
+        trio.run(pass_virtual_time, LOAD_SECONDS)
+    spans = [submission.bundle.rollups for submission in checker.workload.submissions]
+    assert min(map(len, spans)) == 2
+    assert set().union(*spans) == {"red", "green", "blue"}

@@ -148,3 +148,4 @@ def test_assets_that_move_to_a_plugin_without_load_count_as_conserved(
         builder.add_leg("alpha", alice, [sdk.operation("burn", "gold", 5)])
         builder.add_leg("mine", alice, [sdk.operation("mint", "gold", alice.address, 5)])
         assert client.transact(builder, alice).status is sdk.Status.COMMIT
+    assert "atomicity and progress were not tested on mine" in network.verdict

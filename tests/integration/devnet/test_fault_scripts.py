@@ -46,7 +46,7 @@ def test_fault_script_passes(
     runpy.run_path(str(script), run_name="__main__")
     summary = capsys.readouterr().err
     assert f"Exercised: {time}" in summary
-    assert "Checked: agreement" in summary
+    assert summary.splitlines()[-1].startswith("Passed")
 
 
 def test_virtual_script_of_the_guide_cuts_the_power_twice(capsys: pytest.CaptureFixture[str]) -> None:

@@ -91,4 +91,4 @@ def test_quorum_that_needs_a_slow_link_serves_every_node_at_the_pace_of_that_lin
         checker.wait_for_service()
         devnet.kill("val3")
     assert any("kill val3" in claim for claim in devnet.checked)
-    assert any("slow link" in claim for claim in devnet.unchecked)
+    assert any("slow link" in claim for claim in devnet.exceptions)

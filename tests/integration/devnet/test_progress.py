@@ -19,6 +19,7 @@ from tests.support.tools import needs_engine
 from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.release
+EXCEPTIONS = "Passed with exceptions"
 
 
 @pytest.fixture
@@ -94,7 +95,7 @@ def test_summary_names_an_exceeded_assumption_and_a_fault_that_was_too_short(
         devnet.kill("val1")
     summary = read_summary(capsys)
     assert "during" not in summary["Checked"]
-    assert "no quorum of correct validators" in summary["Not checked"]
+    assert "no quorum of correct validators" in summary[EXCEPTIONS]
     assert "progress during pause val0, which ended too soon" in summary["Not checked"]
 
 
@@ -109,7 +110,7 @@ def test_rollup_that_shares_all_its_bundles_with_a_dead_one_is_checked_alone(
         devnet.kill("gamma-0")
     summary = read_summary(capsys)
     assert "the isolation of the other rollups from gamma" in summary["Checked"]
-    assert "progress on gamma while it lacked a majority" in summary["Not checked"]
+    assert "progress was not guaranteed on gamma while it lacked a majority" in summary[EXCEPTIONS]
 
 
 def test_summary_claims_no_commits_if_the_only_rollup_is_dead(capsys: pytest.CaptureFixture[str]) -> None:
@@ -125,11 +126,11 @@ def test_rate_that_reaches_a_node_only_every_20_seconds_raises_no_false_alarm() 
         devnet.kill("val3")
 
 
-def test_executor_without_gossip_gets_no_bundles(capsys: pytest.CaptureFixture[str]) -> None:
+def test_executor_without_gossip_gets_no_bundles() -> None:
     devnet = Devnet(1, "alpha,gamma:executors=1", options=["--no-gossip"], time="virtual", seed=1)
-    with devnet, Checker(devnet):
+    with devnet, Checker(devnet) as checker:
         pass
-    assert "gossiped bundles" in read_summary(capsys)["Not checked"]
+    assert "gossiped bundles" in checker.notes[-1]
 
 
 def test_summary_names_an_instant_restart(capsys: pytest.CaptureFixture[str]) -> None:
@@ -178,7 +179,7 @@ def test_other_rollups_and_the_reserves_are_checked_if_the_only_executor_lies(
         trio.run(pass_virtual_time, 2)
     summary = read_summary(capsys)
     assert "conservation" in summary["Checked"]
-    assert "the state and the outputs of gamma" in summary["Not checked"]
+    assert "atomicity and progress were not guaranteed on gamma" in summary[EXCEPTIONS]
 
 
 def test_unequal_powers_outlast_elections_and_decide_which_crashes_are_tolerated(
@@ -220,3 +221,4 @@ def test_progress_is_checked_with_one_validator_dead_and_all_nodes_at_the_bounds
     summary = read_summary(capsys)
     assert "commits and RPC answers during" in summary["Checked"]
     assert "progress" not in summary["Not checked"]
+    assert "Passed" in summary

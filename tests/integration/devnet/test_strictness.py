@@ -135,7 +135,8 @@ def test_passing_run_says_what_it_has_not_checked(capsys: pytest.CaptureFixture[
     summary = capsys.readouterr().err
     assert "faults: 1 restart." in summary
     assert "plug-in" not in summary
-    assert "Not checked: a power_cut of val0 whose sync never came; the guarantees, because no Checker ran" in summary
+    assert "Not checked: a power_cut of val0 whose sync never came;" in summary
+    assert summary.endswith("No verdict: the guarantees were not checked, because no Checker ran to its end.\n")
 
 
 def test_power_cut_whose_sync_never_comes_fails_the_run() -> None:

@@ -24,7 +24,7 @@ def run_checker(devnet: Devnet, seconds: float = 1) -> None:
 
 def read_summary(capsys: pytest.CaptureFixture[str]) -> tuple[list[str], list[str]]:
     """Return the phrases about predictions on the lines "Checked" and "Not checked"."""
-    *_, checked, unchecked = capsys.readouterr().err.splitlines()
+    *_, checked, unchecked, _ = capsys.readouterr().err.splitlines()
 
     def select(line: str) -> list[str]:
         phrases = line.partition(": ")[2].removesuffix(".").split("; ")

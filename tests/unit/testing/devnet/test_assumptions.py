@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 
 import pytest
 
-from sequencer.testing.devnet.assumptions import Promises, find_promises
+from sequencer.testing.devnet.assumptions import Promises, find_promises, has_byzantine_third, list_untrusted_rollups
 from sequencer.testing.devnet.fault_types import Fault
 
 EQUAL_POWERS = {"val0": 1, "val1": 1, "val2": 1, "val3": 1}
@@ -93,6 +93,20 @@ def test_halves_have_no_quorum_but_still_owe_answers() -> None:
 
 def test_validators_that_reach_only_one_common_validator_are_all_connected() -> None:
     assert find(partition("val1", "val2", "val3")).connected == NODES
+
+
+@pytest.mark.parametrize(
+    ("seats", "liars", "is_untrusted"), [(1, 0, False), (1, 1, True), (2, 1, True), (3, 1, False), (3, 2, True)]
+)
+def test_rollup_is_untrusted_unless_most_executors_are_honest(seats: int, liars: int, is_untrusted: bool) -> None:
+    untrusted = list_untrusted_rollups(set(EXECUTORS[:liars]), {"gamma": EXECUTORS[:seats]})
+    assert untrusted == (["gamma"] if is_untrusted else [])
+
+
+def test_byzantine_third_is_a_share_of_the_power_and_not_of_the_validators() -> None:
+    assert not has_byzantine_third({"val0", "gamma-0"}, EQUAL_POWERS)
+    assert has_byzantine_third({"val0"}, {"val0": 1, "val1": 1, "val2": 1})
+    assert has_byzantine_third({"val0"}, EQUAL_POWERS | {"val0": 2})
 
 
 def test_rollup_stops_once_most_executors_are_dead_byzantine_or_cut_off() -> None:
