@@ -163,9 +163,7 @@ def load(
     for warning in report.list_warnings():
         print_diagnostic(f"warning: {warning}", "yellow")
     if report.bundles_partial:
-        print_diagnostic(
-            f"atomicity failed: the effects of {report.bundles_partial} bundles contradict their outcomes", "red"
-        )
+        print_diagnostic("atomicity failed: the effects of some bundles contradict their outcomes", "red")
     _require_clean([report.load])
     if report.bundles_partial:
         raise Exit(ExitCode.CHECK_FAILED)

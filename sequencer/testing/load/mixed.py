@@ -255,9 +255,8 @@ async def run_mixed_load(
             except (UnreachableError, ResponseError) as error:
                 load.add_mismatch(bundle_id, f"has unreadable markers: {error}")
                 continue
-            report.bundles_partial += is_partial(
-                (is_present for _, is_present in present), None if status is None else status is Status.COMMIT
-            )
+            is_committed = None if status is None else status is Status.COMMIT
+            report.bundles_partial += is_partial([is_present for _, is_present in present], is_committed)
             read = {marker.rollup.name for marker, _ in present}
             report.unread_rollups |= {marker.rollup.name for marker in markers} - read
             if status is not None and len(read) > 1:
