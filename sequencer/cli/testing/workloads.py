@@ -17,6 +17,7 @@ from sequencer.cli.common import (
     JsonFlag,
     RpcUrl,
     find_devnet,
+    get_chosen_url,
     list_urls,
     reject_options,
     resolve_node,
@@ -131,7 +132,7 @@ def load(
         Option(
             "--rpc",
             metavar="NODE",
-            help="URL or name of a node to send to. Repeatable. Defaults to the devnet's validators.",
+            help="URL or name of a node to send to. Repeatable. Defaults to $SEQUENCER_RPC or the devnet's validators.",
         ),
     ] = None,
     rate: Annotated[float, Option(metavar="N", help="Total transactions per second.")] = 100,
@@ -150,6 +151,8 @@ def load(
     from sequencer.testing.load.mixed import run_mixed_load
 
     urls = [resolve_node(node) for node in urls or ()]
+    if not urls and (chosen := get_chosen_url(None)):
+        urls = [chosen]
     if not urls:
         validators = find_devnet().get("validators")
         if isinstance(validators, list):
