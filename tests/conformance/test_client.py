@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from sequencer.api.encoding import encode_json
 from sequencer.cli.main import main
 from sequencer.testing.conformance.client.samples import BINDING, Samples
 from sequencer.testing.ledger import COMMAND, INITIAL_BALANCE, PAYMENT_GAS, make_payment
@@ -84,11 +85,15 @@ def test_sample_that_must_fail_but_succeeds_fails_the_check(
     assert evidence in failure["message"]
 
 
-def test_client_that_does_not_start_fails_every_check_with_its_output(tmp_path: Path) -> None:
-    report = check_client(tmp_path, "echo no genesis", SAMPLES)
-    (message,) = {failure["message"] for failure in report["failures"]}
-    assert "no genesis" in message
-    assert report["passed"] == 0
+def test_client_that_does_not_start_ends_the_run_with_its_output(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    samples = tmp_path / "samples.json"
+    samples.write_text(encode_json(SAMPLES))
+    assert main(["conformance", "--client", "echo no genesis", "--samples", str(samples)]) == 2
+    error = capsys.readouterr().err
+    assert "no case could run" in error
+    assert error.endswith("last output was:\n  no genesis\n")
 
 
 @pytest.mark.parametrize("options", [[], ["--samples", "absent.json"], ["--samples", __file__]])

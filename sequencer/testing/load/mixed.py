@@ -209,10 +209,11 @@ class MixedReport:
 
     def list_warnings(self) -> list[str]:
         """Return clauses that name the rollups on which the run could not test atomicity, with the reason."""
-        reasons = {
-            "none of the nodes has the state; add an executor with --rpc": self.unread_rollups,
-            "no bundle's effects were read there and on a second rollup": self.untested_rollups - self.unread_rollups,
-        }
+        unread = "none of the nodes has the state; start the executors, or add one with --rpc"
+        uncompared = (
+            "no bundle's effects were read there and on a second rollup (a data or client rollup is never read)"
+        )
+        reasons = {unread: self.unread_rollups, uncompared: self.untested_rollups - self.unread_rollups}
         return [
             f"atomicity was not tested on {', '.join(sorted(rollups))}, because {reason}"
             for reason, rollups in reasons.items()

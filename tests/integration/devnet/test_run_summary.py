@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from sequencer.testing import Checker, Devnet
+from sequencer.testing import Checker, Devnet, ViolationError
 from tests.support.waiting import pass_virtual_time
 
 PASSED = "Passed: nothing that was checked has failed."
@@ -48,6 +48,33 @@ def test_verdict_and_report_name_the_rollup_whose_executors_lie(
         "which lacked a majority of honest executors."
     )
     assert verdict in page.read_text()
+
+
+@pytest.mark.release
+def test_fault_outside_the_block_of_the_checker_is_listed_as_not_checked(capsys: pytest.CaptureFixture[str]) -> None:
+    with Devnet(1, "alpha,beta", full_nodes=1, time="virtual", seed=1) as devnet:
+        with Checker(devnet):
+            devnet.restart("full0")
+        devnet.kill("full0")
+    assert "\nNot checked: the effects of kill while no Checker ran;" in capsys.readouterr().err
+
+
+@pytest.mark.release
+def test_script_that_exits_early_has_no_verdict(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit), Devnet(1, "alpha,beta", time="virtual", seed=1) as devnet, Checker(devnet):
+        raise SystemExit(0)
+    assert read_verdict(capsys).startswith("No verdict: the script exited")
+
+
+@pytest.mark.release
+def test_script_that_catches_a_violation_has_no_verdict(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))  # A failed run keeps its files.
+    devnet = Devnet(1, "alpha,beta", options=["--mutant", "abort_skips_a_rollup"], time="virtual", seed=1)
+    with devnet, pytest.raises(ViolationError), Checker(devnet):
+        trio.run(pass_virtual_time, 5)
+    assert read_verdict(capsys).startswith("No verdict: the script has caught an error")
 
 
 @pytest.mark.release

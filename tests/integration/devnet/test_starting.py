@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shlex
 import shutil
@@ -47,6 +48,7 @@ def fail_to_start(directory: Path, rollups: str, *options: str, ready_seconds: i
     assert result.returncode == 2, result.stderr
     assert str(directory) not in result.stderr
     assert ".log" not in result.stderr
+    assert "config.toml" not in result.stderr
     return result.stderr
 
 
@@ -62,6 +64,18 @@ def test_failing_client_ends_the_devnet_although_another_is_still_starting(
     error = fail_to_start(tmp_path, "slow:client:executors=1,book:client:executors=1", *clients)
     assert error.startswith("error: book-0: the client failed to start: ")
     assert last_lines in error.partition("last log lines of the client:")[2]
+
+
+@pytest.mark.parametrize("options", [[], ["--client", "book=no-such-program"]])
+def test_missing_client_is_reported_under_the_option_that_names_it(options: list[str], tmp_path: Path) -> None:
+    assert fail_to_start(tmp_path, "book:client:executors=1", *options).startswith("error: --client")
+
+
+def test_attached_script_also_avoids_a_byzantine_node(tmp_path: Path) -> None:
+    with start_devnet(tmp_path, "--validators", "1", "--misbehave", "gamma-0=false_attestations") as devnet:
+        ready_file = tmp_path / "attached.json"
+        ready_file.write_text(json.dumps(devnet.ready))
+        assert Devnet.attach(ready_file).list_urls() == [devnet.ready["validators"][0]["rpc"]]
 
 
 def test_client_that_never_listens_is_quoted_after_the_timeout(tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ import trio
 
 from sequencer.api.discovery import make_discovery_path
 from sequencer.cli.commands.node import load_mutant
-from sequencer.cli.common import find_cause, get_reason
+from sequencer.cli.common import CommandError, find_cause, get_reason
 from sequencer.cli.testing.devnet.config import choose_config, make_run_options
 from sequencer.cli.testing.devnet.options import DevnetOptions
 from sequencer.cli.testing.devnet.processes import spawn_process, start_processes
@@ -24,6 +24,7 @@ from sequencer.node.genesis.network import NetworkSpec
 from sequencer.node.genesis.overrides import describe_ignored_fields
 from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.node.genesis.settlement import check_settlement
+from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
 from sequencer.node.lifecycle.signals import StopFlag, run_until_signal
 from sequencer.protocol.errors import LocalError
@@ -140,7 +141,13 @@ class DevnetStartup:
 
     def _run_processes(self, homes: Sequence[Home], make_supervisor: Callable[..., DevnetSupervisor]) -> None:
         for home in homes:
-            check_client(home)
+            try:
+                check_client(home)
+            except ConfigError as error:
+                if error.field != "executor.command":
+                    raise
+                # The devnet has written that setting, into a file that it may be about to delete.
+                raise CommandError(f"--client: {error.problem}", error.reason) from None
         assign_seats(homes, self._commands)
         if self._stop.is_set:
             return

@@ -66,7 +66,8 @@ def check_client(home: Home) -> Rollup | None:
     elif rollup.is_geth:
         find_geth(settings.geth_version or GETH_VERSION)
     elif shutil.which(program := shlex.split(settings.command)[0]) is None:
-        raise ConfigError("executor.command", f"cannot find the program {program}; install it or give its path")
+        remedy = "install it, make it executable or give its path"
+        raise ConfigError("executor.command", f"cannot run the program {program}; {remedy}")
     return rollup
 
 
@@ -78,7 +79,7 @@ def _check_settings(settings: ExecutorSettings, rollup: Rollup | None) -> None:
         needed = _GETH_ENDPOINT if given else ()
     elif rollup is not None and rollup.has_client:
         if not given:
-            remedy = f"set it or executor.rpc_url, or pass --client {rollup.name}=COMMAND to a devnet"
+            remedy = f"give a devnet --client {rollup.name}=COMMAND, and a node executor.command or executor.rpc_url"
             raise ConfigError("executor.command", f"must start the client of {rollup.name}; {remedy}")
         needed = ("command",) if settings.command else _REMOTE_ENDPOINT
     for name in given:

@@ -21,7 +21,7 @@ from sequencer.node.extensions.execution_clients.remote.connection import Remote
 from sequencer.node.extensions.execution_clients.remote.process import RemoteProcess
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.testing.conformance.client.samples import BINDING, Samples
-from sequencer.testing.conformance.results import CaseFailed
+from sequencer.testing.conformance.results import AdapterStartError, CaseFailed
 
 SUCCESS = "success"
 JUNK = {"junk": b"\xff\xfe\x00junk", "zero": b"\x00", "long_junk": b"\xff" * 60_000}
@@ -154,16 +154,13 @@ class ClientTestSession:
         self.recorded_heads: list[ExecutionHead] = []
         """The heads of the copy with which several checks compare theirs."""
         self._started = 0
-        self._start_problem = ""
 
     def run(self, check: Callable[[ClientTestSession], Awaitable[None]]) -> None:
         """Run a check, and then stop its clients and remove their files."""
-        if self._start_problem:
-            raise CaseFailed(self._start_problem)  # A silent program would otherwise delay every check by minutes.
         with TemporaryDirectory(prefix="sequencer-client-") as directory:
             self._directory = Path(directory)
             error = trio.run(self._run, check)
-            if isinstance(error, SequencerError):
+            if isinstance(error, SequencerError) and not isinstance(error, AdapterStartError):
                 raise CaseFailed(f"{error}\n{self._describe_output()}")
             if error is not None:
                 raise error
@@ -187,8 +184,10 @@ class ClientTestSession:
         except LocalError:
             if (client.directory / PID_FILE).exists():
                 raise  # It runs, and has refused the call.
-            self._start_problem = f"The client did not print `listening on URL`.\n{self._describe_output()}"
-            raise CaseFailed(self._start_problem) from None
+            problem = f"did not print `listening on URL`.\n{self._describe_output()}"
+            if self._started == 1:
+                raise AdapterStartError(f"--client: no case could run, because the client {problem}") from None
+            raise CaseFailed(f"The client {problem}") from None
         if client.head.number != 0 or client.head.failed is not None:
             problem = f"With an empty directory, the client starts at {_describe_head(client.head)}."
             raise CaseFailed(f"{problem} It must start at block 0, and keep its state in EXECUTION_DIRECTORY.")

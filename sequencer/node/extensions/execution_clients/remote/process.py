@@ -20,7 +20,7 @@ _LISTENING = re.compile(rb"listening on (http://[!-~]+)\s")
 class RemoteProcess(ClientProcess):
     """A program that serves the execution protocol. `client` is pointed at it whenever it starts."""
 
-    remedy = "check executor.command, which must print `listening on URL`"
+    remedy = "check the client's command, which must print `listening on URL`"
 
     def __init__(self, nursery: trio.Nursery, directory: Path, command: str, client: RemoteClient) -> None:
         super().__init__(nursery, directory.absolute(), client)
