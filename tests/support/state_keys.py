@@ -7,7 +7,8 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from sequencer.protocol.chain.genesis import Genesis, L1Config, Plugin
+from sequencer.protocol.chain.genesis import Genesis, Plugin
+from sequencer.protocol.chain.l1 import L1Config
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 ROLLUPS = (

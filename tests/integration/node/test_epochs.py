@@ -59,7 +59,9 @@ async def test_E8_clients_verify_across_epochs_and_a_restart_of_all_validators(
     assert (await run("proof", "receipt", item_id, "--out", path, "--genesis", genesis, "--rpc", url))[0] == 0
     assert (await run("proof", "sync", "--rpc", url))[1]["validators"] == list(homes.names)
     assert (
-        await run("proof", "get", "state", "--rollup", "alpha", "--key", "k", "--out", tmp_path / "state", "--rpc", url)
+        await run(
+            "proof", "get", "state", "--rollup", "alpha", "--key", "kv/k", "--out", tmp_path / "state", "--rpc", url
+        )
     )[0] == 0
     assert (await get_metrics(homes, "val0", "sequencer_epoch "))[0] >= 2
     await homes.kill()
