@@ -145,11 +145,12 @@ def test_A52_standby_that_gets_the_key_of_a_lost_executor_signs_within_the_epoch
 
 @pytest.mark.release
 def test_A52_rotations_and_promotions_under_load_abort_no_bundle_and_send_no_invalid_vote() -> None:
-    with Devnet(2, GAMMA, options=["--epoch-seconds", "8"], time="virtual", seed=3) as devnet:
+    with Devnet(2, GAMMA, options=["--epoch-seconds", "8"], time="virtual", seed=1) as devnet:
         devnet.add_rollup_node("standby", "gamma")
         for node in (*devnet.nodes, "standby"):
             devnet.delay(node, 300)
-        with Checker(devnet) as checker:
+        # Every request is for gamma. At this distance, twice the rate builds a queue with each handover (O12).
+        with Checker(devnet, rate=2.5) as checker:
             for node in ("gamma-0", "standby", "gamma-0", "standby"):
                 devnet.set_executor(node)
                 wait_for_next_epoch(devnet, node)
