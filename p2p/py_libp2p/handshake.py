@@ -121,6 +121,7 @@ class Libp2pHost:
             try:
                 if check is not None:
                     await check(str(peer_id), muxer)
+                await self._report_ended_connections(peer_id)
                 direction = "outbound" if muxer.is_initiator else "inbound"
                 self._connections[muxer] = await self._swarm.add_conn(_MuxedConn(muxer, peer_id), direction)
             except BaseException:
@@ -131,6 +132,16 @@ class Libp2pHost:
         finally:
             stream.socket.close()  # This has no effect once the muxer owns the descriptor.
         return str(peer_id), muxer
+
+    async def _report_ended_connections(self, peer_id: ID) -> None:
+        """Tell gossipsub of a peer's connections that have ended, before it learns of the peer's next one.
+
+        libp2p reports an end only 0.1 s after `release`. Gossipsub keeps its state by peer, so it would take the old
+        stream for that of a peer that has returned by then, and reset the new connection.
+        """
+        for conn in tuple(self._connections.values()):
+            if conn.muxed_conn.is_closed and conn.muxed_conn.peer_id == peer_id:
+                await self._swarm.notify_disconnected(conn)
 
     async def _handshake(self, stream: trio.SocketStream, dialed_peer_id: str | None) -> tuple[ID, Muxer]:
         expected = None if dialed_peer_id is None else ID.from_string(dialed_peer_id)
@@ -151,9 +162,10 @@ class Libp2pHost:
 
     async def release(self, muxer: Muxer) -> None:
         """Drop libp2p's state for a connection that has ended."""
-        conn = self._connections.pop(muxer)
+        conn = self._connections[muxer]
         with trio.CancelScope(shield=True), trio.move_on_after(CLOSE_SECONDS):
             await conn.close()
+        del self._connections[muxer]
         # libp2p would otherwise remember every disconnected peer forever.
         self._swarm.auto_connector.clear_cooldown(conn.muxed_conn.peer_id)
 
