@@ -34,7 +34,7 @@ from sequencer.api.websocket import DisconnectedError, WebSocket
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.connections import HttpConnection
 from sequencer.node.http.guard import EVM_PATH_PREFIX, HttpError, RequestGuard, check_json_content
-from sequencer.node.http.jsonrpc import JsonRpc, encode_error
+from sequencer.node.http.jsonrpc import JsonRpc, encode_error, make_params_error
 from sequencer.node.http.limits import MAX_ADDRESSES, FairPool, Throttle
 from sequencer.node.http.metrics import RpcMetrics
 from sequencer.node.rpc.backend import NotExecutedError, RpcBackend, UnavailableError
@@ -333,5 +333,5 @@ def _to_rpc_error(error: Exception) -> RpcError:
     if isinstance(error, RpcError):
         return error
     if isinstance(error, DecodeError):
-        return RpcError(ErrorCode.INVALID_PARAMS, str(error), {"path": error.path, "detail": error.reason})
+        return make_params_error(error)
     return RpcError(ErrorCode.UNAVAILABLE, str(error) or "timed out; reconnect and resend unanswered requests")

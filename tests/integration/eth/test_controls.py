@@ -179,6 +179,7 @@ async def test_argument_out_of_range_is_refused_with_its_limit(devnet: EthNode) 
         ("evm_setBlockGasLimit", hex(2**255), "evm_max_item_gas"),
         ("anvil_mine", hex(2**63), "at most"),
         ("anvil_loadState", "0x1234", "state dump of anvil"),
+        ("anvil_loadState", "\ud800", "unpaired surrogate"),
         ("anvil_reset", {"forking": {"jsonRpcUrl": "http://localhost"}}, "not supported"),
     ):
         assert message in (await devnet.fail(method, argument))[1]

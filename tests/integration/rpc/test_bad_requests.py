@@ -87,6 +87,14 @@ async def test_unknown_method_gets_method_not_found(server: RunningServer) -> No
     assert (await server.error("seq_doesNotExist"))["code"] == -32601
 
 
+async def test_lone_surrogate_outside_the_parameters_causes_no_internal_error(server: RunningServer) -> None:
+    status = {"jsonrpc": "2.0", "id": 1, "method": "seq_status"}
+    calls = [{**status, field: "\ud800"} for field in ("id", "method", "jsonrpc", "\ud800")]
+    responses = (await server.post(json.dumps(calls).encode())).json()
+    assert [response["id"] for response in responses] == ["\ud800", 1, 1, 1]
+    assert [response.get("error", {}).get("code") for response in responses] == [None, -32601, -32600, -32600]
+
+
 async def test_dev_methods_are_not_found_outside_a_devnet(nursery: trio.Nursery) -> None:
     server = await serve(nursery, InMemoryBackend(is_devnet=False))
     assert (await server.error("dev_accounts"))["code"] == -32601
@@ -108,6 +116,8 @@ PARAMETERS: dict[str, tuple[str, object, str]] = {
     "unknown rollup": ("seq_getState", {"rollup": "delta", "key": "a"}, "$.rollup"),
     "bad key": ("seq_getState", {"rollup": "alpha", "key": "a b"}, "$.key"),
     "lone surrogate": ("seq_getState", {"rollup": "\ud800", "key": "a"}, "$.rollup"),
+    "lone surrogate in a nested value": ("seq_getBlock", [1, {"a": ["\U0001f600", "\udc00"]}], "$[1].a[1]"),
+    "lone surrogate in a nested key": ("seq_getBlock", [1, {"a": {"\ud800": 1}}], "$[1].a"),
     "unknown kind of proof": ("seq_getProof", {"kind": "magic"}, "$.kind"),
     "bad nonce key": (
         "seq_getProof",

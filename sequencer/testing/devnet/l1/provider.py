@@ -12,9 +12,10 @@ from typing import Any
 
 import trio
 from starlette.requests import Request
-from starlette.responses import JSONResponse, Response
+from starlette.responses import Response
 from starlette.routing import Route
 
+from sequencer.api.encoding import encode_json
 from sequencer.api.l1_urls import remove_secrets
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.json_server import JsonRpcServer, read_body
@@ -71,7 +72,7 @@ class L1Provider:
                 result = await self._call_lagging(method, parameters, faults.lag_blocks)
             else:
                 result = await self._upstream.call(method, parameters)
-            response: Response = JSONResponse({"jsonrpc": "2.0", **envelope, "result": result})
+            response = _make_response({**envelope, "result": result})
         except ResponseError as error:
             message = remove_secrets(error.message, self._upstream_url)
             response = _make_error(envelope, 200, error.code, message, error.data.get("data"))
@@ -118,7 +119,12 @@ class L1Provider:
 
 def _make_error(envelope: dict[str, Any], status: int, code: int, message: str, data: object = None) -> Response:
     error = {"code": code, "message": message} | ({} if data is None else {"data": data})
-    return JSONResponse({"jsonrpc": "2.0", **envelope, "error": error}, status)
+    return _make_response({**envelope, "error": error}, status)
+
+
+def _make_response(fields: dict[str, Any], status: int = 200) -> Response:
+    # Starlette's `JSONResponse` cannot encode an id that has an unpaired surrogate.
+    return Response(encode_json({"jsonrpc": "2.0", **fields}), status, media_type="application/json")
 
 
 @asynccontextmanager
