@@ -233,10 +233,13 @@ class HealthMonitor(Collector):
         is_due = trio.current_time() - past.time >= self._window
         if statistics.has_stopped:
             return  # No block is expected at the halt of an upgrade, which reports its own problems.
+        is_certificate_overdue = is_due and certified < past.signed_height
         if is_due and stored <= past.stored:
             detail = f"; {statistics.sync_state}" if statistics.sync_state else ""
             if stored >= finalized and (waiting := self._describe_wait()) is not None:
                 detail += f"; in view {statistics.view}, this validator {waiting}"
+            if is_certificate_overdue:  # The next epoch cannot start without the certificate of a closing block.
+                detail += _describe_missing_votes(statistics)
             yield Problem.STALLED, f"no new block for more than {self._window:g} s{detail}"
         elif stored <= self._initial_height:
             yield Problem.STARTING, "no new block since the node started"
@@ -244,8 +247,9 @@ class HealthMonitor(Collector):
             yield Problem.CATCHING_UP, f"the chain is ahead of this node's height {stored}"
         if is_due and stored < past.finalized:
             yield Problem.EXECUTION_LAGGING, f"height {finalized} is final, but only {stored} is executed and stored"
-        if statistics.is_halted or (is_due and certified < past.signed_height and past.stored < stored):
-            yield Problem.CERTIFICATES_LAGGING, f"height {stored} is executed, but only {certified} is certified"
+        if statistics.is_halted or (is_certificate_overdue and past.stored < stored):
+            detail = f"height {stored} is executed, but only {certified} is certified"
+            yield Problem.CERTIFICATES_LAGGING, detail + _describe_missing_votes(statistics)
 
     def collect(self) -> Iterator[Metric]:
         problems = self.get_problems()
@@ -254,6 +258,12 @@ class HealthMonitor(Collector):
         for problem in Problem:
             family.add_metric([problem.value], problem in problems)
         yield family
+
+
+def _describe_missing_votes(statistics: ReplicaStatistics) -> str:
+    """Return a clause that names the members whose commitment votes are missing, or nothing if there are none."""
+    names = ", ".join(statistics.missing_commitment_voters)
+    return f"; no matching commitment vote has come from {names}" if names else ""
 
 
 def _is_catching_up(statistics: ReplicaStatistics, stored: Height) -> bool:

@@ -73,6 +73,23 @@ def test_guarantees_hold_after_messages_were_missing_across_the_end_of_an_epoch(
         trio.run(pass_virtual_time, 4)
 
 
+@pytest.mark.parametrize(
+    ("options", "silent", "problem"),
+    [
+        pytest.param((), ["val2", "val3"], "certificates_lagging", id="within an epoch"),
+        pytest.param(("--epoch-seconds", "3"), ["val1", "val2", "val3"], "stalled", id="at the end of an epoch"),
+    ],
+)
+def test_health_names_the_validators_whose_commitment_votes_are_missing(
+    options: tuple[str, ...], silent: list[str], problem: str
+) -> None:
+    with make_devnet(*options) as devnet:
+        devnet.drop("commitment_vote", sender=silent)
+        trio.run(pass_virtual_time, 20)
+        detail = devnet.call("val0", "seq_status")["problems"][problem]
+        assert detail.endswith(f"; no matching commitment vote has come from {', '.join(silent)}")
+
+
 def test_others_owe_progress_while_one_validator_gets_no_messages(capsys: pytest.CaptureFixture[str]) -> None:
     with make_devnet() as devnet, Checker(devnet, rate=2):
         devnet.hold(receiver="val3").wait_for_message()

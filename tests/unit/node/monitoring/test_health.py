@@ -27,6 +27,7 @@ HEALTHY = {
     "role": "validator",
     "peers": (1, 2),
     "epoch": 0,
+    "missing_commitment_voters": (),
     **dict.fromkeys(("is_behind", "is_halted", "has_stopped"), False),
     **dict.fromkeys(("alarm", "inbox_halt_reason", "observer_reason", "key_mismatch")),
     **dict.fromkeys(("executor", "sync_state")),

@@ -107,6 +107,19 @@ class CertifierHarness:
         return [e.certificate.height for e in self.effects if isinstance(e, out.StoreCommitmentCertificate)]
 
 
+def test_member_is_missing_unless_it_has_voted_for_a_recent_local_commitment() -> None:
+    _, first, second, third = (validator.name for validator in GROUP.committee.validators)
+    harness = CertifierHarness()
+    assert harness.core.list_missing_voters() == ()
+    harness.execute(1).vote(1, 1).vote(2, 1, "diverged")
+    assert harness.core.list_missing_voters() == (second, third)
+    latest = 1 + MAX_RESENT_VOTES
+    harness.execute(*range(2, latest + 1)).vote(3, latest)
+    assert harness.core.list_missing_voters() == (first, second)
+    harness.vote(1, latest)
+    assert harness.core.list_missing_voters() == ()
+
+
 def test_E2b_signed_height_vote_is_persisted_before_it_is_broadcast() -> None:
     effects = CertifierHarness().execute(1).effects
     assert [type(effect) for effect in effects] == [out.PersistVote, out.Broadcast]
