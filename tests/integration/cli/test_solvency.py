@@ -57,6 +57,16 @@ async def test_S9_node_with_an_alarm_serves_totals_and_all_pages_of_claims(
     assert [error["data"] for error in errors] == [{"reason": "pruned"}, {"reason": "future"}]
 
 
+async def test_missing_proof_of_a_token_does_not_deny_its_balance(node: InMemoryBackend, nursery: trio.Nursery) -> None:
+    server = RunningServer(node, await nursery.start(serve_rpc, node, RpcConfig()))
+    query = {"kind": "solvency", "address": "0x" + BOB.hex()}
+    token = await server.error("seq_getProof", {**query, "asset": "0x" + "89" * 20})
+    ether = await server.error("seq_getProof", {**query, "asset": "eth"})
+    assert "only built-in assets and ether from the L1 have a solvency proof" in str(token["message"])
+    assert str(ether["message"]).startswith("the claims of epoch 0 list no eth for this account")
+    assert token["data"] == ether["data"] == {"reason": "unknown"}
+
+
 async def test_S8_saved_proof_verifies_offline_until_it_is_altered(
     node: InMemoryBackend, nursery: trio.Nursery, shell: Shell, tmp_path: Path
 ) -> None:

@@ -70,10 +70,22 @@ async def prove_solvency(call: CallContext, params: SolvencyProofParams) -> Proo
     chain = CertifiedChain((change.commitment,), change.certificate)
     proof = build_solvency_proof(call.backend.amended_genesis, claims, chain, params.asset, params.address)
     if proof is None:
-        message = f"the account had no {params.asset} on an embedded rollup at the end of epoch {claims.epoch}"
-        raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "unknown"})
+        raise RpcError(ErrorCode.NOT_FOUND, _explain_missing_proof(claims, params.asset), {"reason": "unknown"})
     call.charge(UNITS_PER_PATH * len(proof.balances))
     return ProofResponse(proof.to_bytes(), claims.height, claims.height)
+
+
+def _explain_missing_proof(claims: EpochClaims, asset: str) -> str:
+    """Say why an account has no solvency proof. It may still have a balance that no claim of its own covers (S3)."""
+    if claims.get_asset(asset) is None:
+        return (
+            f"the claims of epoch {claims.epoch} do not cover {asset}; only built-in assets and ether from the L1 have "
+            "a solvency proof, and seq_getSolvency lists them"
+        )
+    return (
+        f"the claims of epoch {claims.epoch} list no {asset} for this account; they show the end of that epoch, and "
+        "count what pools, contracts, plug-ins and external rollups hold only as totals"
+    )
 
 
 async def _load(call: CallContext, epoch: Epoch | None) -> tuple[EpochClaims, EpochChange | None]:
