@@ -12,8 +12,11 @@ Example:
 A *journal* holds the signed transactions of one operation, so that the operation can be repeated after a crash.
 """
 
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.l1 import encode_l1_checkpoint
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.assets import ETHER
+from sequencer.protocol.items.extensions.accusation import SignedCheckpoint, make_l1_offence
 from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.protocol.results.claims import Claim, ClaimProof
 from sequencer.sdk.bridge.client import Bridge, PartialCollectionError, collect_claims
@@ -32,6 +35,7 @@ __all__ = [
     "Claim",
     "ClaimProof",
     "ContractStatus",
+    "EpochChange",
     "FeeBudget",
     "Fees",
     "InboxRecord",
@@ -45,8 +49,11 @@ __all__ = [
     "Relayer",
     "SettlementContract",
     "Signed",
+    "SignedCheckpoint",
     "Turns",
     "UnconfirmedError",
     "collect_claims",
+    "encode_l1_checkpoint",
+    "make_l1_offence",
     "wait_for_receipt",
 ]
