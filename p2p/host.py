@@ -41,7 +41,6 @@ PING_SECONDS: Final = 2.0
 """The time in which a peer's first connection must answer when its second one arrives."""
 GO_AWAY_SECONDS: Final = 1.0
 """The time that a refused peer has to read the reason, which an immediate reset could discard."""
-LISTEN_BACKLOG: Final = 128
 LOGGED_ENDS_PER_SECOND: Final = 0.1
 """The rate at which a host logs the ends of one known peer's connections. All unknown peers count as one."""
 LOGGED_ENDS_BURST: Final = 10
@@ -91,7 +90,7 @@ class Host:
 
     async def bind(self) -> None:
         """Open the listening sockets. Raises `ListenError` if the address is unavailable."""
-        self._listeners = await open_listeners(HostPort(*parse_address(self._requested_address)), LISTEN_BACKLOG)
+        self._listeners = await open_listeners(HostPort(*parse_address(self._requested_address)))
         self._address = HostPort(*self._listeners[0].socket.getsockname()[:2]).multiaddress
 
     async def close(self) -> None:

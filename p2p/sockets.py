@@ -6,7 +6,7 @@ import errno
 import os
 import random
 import socket
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -14,16 +14,28 @@ import trio
 
 from p2p.addresses import HostPort, Scope
 from p2p.errors import ListenError
+from p2p.rate_limit import TokenBucket
 
+LISTEN_BACKLOG = 1_024
+"""The connections that can wait at a port. The system ignores further ones, whose clients try again after a second."""
+ACCEPTS_PER_SECOND = 500
+"""The rate at which a port accepts connections beyond one for each round of the event loop.
+
+An idle node makes thousands of rounds per second, and a saturated one only a few. Without this limit, a flood of
+connections would make every round long, and a vote takes many rounds.
+"""
+ACCEPT_BURST = 64
+"""The most such connections in one round. Each holds a descriptor before its handler can apply any limit."""
 ACCEPT_RETRY_SECONDS = 0.1
 _CAPACITY_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS)
+_LISTENER_ERRORS = (errno.EBADF, errno.EINVAL, errno.ENOTSOCK)
 
 
-async def open_listeners(address: HostPort, backlog: int) -> list[trio.SocketListener]:
+async def open_listeners(address: HostPort) -> list[trio.SocketListener]:
     """Listen on every IP address of `address`, or raise `ListenError`. `[::]` with a fixed port includes IPv4."""
     host = None if address.host == "::" and address.port else address.host
     try:
-        return list(await trio.open_tcp_listeners(address.port, host=host, backlog=backlog))
+        return list(await trio.open_tcp_listeners(address.port, host=host, backlog=LISTEN_BACKLOG))
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             reason = f"port {address.port} is in use{describe_owner(address.port)}"
@@ -41,7 +53,8 @@ async def serve_listeners(
 ) -> None:
     """Run `handler` for each connection until cancelled.
 
-    If an accept lacks descriptors or memory, call `on_failure` where `trio.serve_listeners` would log a traceback.
+    This takes over the sockets of `listeners`, and closes them. If an accept lacks descriptors or memory, it calls
+    `on_failure` where `trio.serve_listeners` would log a traceback, and tries again later.
     """
 
     async def handle(stream: trio.SocketStream) -> None:
@@ -49,10 +62,15 @@ async def serve_listeners(
             await handler(stream)
 
     async def accept(listener: trio.SocketListener) -> None:
-        async with listener:
+        # trio's own `accept` always yields, so it would take only one connection in each round of the event loop.
+        with socket.socket(fileno=listener.socket.detach()) as listening:
+            listening.setblocking(False)
+            allowance = TokenBucket(ACCEPTS_PER_SECOND, ACCEPT_BURST)
             while True:
+                await trio.lowlevel.wait_readable(listening.fileno())
                 try:
-                    nursery.start_soon(handle, await listener.accept())
+                    for stream in _accept_waiting(listening, allowance):
+                        nursery.start_soon(handle, stream)
                 except OSError as error:
                     if error.errno not in _CAPACITY_ERRORS:
                         raise
@@ -62,6 +80,25 @@ async def serve_listeners(
     async with trio.open_nursery() as nursery:
         for listener in listeners:
             nursery.start_soon(accept, listener)
+
+
+def _accept_waiting(listening: socket.socket, allowance: TokenBucket) -> Iterator[trio.SocketStream]:
+    """Yield the connections that wait at a non-blocking socket: the first, and as many more as `allowance` has."""
+    now = trio.current_time()
+    while True:
+        try:
+            accepted, _ = listening.accept()
+        except BlockingIOError:
+            return
+        except OSError as error:
+            if error.errno in _CAPACITY_ERRORS + _LISTENER_ERRORS:
+                raise
+            # Any other error belongs to a connection that has failed while it waited.
+        else:
+            yield trio.SocketStream(trio.socket.from_stdlib_socket(accepted))
+        if allowance.get_delay(now, 1):
+            return
+        allowance.charge(1, now)
 
 
 async def connect(address: HostPort, scope: Scope) -> trio.SocketStream:

@@ -26,7 +26,6 @@ from sequencer.node.http.jsonrpc import Invoke, JsonRpc
 from sequencer.node.http.metrics import RpcMetrics
 
 MAX_BODY_BYTES = 64 << 10
-LISTEN_BACKLOG = 64
 
 
 class JsonRpcServer:
@@ -42,7 +41,7 @@ class JsonRpcServer:
     async def start(self, nursery: trio.Nursery, listener: socket.socket | None = None) -> str:
         """Serve until `nursery` is cancelled, on `listener` if it is given. Return the base URL, which has no path."""
         if listener is None:
-            listeners = await open_listeners(self._config.listen, LISTEN_BACKLOG)
+            listeners = await open_listeners(self._config.listen)
         else:
             listeners = [trio.SocketListener(trio.socket.from_stdlib_socket(listener))]
         connections = ConnectionManager(self._serve, self._guard, self._config.limits, self._metrics)

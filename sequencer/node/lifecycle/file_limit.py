@@ -6,6 +6,7 @@ import resource
 from contextlib import suppress
 
 from p2p.protocols import MAX_HANDSHAKES
+from p2p.sockets import ACCEPT_BURST
 from sequencer.node.store.database import MAX_OPEN_FILES
 from sequencer.protocol.errors import LocalError
 
@@ -19,9 +20,11 @@ PREFERRED_LIMIT = 8_192
 def count_reserved_descriptors(hosts: int, validators: int, other_peers: int) -> int:
     """Return the most file descriptors that the store and the connections to peers can use.
 
-    The count allows for two validators dialing each other at the same time.
+    The count allows for two validators dialing each other at the same time, and for a burst of new connections at each
+    host and at the RPC port.
     """
-    return STORE_DESCRIPTORS + hosts * (MAX_HANDSHAKES + 2 * validators) + other_peers
+    new_connections = (hosts + 1) * ACCEPT_BURST
+    return STORE_DESCRIPTORS + hosts * (MAX_HANDSHAKES + 2 * validators) + other_peers + new_connections
 
 
 def fit_rpc_connections(wanted: int, reserved: int) -> int:

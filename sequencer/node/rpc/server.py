@@ -24,8 +24,6 @@ from sequencer.node.rpc.eth.service import EthereumService, ExecutorRole
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # The trio stubs that libp2p installs lack trio.TaskStatus.
 
-LISTEN_BACKLOG = 1_024
-
 
 async def serve_rpc(
     backend: RpcBackend,
@@ -58,7 +56,7 @@ async def serve_rpc(
     async with AsyncExitStack() as stack:
         listeners = {}
         for root, port in ports.items():
-            opened = await open_listeners(HostPort(config.listen.host, port), LISTEN_BACKLOG)
+            opened = await open_listeners(HostPort(config.listen.host, port))
             listeners[root] = [await stack.enter_async_context(listener) for listener in opened]
         task_status.started(int(listeners["/"][0].socket.getsockname()[1]))
         async with trio.open_nursery() as nursery:

@@ -23,7 +23,7 @@ from p2p.sockets import open_listeners, serve_listeners
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.connections import READ_BYTES, ConnectionManager, HttpConnection
 from sequencer.node.http.guard import EVM_PATH_PREFIX, HttpError, RequestGuard, check_json_content
-from sequencer.node.http.json_server import LISTEN_BACKLOG, read_body
+from sequencer.node.http.json_server import read_body
 from sequencer.node.http.metrics import RpcMetrics
 from sequencer.testing.devnet.ports import HOST
 from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS
@@ -40,9 +40,9 @@ async def serve_proxy(
     `config` has the allowed origins and host names.
     """
     try:
-        listeners = await open_listeners(HostPort(HOST, port), LISTEN_BACKLOG)
+        listeners = await open_listeners(HostPort(HOST, port))
     except ListenError:
-        listeners = await open_listeners(HostPort(HOST, 0), LISTEN_BACKLOG)
+        listeners = await open_listeners(HostPort(HOST, 0))
     guard = RequestGuard(config, is_devnet=True)
     metrics = RpcMetrics(CollectorRegistry())
     timeout = DEVELOPMENT_LIMITS.max_request_seconds
