@@ -36,8 +36,8 @@ defaults:
   # Merged into the pod template. A list replaces the chart's list of the same name.
   #   spec: {imagePullSecrets: [{name: registry}], nodeSelector: {disk: ssd}, tolerations: [{operator: Exists}]}
   pod: {}
-  # Merged into the Service in the same way.
-  #   spec: {type: LoadBalancer}
+  # Merged into the Service in the same way. Without the policy Local, all outside peers share the limits of a few addresses.
+  #   spec: {type: LoadBalancer, externalTrafficPolicy: Local}
   service: {}
   # Written to config.toml at each start, as in `storage.archive: true`. A setting that you remove keeps its last value.
   # Only with open staking, a new pod needs `sync.trust: "EPOCH:0xDIGEST"` from the last two weeks, as `sequencer proof sync` prints it.

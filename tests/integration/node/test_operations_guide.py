@@ -11,24 +11,39 @@ import json
 import os
 import pickle
 import re
+import resource
 import shlex
 import shutil
+import socket
+import ssl
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 
 from sequencer.node.home.home import change_setting
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.devnet.api import Devnet, wait_until
 from tests.support.cli import JsonCli
 from tests.support.guides import Step, read_blocks
+from tests.support.nginx import CERTIFICATE, read_nginx_config, run_nginx
 from tests.support.repository import ROOT
 from tests.support.terminal import Job, Terminal
 
 UNSHARE = shlex.split("unshare --map-root-user --mount --net --pid --fork --kill-child --mount-proc")
 TIMEOUT_SECONDS = 120
+ATTACKER = "127.0.0.2"
+USER = "127.0.0.3"
+FLOOD_CONNECTIONS = 600
+CONNECTIONS_PER_ADDRESS = 512
+CALL = b'{"jsonrpc":"2.0","id":1,"method":"seq_networkId"}'
+HEAD = b"POST / HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n" % len(CALL)
 
 
 @pytest.mark.release
@@ -72,6 +87,84 @@ def test_validators_set_up_from_the_guide_finalize_bundles_before_and_after_movi
     steps = pickle.dumps(terminal.pending)
     terminal.pending = []  # The script checks that it has run them all.
     subprocess.run([*UNSHARE, sys.executable, __file__], input=steps, env=environment, check=True, timeout=580)
+
+
+@dataclass(frozen=True)
+class Proxy:
+    """The guide's nginx in front of a validator. Its clients' connections stay open until the test ends."""
+
+    port: int
+    tls: ssl.SSLContext
+    connections: ExitStack
+
+    def connect(self, source: str, *, has_tls: bool = True) -> socket.socket:
+        connection = socket.create_connection(("127.0.0.1", self.port), TIMEOUT_SECONDS, (source, 0))
+        self.connections.enter_context(connection)
+        if has_tls:
+            return self.connections.enter_context(self.tls.wrap_socket(connection, server_hostname="127.0.0.1"))
+        return connection
+
+    def request(self, source: str, data: bytes) -> int:
+        """Send a request on a new connection, and return the status of its response."""
+        connection = self.connect(source)
+        connection.sendall(data)
+        with HTTPResponse(connection) as response:
+            response.begin()
+            return response.status
+
+
+@pytest.fixture
+def proxy(tmp_path: Path) -> Iterator[Proxy]:
+    with ExitStack() as stack:
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 4 * FLOOD_CONNECTIONS), hard))
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, (soft, hard))
+        options = ["--set", 'rpc.trusted_proxies=["127.0.0.1"]', "--set", "rpc.limits.max_streams_per_address=1"]
+        devnet = stack.enter_context(Devnet(1, "alpha", options=options, time="real", strict=False))
+        node_port = urlsplit(devnet.get_url("val0")).port
+        assert node_port is not None
+        port = stack.enter_context(run_nginx(read_nginx_config(), tmp_path, node_port))
+        yield Proxy(port, ssl.create_default_context(cafile=tmp_path / CERTIFICATE), stack)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(
+    ("has_tls", "data"),
+    [
+        pytest.param(False, b"", id="silence"),
+        pytest.param(False, b"\x16\x03\x01\x02\x00\x01", id="incomplete TLS handshake"),
+        pytest.param(True, HEAD[:20], id="incomplete head"),
+        pytest.param(True, HEAD + CALL[:1], id="incomplete body"),
+        pytest.param(True, HEAD + CALL, id="idle after a call"),
+    ],
+)
+def test_proxy_refuses_an_address_that_holds_many_connections_and_serves_another(
+    proxy: Proxy, has_tls: bool, data: bytes
+) -> None:
+    for _ in range(FLOOD_CONNECTIONS):
+        with suppress(ConnectionError, ssl.SSLEOFError):
+            proxy.connect(ATTACKER, has_tls=has_tls).sendall(data)
+    with pytest.raises((ConnectionError, ssl.SSLEOFError)):
+        proxy.connect(ATTACKER)
+    assert [proxy.request(USER, HEAD + CALL) for _ in range(5)] == [200] * 5
+
+
+@pytest.mark.release
+def test_proxy_serves_as_many_connections_of_one_address_as_the_guide_says(proxy: Proxy) -> None:
+    assert {proxy.request(USER, HEAD + CALL) for _ in range(CONNECTIONS_PER_ADDRESS)} == {200}
+
+
+@pytest.mark.release
+def test_node_behind_the_proxy_limits_each_client_by_its_real_address(proxy: Proxy) -> None:
+    subscribe = b"GET /events HTTP/1.1\r\nhost: localhost\r\nx-forwarded-for: %s\r\n\r\n"
+    assert proxy.request(ATTACKER, subscribe % USER.encode()) == 200
+    assert proxy.request(ATTACKER, subscribe % b"192.0.2.1") == 503
+    assert proxy.request(USER, subscribe % ATTACKER.encode()) == 200
+
+
+@pytest.mark.release
+def test_proxy_passes_a_request_on_without_storing_its_body_first(proxy: Proxy) -> None:
+    assert proxy.request(USER, HEAD.replace(b"application/json", b"text/plain")) == 415
 
 
 def run(command: str) -> str:
@@ -144,7 +237,7 @@ class Hosts(Terminal):
 
 def follow_guide() -> None:
     hosts = Hosts(pickle.load(sys.stdin.buffer), "a", "b", "c", "d", "full", "admin")
-    Path("nginx.conf").write_text(read_blocks("operations", "Behind nginx", "nginx")[0])
+    Path("nginx.conf").write_text(read_nginx_config())
     Path("swap.json").write_text(read_blocks("operations", "Sending a bundle through the proxy", "json")[0])
     run(
         "openssl req -x509 -newkey ed25519 -nodes -subj /CN=d -addext subjectAltName=DNS:d.example.org "

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import shutil
-import socket
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +18,7 @@ from p2p.addresses import HostPort
 from sequencer.api.errors import ErrorCode
 from sequencer.api.stream import BlockMessage
 from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.cpu_budget import CpuBudget, Meter
 from sequencer.node.http.guard import RequestGuard
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.server import serve_rpc
@@ -28,8 +26,8 @@ from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint
 from tests.integration.rpc.conftest import RunningServer
 from tests.integration.rpc.test_http import STATUS, connect, make_post
+from tests.support.nginx import CERTIFICATE, read_nginx_config, run_nginx
 from tests.support.rpc_backend import InMemoryBackend
-from tests.unit.specs.markdown import read_document, read_fenced
 
 APP = "https://app.example"
 CONFIG = RpcConfig(allowed_hosts=("rpc.example",), cors_origins=(APP,), trusted_proxies=("127.0.0.0/8",))
@@ -86,6 +84,23 @@ def test_client_is_the_nearest_untrusted_hop(peer: str, header: str, client: str
     assert RequestGuard(CONFIG).identify_client(peer, header) == client
 
 
+async def test_malformed_head_waits_for_the_budget_of_its_client_and_not_of_the_proxy(
+    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = await start(nursery)
+    waiting_clients = set()
+
+    async def record_wait(budget: CpuBudget, meter: Meter) -> None:
+        waiting_clients.add(meter.client)
+
+    monkeypatch.setattr(CpuBudget, "wait", record_wait)
+    head = b"POST / HTTP/1.1\r\nX-Forwarded-For: 192.0.2.1\r\nHost: localhost\r\nBad: a\x0bb\r\n\r\n"
+    async with await trio.open_tcp_stream("127.0.0.1", server.port) as stream:
+        await stream.send_all(head + b"\r\nX-Forwarded-For: 192.0.2.2\r\n\r\n")
+        assert (await stream.receive_some()).startswith(b"HTTP/1.1 400")
+    assert waiting_clients == {"192.0.2.1"}
+
+
 async def test_clients_of_a_proxy_have_separate_rate_limits(nursery: trio.Nursery) -> None:
     server = await start(nursery, limits=RpcLimits(rate_per_second=0.001, rate_burst=2))
     responses = [await server.post(STATUS, **{"x-forwarded-for": f"192.0.2.{n}"}) for n in (1, 1, 2)]
@@ -137,30 +152,12 @@ async def test_malformed_url_is_explained(url: str) -> None:
 
 @pytest.fixture
 async def proxy(server: RunningServer, tmp_path: Path) -> AsyncIterator[str]:
-    """Run nginx with the guide's configuration and a self-signed `cert.pem`, and yield its host and port."""
-    nginx = shutil.which("nginx") or shutil.which("/usr/sbin/nginx")
-    if nginx is None or shutil.which("openssl") is None:
-        pytest.skip("needs nginx and openssl")
-    request = "openssl req -x509 -newkey ed25519 -nodes -keyout key.pem -out cert.pem -subj /CN=test"
-    await trio.run_process([*request.split(), "-addext", "subjectAltName=IP:127.0.0.1"], cwd=tmp_path)
-    location, _ = read_fenced(read_document("docs/operations.md"), "nginx")
-    paths = "".join(f"{name}_temp_path temp;" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.setblocking(False)
-        address, descriptor = f"127.0.0.1:{listener.getsockname()[1]}", listener.fileno()
-        (tmp_path / "nginx.conf").write_text(f"""
-            daemon off; pid pid; events {{}}
-            http {{ access_log off; {paths} server {{
-                listen {address} ssl; ssl_certificate cert.pem; ssl_certificate_key key.pem;
-                location /down/ {{ return 502; }} {location.replace("21003", str(server.port))}
-            }} }}""")
-        command = [nginx, "-p", str(tmp_path), "-c", "nginx.conf", "-e", "stderr"]
-        # nginx inherits the listening sockets that this variable names.
-        run = partial(trio.run_process, command, env={"NGINX": f"{descriptor};"}, pass_fds=[descriptor])
-        async with trio.open_nursery() as nursery:
-            await nursery.start(run)
-            yield address
-            nursery.cancel_scope.cancel()
+    """Run the guide's nginx with the path prefix that the guide describes, and yield its host and port."""
+    config = read_nginx_config().replace("location = /metrics", "location = /sequencer/metrics")
+    config = config.replace("location / {", "location /down/ { return 502; } location /sequencer/ {")
+    config = config.replace(":21003;", ":21003/;")
+    with run_nginx(config, tmp_path, server.port) as port:
+        yield f"127.0.0.1:{port}"
 
 
 @pytest.mark.release
@@ -168,7 +165,7 @@ async def test_clients_work_through_nginx_and_report_its_failures(
     server: RunningServer, proxy: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server.node.advance()
-    tls = ssl.create_default_context(cafile=tmp_path / "cert.pem")
+    tls = ssl.create_default_context(cafile=tmp_path / CERTIFICATE)
     async with await trio.open_ssl_over_tcp_stream(
         "127.0.0.1", HostPort.parse(proxy).port, ssl_context=tls, https_compatible=True
     ) as stream:
@@ -178,7 +175,7 @@ async def test_clients_work_through_nginx_and_report_its_failures(
             received += await anext(stream)
         assert b": keep-alive\n" not in received  # No later write was needed to flush the event.
     await check_failure(f"https://{proxy}/sequencer", "self.signed certificate")
-    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "cert.pem"))
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / CERTIFICATE))
     await check_call_and_websocket(f"https://{proxy}/sequencer")
     await check_call_and_websocket(f"wss://user:secret@{proxy}/sequencer/?key=1")
     await check_failure(f"https://{proxy}/down", "HTTP 502")
