@@ -43,7 +43,7 @@ async def count_turns(url: str, gap_seconds: float) -> list[int]:
     port = urlsplit(url).port
     assert port is not None
     turn = 0
-    waited_turns = []
+    waited_turns: list[int] = []
 
     async def call_repeatedly() -> None:
         nonlocal turn
