@@ -11,6 +11,7 @@ import trio
 
 from sequencer import sdk
 from sequencer.testing import Devnet
+from tests.support.waiting import pass_virtual_time
 
 CLIENTS = 150
 TRANSFERS_PER_SECOND = 400
@@ -30,7 +31,7 @@ async def offer_transfers(url: str) -> None:
                     transfer = sdk.operation("transfer", "gold", payer.address, 1)
                     builder = sdk.BundleBuilder(genesis).add_leg("alpha", payer, [transfer])
                     await sender.send(sdk.sign_bundle(builder.build(payer, sequence, 0, nonce_key=key), [payer]), None)
-                    await trio.sleep(1 / TRANSFERS_PER_SECOND)
+                    await pass_virtual_time(1 / TRANSFERS_PER_SECOND)
 
 
 async def ask_whether_live(stream: trio.SocketStream) -> None:
@@ -59,12 +60,12 @@ async def count_turns(url: str, gap_seconds: float) -> list[int]:
 
     async with AsyncExitStack() as streams, trio.open_nursery() as background:
         background.start_soon(offer_transfers, url)
-        await trio.sleep(1)
+        await pass_virtual_time(1)
         background.start_soon(call_repeatedly)
         async with trio.open_nursery() as clients:
             for _ in range(CLIENTS):
                 clients.start_soon(call_once)
-                await trio.sleep(gap_seconds)
+                await pass_virtual_time(gap_seconds)
         background.cancel_scope.cancel()
     return waited_turns
 
