@@ -10,7 +10,7 @@ Times are in seconds on a monotonic clock.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final, Protocol, TypeVar
 
 from p2p.network import NetworkConfig, RemotePeer
@@ -82,6 +82,23 @@ class AdmissionControl:
             return new
         evictions.charge(1, now)
         return victim
+
+    def select_buffer_evictions(self, sizes: Mapping[_Peer, int]) -> list[_Peer]:
+        """Return the untrusted peers to disconnect so that the buffers of the others fit into `max_buffer_bytes`.
+
+        `sizes` has the buffered bytes of each peer. The address with the most gives up its largest peer first. An
+        address could otherwise fill the limit with many peers, each a little smaller than an honest follower.
+        """
+        remaining = dict(sizes)
+        by_address: Counter[str] = Counter()
+        for peer, size in remaining.items():
+            by_address[peer.address] += size
+        victims = []
+        while by_address.total() > self._limits.max_buffer_bytes:
+            victim = max(remaining, key=lambda peer: (by_address[peer.address], remaining[peer]))
+            by_address[victim.address] -= remaining.pop(victim)
+            victims.append(victim)
+        return victims
 
     def ban(self, peer_id: str, until: float) -> None:
         """Ban a peer until the given time. If the table is full, evict the ban that expires first."""

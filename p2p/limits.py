@@ -19,7 +19,7 @@ class PeerLimits:
     idle_seconds: Annotated[float, Meta(gt=0)] = 60.0
     """A peer that has sent no request or useful gossip for this long is the first to be replaced."""
     max_buffer_bytes: Annotated[int, Meta(ge=8 << 20)] = 32 << 20
-    """The buffers of all untrusted peers together. Beyond it, the peer with the largest buffers is disconnected."""
+    """The buffers of all untrusted peers together. Beyond it, the address with the most loses its largest peer."""
     cpu_share: Annotated[float, Meta(gt=0, le=1)] = 0.05
     """The fraction of a core for all untrusted peers, once each for connections, gossiped items and other gossip."""
     cpu_share_per_address: Annotated[float, Meta(gt=0, le=1)] = 0.04

@@ -96,6 +96,14 @@ class Stream:
         """The values of `_written` at which to send a ping, each with the event that its answer sets."""
         self._waiters = trio.lowlevel.ParkingLot()
 
+    @property
+    def buffered_bytes(self) -> int:
+        """The data that is held in memory, in both directions. A message stays whole until all of it has been sent."""
+        size = len(self.unread) + self.queued_bytes
+        if self._queue and isinstance(rest := self._queue[0], memoryview):
+            size += memoryview(rest.obj).nbytes - rest.nbytes
+        return size
+
     def enqueue(self, data: bytes) -> None:
         """Queue data for the next flush without copying it. The caller must bound `queued_bytes`."""
         if data and not self.is_closed:
@@ -238,8 +246,7 @@ class Muxer:
     @property
     def buffered_bytes(self) -> int:
         """The data that is held in memory for this connection, in both directions."""
-        streams = self._streams.values()
-        return self._socket.buffered_bytes + sum(len(stream.unread) + stream.queued_bytes for stream in streams)
+        return self._socket.buffered_bytes + sum(stream.buffered_bytes for stream in self._streams.values())
 
     def wrap_socket(self, wrap: Callable[[MessageSocket], MessageSocket]) -> None:
         """Replace the socket with `wrap(socket)`. Call this before `run`."""

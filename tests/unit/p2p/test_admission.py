@@ -98,3 +98,12 @@ def test_invalid_config_is_rejected_with_the_field_name(field: str, value: objec
     changed: dict[str, object] = {field: value}
     with pytest.raises(ConfigurationError, match=match):
         replace(CONFIG, **changed)  # type: ignore[arg-type]  # the table holds values of many types
+
+
+def test_address_with_the_most_buffers_loses_its_peers_before_a_larger_peer_of_another_address() -> None:
+    admission = AdmissionControl(replace(CONFIG, limits=PeerLimits(max_buffer_bytes=32 << 20)))
+    attackers = [Connected("attacker") for _ in range(16)]
+    sizes = dict.fromkeys(attackers, 2 << 20)
+    assert admission.select_buffer_evictions(sizes) == []
+    sizes[Connected("follower")] = 3 << 20
+    assert admission.select_buffer_evictions(sizes) == attackers[:2]

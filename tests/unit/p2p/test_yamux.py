@@ -189,3 +189,18 @@ async def test_idle_connection_stays_open_only_if_the_peer_answers_pings(
         muxer.keep_alive(max_silent_intervals=2)
         await wait_all_tasks_blocked()
     assert muxer.close_reason == (None if is_alive else "silent")
+
+
+async def test_message_counts_as_buffered_in_full_while_its_last_byte_is_unsent(
+    nursery: trio.Nursery, sockets: Sockets
+) -> None:
+    sender = start(nursery, sockets[0], is_initiator=True)
+    receiver = start(nursery, sockets[1])
+    outgoing = sender.open_stream()
+    outgoing.enqueue(bytes(INITIAL_WINDOW_BYTES + 1))
+    sender.flush()
+    incoming = await receiver.accept_stream()
+    await incoming.wait_for_bytes(INITIAL_WINDOW_BYTES)
+    assert (outgoing.queued_bytes, sender.buffered_bytes) == (1, INITIAL_WINDOW_BYTES + 1)
+    await read_exactly(incoming, INITIAL_WINDOW_BYTES + 1)
+    assert sender.buffered_bytes == 0
