@@ -6,7 +6,6 @@ plain function calls, because every `await` would make a vote wait for all other
 
 from __future__ import annotations
 
-import contextlib
 import socket
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -14,6 +13,7 @@ from typing import Final, Protocol
 import trio
 
 from p2p.errors import ConnectionLost, ProtocolViolation
+from p2p.sockets import limit_unsent_bytes
 
 MAX_PLAINTEXT_BYTES: Final = 65_535 - 16
 """The largest Noise message without its authentication tag."""
@@ -61,10 +61,7 @@ class NoiseSocket:
     def __init__(self, raw: socket.socket, cipher: Cipher, received: bytes = b"") -> None:
         """Wrap the TCP socket `raw` and own it. `received` is ciphertext that the handshake has read ahead."""
         raw.setblocking(False)
-        # trio limits unsent data to 16 KiB, which would spread a batch over many scheduler rounds. 0 lifts the limit.
-        # macOS rejects socket options once the peer has disconnected, which the next read reports.
-        with contextlib.suppress(AttributeError, OSError):
-            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 0)
+        limit_unsent_bytes(raw, 0)  # The 16 KiB of trio would spread a batch over many scheduler rounds.
         self._socket = raw
         self._cipher = cipher
         self._received = bytearray(received)

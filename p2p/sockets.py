@@ -6,7 +6,9 @@ import errno
 import os
 import random
 import socket
+import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -27,6 +29,8 @@ connections would make every round long, and a vote takes many rounds.
 ACCEPT_BURST = 64
 """The most such connections in one round. Each holds a descriptor before its handler can apply any limit."""
 ACCEPT_RETRY_SECONDS = 0.1
+_TCP_NOTSENT_LOWAT = 0x201 if sys.platform == "darwin" else 25
+"""A socket option whose name is missing from the builds of Python for old systems."""
 _CAPACITY_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS)
 _LISTENER_ERRORS = (errno.EBADF, errno.EINVAL, errno.ENOTSOCK)
 
@@ -99,6 +103,13 @@ def _accept_waiting(listening: socket.socket, allowance: TokenBucket) -> Iterato
         if allowance.get_delay(now, 1):
             return
         allowance.charge(1, now)
+
+
+def limit_unsent_bytes(connected: socket.socket | trio.socket.SocketType, limit: int) -> None:
+    """Let the kernel accept writes only while fewer than `limit` bytes wait to be sent. Zero restores its default."""
+    # macOS rejects socket options once the peer has disconnected, which the next read reports.
+    with suppress(OSError):
+        connected.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, limit)
 
 
 async def connect(address: HostPort, scope: Scope) -> trio.SocketStream:

@@ -32,7 +32,8 @@ defaults:
   # Empty for the cluster's default class. It must provide block storage, not a network file system.
   storageClass: ""
   resources:
-    requests: {cpu: "1", memory: 2Gi}
+    # This is 1 GiB for the node's own tables, and the 2 GiB that its clients and peers can add.
+    requests: {cpu: "1", memory: 3Gi}
   # Merged into the pod template. A list replaces the chart's list of the same name.
   #   spec: {imagePullSecrets: [{name: registry}], nodeSelector: {disk: ssd}, tolerations: [{operator: Exists}]}
   pod: {}

@@ -63,7 +63,8 @@ class JsonRpcServer:
     async def _handle_rpc(self, invoke: Invoke, request: Request) -> Response:
         with trio.fail_after(self._config.limits.max_idle_seconds):
             body = await read_body(request, MAX_BODY_BYTES)
-        reply = await JsonRpc(self._config.limits, self._metrics).respond(body, invoke)
+        with request["connection"].count_unsent() as unsent:
+            reply = await JsonRpc(self._config.limits, self._metrics).respond(body, invoke, unsent)
         if reply is None:
             return Response(status_code=204)
         return Response(reply, media_type="application/json")

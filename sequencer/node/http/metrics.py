@@ -24,6 +24,7 @@ class RpcMetrics:
             self.rejected.labels(status)
         self.streams = Gauge("sequencer_rpc_streams", "Open event streams.", registry=registry)
         self.connections = Gauge("sequencer_rpc_connections", "Open HTTP connections.", registry=registry)
+        self.unsent_bytes = Gauge("sequencer_rpc_unsent_bytes", "Bytes that clients have not read.", registry=registry)
         self.connections_dropped = counter("connections_dropped", "Connections closed at the limit.")
         self.connections_broken = counter("connections_broken", "Connections ended by an internal error.")
         self.accept_failures = counter("accept_failures", "Accepts that failed for lack of descriptors or memory.")

@@ -23,7 +23,7 @@ from wsproto.events import AcceptConnection
 from wsproto.utilities import RemoteProtocolError
 
 from p2p.rate_limit import RateLimiter
-from sequencer.api.encoding import to_hex
+from sequencer.api.encoding import count_json_elements, to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.genesis_condition import GENESIS_PARAMETER
 from sequencer.api.health import is_ready
@@ -35,7 +35,7 @@ from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.connections import HttpConnection
 from sequencer.node.http.guard import EVM_PATH_PREFIX, HttpError, RequestGuard, check_json_content
 from sequencer.node.http.jsonrpc import JsonRpc, encode_error, make_params_error
-from sequencer.node.http.limits import MAX_ADDRESSES, FairPool, Throttle
+from sequencer.node.http.limits import BYTES_PER_JSON_ELEMENT, MAX_ADDRESSES, FairPool, Throttle
 from sequencer.node.http.metrics import RpcMetrics
 from sequencer.node.rpc.backend import NotExecutedError, RpcBackend, UnavailableError
 from sequencer.node.rpc.block_feed import BlockFeed
@@ -173,10 +173,10 @@ class RpcApplication:
         check_json_content(request)
         charge(1)
         invoke = partial(dispatcher.invoke, charge, seen_height=_read_height(request, SEEN_HEIGHT_PARAMETER))
-        with self._slots.open(connection, needed_rollups) as reservation:
+        with self._slots.open(connection, needed_rollups) as reservation, connection.count_unsent() as unsent:
             body = await self._read_body(request, reservation)
             charge(len(body) // 1024)
-            response = await self._jsonrpc.respond(body, invoke, reservation.admit)
+            response = await self._jsonrpc.respond(body, invoke, unsent, reservation.admit)
         if response is None:
             return Response(status_code=204)
         headers = {}
@@ -195,12 +195,16 @@ class RpcApplication:
         """Read the body, or raise `HttpError` if it exceeds the size, memory or time limit."""
         self._check_body_size(int(request.headers.get("content-length", 0)))
         body = bytearray()
+        parsed_size = 0
         with trio.move_on_after(self._limits.max_request_seconds):
             while (message := await request.receive())["more_body"]:
                 body += message["body"]
                 self._check_body_size(len(body))
-                if len(body) > self._limits.large_body_bytes:
-                    reservation.hold_body(len(body))
+                # A request keeps its parsed form while it waits, and a short text can have many values.
+                parsed_size += BYTES_PER_JSON_ELEMENT * count_json_elements(message["body"])
+                size = max(len(body), min(parsed_size, self._limits.max_body_bytes))
+                if size > self._limits.large_body_bytes:
+                    reservation.hold_body(size)
             return bytes(body)
         raise HttpError.for_limit(408, "the body did not arrive in time", "max_request_seconds")
 
@@ -308,6 +312,19 @@ class RpcApplication:
         return Response(generate_latest(self._metrics.registry), media_type=CONTENT_TYPE_PLAIN_0_0_4)
 
 
+class ServerWebSocket(WebSocket):
+    """A WebSocket whose messages count against the budget for responses, also while they wait behind others."""
+
+    def __init__(self, connection: HttpConnection, protocol: WSConnection, max_message_bytes: int) -> None:
+        super().__init__(connection, protocol, max_message_bytes)
+        self._connection = connection
+
+    async def send(self, message: bytes | str) -> None:
+        with self._connection.count_unsent() as unsent:
+            unsent.add(len(message))
+            await super().send(message)
+
+
 def _read_height(request: Request, parameter: str) -> Height:
     """Return a height in the URL, or 0 if it has none. Raise `HttpError` if it is malformed."""
     text = request.query_params.get(parameter, "0")
@@ -326,7 +343,7 @@ def _read_handshake(request: Request, max_message_bytes: int) -> WebSocket:
     except (RemoteProtocolError, UnicodeError) as error:
         raise HttpError(400, f"invalid WebSocket handshake: {error}", headers=_UPGRADE) from None
     next(protocol.events())  # This event only repeats the request.
-    return WebSocket(request["connection"], protocol, max_message_bytes)
+    return ServerWebSocket(request["connection"], protocol, max_message_bytes)
 
 
 def _to_rpc_error(error: Exception) -> RpcError:

@@ -1,7 +1,7 @@
 """The `GET /events` route, which streams blocks and their finality certificates as server-sent events.
 
-The stream reads from the store at the client's pace, so nothing is buffered for a slow client. A client that stops
-reading is disconnected by the connection's write timeout.
+The stream reads from the store at the client's pace, so a slow client holds only the events that are being written.
+They count against the budget for responses. A client that stops reading is disconnected by the write timeout.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from starlette.types import Send
 from sequencer.api.encoding import encode_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results.blocks import PrunedEvent
-from sequencer.node.http.cpu_budget import as_subscription, run_metered
+from sequencer.node.http.cpu_budget import as_subscription, run_metered, start_work
 from sequencer.node.http.guard import HttpError
 from sequencer.node.http.limits import EVENT_BYTES_PER_UNIT, MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError, check_alarm
@@ -27,6 +27,8 @@ from sequencer.protocol.primitives import Height
 
 KEEP_ALIVE_SECONDS = 5.0
 """An idle stream sends a comment at this interval, so that both sides can detect a dead connection."""
+MAX_WRITE_BYTES = 256 << 10
+"""The stream encodes no further block while it has this much to write."""
 _HEADERS = (
     (b"content-type", b"text/event-stream; charset=utf-8"),
     (b"cache-control", b"no-store"),
@@ -49,7 +51,7 @@ async def stream_events(backend: RpcBackend, throttle: Throttle, request: Reques
             nursery.start_soon(run_metered, watch_client)
             with as_subscription():
                 async for event in events:
-                    await send({"type": "http.response.body", "body": event.encode(), "more_body": True})
+                    await send({"type": "http.response.body", "body": event, "more_body": True})
             nursery.cancel_scope.cancel()
     await send({"type": "http.response.body"})
 
@@ -63,9 +65,9 @@ def read_start_height(request: Request) -> Height:
     return min(int(text) + (seen is not None), U64_MAX)
 
 
-async def generate_events(backend: RpcBackend, throttle: Throttle, start: Height) -> AsyncGenerator[str, None]:
+async def generate_events(backend: RpcBackend, throttle: Throttle, start: Height) -> AsyncGenerator[bytes, None]:
     """Yield `block` events from `start`, each `certificate` after the blocks it covers, and `pruned` for a gap."""
-    yield ": connected\n\n"
+    yield b": connected\n\n"
     try:
         async with aclosing(_follow_chain(backend, throttle, start)) as events:
             async for event in events:
@@ -74,22 +76,18 @@ async def generate_events(backend: RpcBackend, throttle: Throttle, start: Height
         yield _format("error", {"code": ErrorCode.UNAVAILABLE, "message": str(error)})
 
 
-async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) -> AsyncGenerator[str, None]:
+async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) -> AsyncGenerator[bytes, None]:
     height = max(start, 1)
     certified = 0
     seen = 0
     while True:
         await throttle.wait()
-        records = await backend.get_blocks(height, height + BLOCKS_PER_READ)
-        check_alarm(backend)
-        throttle.charge(sum(MESSAGE_UNITS + READ_ITEM_UNITS * len(record.block.results) for record in records))
-        for record in records:
-            event = f"event: block\nid: {record.block.header.height}\ndata: {await encode_block(backend, record)}\n\n"
-            throttle.charge(len(event) // EVENT_BYTES_PER_UNIT)
-            yield event
-        height += len(records)
+        events, count = await _read_block_events(backend, throttle, height)
+        if count:
+            yield events
+        height += count
         status = await backend.get_status()
-        if not records and (available := skip_missing(backend.amended_genesis, status, height)) > height:
+        if not count and (available := skip_missing(backend.amended_genesis, status, height)) > height:
             yield _format("pruned", PrunedEvent(height, available))
             height = available
             continue
@@ -98,12 +96,33 @@ async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) 
             if certificate is not None:  # A certificate that is not yet on disk triggers another update later.
                 certified = certificate.height
                 yield _format("certificate", make_certificate_info(certificate))
-        if not records:
+        if not count:
             with trio.move_on_after(KEEP_ALIVE_SECONDS) as timeout:
                 seen = await backend.wait_for_update(seen)
             if timeout.cancelled_caught:
-                yield ": keep-alive\n\n"
+                yield b": keep-alive\n\n"
 
 
-def _format(event: str, data: object) -> str:
-    return f"event: {event}\ndata: {encode_json(data)}\n\n"
+async def _read_block_events(backend: RpcBackend, throttle: Throttle, height: Height) -> tuple[bytes, int]:
+    """Return the events of the next few blocks from `height` on, and their number.
+
+    The decoded blocks are freed before anything is written, so a slow client cannot keep them in memory.
+    """
+    start_work()
+    records = await backend.get_blocks(height, height + BLOCKS_PER_READ)
+    check_alarm(backend)
+    throttle.charge(sum(MESSAGE_UNITS + READ_ITEM_UNITS * len(record.block.results) for record in records))
+    events = []
+    size = 0
+    for record in records:
+        data = await encode_block(backend, record)
+        events.append(f"event: block\nid: {record.block.header.height}\ndata: {data}\n\n".encode())
+        size += len(events[-1])
+        if size >= MAX_WRITE_BYTES:
+            break
+    throttle.charge(size // EVENT_BYTES_PER_UNIT)
+    return b"".join(events), len(events)
+
+
+def _format(event: str, data: object) -> bytes:
+    return f"event: {event}\ndata: {encode_json(data)}\n\n".encode()

@@ -31,6 +31,7 @@ DEVELOPMENT_LIMITS = RpcLimits(
     max_write_seconds=60.0,
     max_body_bytes=32 << 20,
     body_budget_bytes=256 << 20,
+    response_budget_bytes=2 << 30,
     max_requests=4_096,
     max_streams=1_024,
     max_streams_per_address=1_024,

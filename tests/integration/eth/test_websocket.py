@@ -14,6 +14,9 @@ from sequencer.api.encoding import encode_json
 from sequencer.api.websocket import WebSocket
 from tests.integration.eth.conftest import LOGGER, EthNode
 from tests.support.core.evm import sign
+from tests.support.waiting import pass_virtual_time
+
+EMIT_100_LOGS_OF_4_KB = bytes.fromhex("60645b610fa05fa06001900380600257")
 
 
 class Subscriber:
@@ -89,3 +92,42 @@ async def test_held_calls_let_later_ones_pass_and_are_bounded(
         await node.call("eth_sendRawTransaction", first.raw)
         statuses = dict([await receive_status() for _ in range(limit)])
         assert statuses == dict.fromkeys(range(limit), "committed")
+
+
+async def read_unsent_bytes(node: EthNode) -> float:
+    metrics = (await node.http.get(f"{node.url}/metrics")).text
+    [line] = [line for line in metrics.splitlines() if line.startswith("sequencer_rpc_unsent_bytes")]
+    return float(line.split()[1])
+
+
+async def test_responses_that_wait_behind_an_unread_one_count_against_the_budget(node: EthNode) -> None:
+    waiting = {"jsonrpc": "2.0", "id": "x" * 100_000, "method": "seq_getRawBundle"}
+    sign(node.wallet.make())  # Without this nonce, the next transaction stays pending.
+    pending = sign(node.wallet.make())
+    async with await trio.open_tcp_stream("127.0.0.1", urlsplit(node.url).port or 0) as stream:
+        client = Subscriber(stream)
+        await client.socket.send_event(events.Request("localhost", "/evm/evm-a"))
+        await client.socket.receive_event()
+        await client.call("eth_sendRawTransaction", pending.raw)
+        for _ in range(9):
+            await client.socket.send(encode_json(waiting | {"params": [pending.hash, None, 1_000]}))
+        await pass_virtual_time(2)
+        assert await read_unsent_bytes(node) > 700_000  # The connection's buffers hold the other two.
+    await pass_virtual_time(1)
+    assert await read_unsent_bytes(node) == 0
+
+
+async def test_logs_for_a_slow_subscriber_count_against_the_budget_and_all_arrive(node: EthNode) -> None:
+    emitter = await node.deploy(EMIT_100_LOGS_OF_4_KB)
+    async with await trio.open_tcp_stream("127.0.0.1", urlsplit(node.url).port or 0) as stream:
+        client = Subscriber(stream)
+        await client.socket.send_event(events.Request("localhost", "/evm/evm-a"))
+        await client.socket.receive_event()
+        subscription = await client.call("eth_subscribe", "logs", {"address": emitter})
+        await node.transact(node.wallet.make(to=emitter, gas=4_000_000))
+        await pass_virtual_time(2)
+        assert await read_unsent_bytes(node) > 800_000
+        received = b""
+        while received.count(subscription.encode()) < 100:
+            received += await stream.receive_some()
+        assert await read_unsent_bytes(node) == 0

@@ -10,12 +10,11 @@ from typing import Any
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-import trio
 
 from sequencer.api.errors import RpcError
 from sequencer.api.ethereum_traces import TraceOptions
 from sequencer.node.extensions.execution_clients.client_process import PID_FILE
-from sequencer.node.http.cpu_budget import CURRENT_METER, Meter
+from sequencer.node.http.cpu_budget import CURRENT_METER, Meter, ThreadLock
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.sources.geth.traces import trace
 from sequencer.protocol.errors import DecodeError
@@ -34,7 +33,7 @@ async def test_A39_caller_pays_for_a_failed_call_and_cannot_run_scripts_or_fill_
     async with run_geth(tmp_path / "geth") as client:
         await client.ask(OpenClient())
         port = client.port
-        budget = Mock(wait=AsyncMock(), get_thread_lock=lambda meter: trio.Lock())
+        budget = Mock(wait=AsyncMock(), get_thread_lock=lambda meter: ThreadLock())
         token = CURRENT_METER.set(Meter(budget, "192.0.2.1"))
         with pytest.raises(RpcError, match="out of gas"):
             await port.call("eth_call", [{"input": LOOP, "gas": hex(50_000_000)}, "latest"])

@@ -1,7 +1,7 @@
 """JSON-RPC on a WebSocket, which adds `eth_subscribe` and `eth_unsubscribe` to the methods of an endpoint.
 
 Calls run in order, but one that waits for an outcome lets the later ones pass. Notifications are read from the chain at
-the client's pace, so nothing queues up for a slow reader.
+the client's pace, so a slow reader holds only the events of one poll, which count against the budget for responses.
 """
 
 from __future__ import annotations
@@ -16,9 +16,17 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.websocket import WebSocket
 from sequencer.node.http.connections import HttpConnection
-from sequencer.node.http.cpu_budget import CURRENT_METER, as_subscription, cpu_checkpoint, run_metered
+from sequencer.node.http.cpu_budget import (
+    CURRENT_METER,
+    as_subscription,
+    cpu_checkpoint,
+    run_metered,
+    start_work,
+    without_cpu_waits,
+)
 from sequencer.node.http.jsonrpc import Invoke, JsonRpc, Params, encode_result
 from sequencer.node.http.limits import MESSAGE_UNITS, FairPool, Throttle
+from sequencer.node.http.response_budget import UnsentData
 from sequencer.node.rpc.backend import check_alarm
 from sequencer.node.rpc.dispatch import RpcDispatcher
 from sequencer.node.rpc.eth.endpoint import EthEndpoint
@@ -104,7 +112,9 @@ class WebSocketSession:
         CURRENT_METER.set(meter and replace(meter))  # A meter names one method, and messages can overlap.
         try_hold_call.set(partial(self._try_hold, message, jsonrpc.limits.max_body_bytes))
         try:
-            if (response := await jsonrpc.respond(message.text, run_call)) is not None:
+            with self._connection.count_unsent() as unsent:
+                response = await jsonrpc.respond(message.text, run_call, unsent)
+            if response is not None:
                 await self._socket.send(response)
         finally:
             self._held.discard(message)
@@ -152,16 +162,34 @@ class WebSocketSession:
             for subscription_id in self._announced:
                 await cpu_checkpoint()
                 if subscription := self._subscriptions.get(subscription_id):
-                    for event in await subscription.cursor.poll():
-                        await self._notify(subscription_id, event)
+                    start_work()
+                    with self._connection.count_unsent() as unsent:
+                        await self._notify(subscription_id, await _poll_encoded(subscription.cursor, unsent))
 
-    async def _notify(self, subscription_id: int, event: object) -> None:
-        await self._throttle.wait()
-        if subscription_id in self._subscriptions:
-            params = f'{{"subscription":"{subscription_id:#x}","result":{await encode_result(event)}}}'
-            message = f'{{"jsonrpc":"2.0","method":"eth_subscription","params":{params}}}'
+    async def _notify(self, subscription_id: int, events: list[str]) -> None:
+        for event in events:
+            await self._throttle.wait()
+            if subscription_id not in self._subscriptions:
+                return
+            message = (
+                '{"jsonrpc":"2.0","method":"eth_subscription",'
+                f'"params":{{"subscription":"{subscription_id:#x}","result":{event}}}}}'
+            )
             self._throttle.charge(MESSAGE_UNITS + len(message) // 1024)
             await self._socket.send(message)
+
+
+async def _poll_encoded(cursor: EventCursor, unsent: UnsentData) -> list[str]:
+    """Return the JSON of a cursor's next events, which takes less memory than their objects, and add it to `unsent`."""
+    events = await cursor.poll()
+    texts = []
+    with without_cpu_waits():  # The events would stay in memory uncounted during a wait.
+        for event in events:
+            await cpu_checkpoint()
+            text = await encode_result(event)
+            unsent.add(len(text))
+            texts.append(text)
+    return texts
 
 
 async def _make_cursor(source: ChainSource, params: api.EthSubscribeParams) -> EventCursor:

@@ -83,7 +83,7 @@ def test_response_with_a_number_that_is_not_finite_is_refused(number: bytes) -> 
 @pytest.mark.parametrize("answer", [math.nan, Raw(b'"\xff"'), RpcError(ErrorCode.SERVER_ERROR, "", {"gas": math.nan})])
 async def test_answer_that_cannot_be_encoded_becomes_an_error_response(answer: object) -> None:
     request = b'{"jsonrpc":"2.0","id":1,"method":"eth_call"}'
-    response = await JsonRpc(RpcLimits(), Mock()).respond(request, AsyncMock(side_effect=[answer]))
+    response = await JsonRpc(RpcLimits(), Mock()).respond(request, AsyncMock(side_effect=[answer]), Mock())
     assert json.loads(response or "")["error"]["code"] == ErrorCode.INTERNAL_ERROR
 
 

@@ -23,7 +23,7 @@ async def test_write_limit_ends_a_response_only_if_its_reader_hardly_advances(au
                 await trio.Event().wait()
             received.extend(data)
 
-        await HttpConnection(Mock(send_all=send_all), RpcLimits(), Mock()).send_all(RESPONSE)
+        await HttpConnection(Mock(send_all=send_all), RpcLimits(), Mock(), Mock()).send_all(RESPONSE)
         return received
 
     assert await download(10_000) == RESPONSE

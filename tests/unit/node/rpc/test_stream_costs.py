@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from contextlib import aclosing
 
@@ -118,9 +119,20 @@ async def test_event_stream_is_charged_and_waits_for_the_debt(autojump_clock: Mo
     throttle.charge(BURST + 7)
     async with aclosing(generate_events(node, throttle, 1)) as stream:
         await anext(stream)
-        assert (await anext(stream)).startswith("event: block")
+        assert (await anext(stream)).startswith(b"event: block")
     assert trio.current_time() == 7
     assert throttle.units > BURST + 7 + MESSAGE_UNITS
+
+
+async def test_event_stream_writes_few_large_blocks_at_once_and_skips_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sequencer.node.rpc.events.MAX_WRITE_BYTES", 1)
+    node = InMemoryBackend()
+    for _ in range(3):
+        node.advance()
+    async with aclosing(generate_events(node, RecordingThrottle(), 1)) as stream:
+        await anext(stream)
+        writes = [await anext(stream) for _ in range(3)]
+    assert [re.findall(b"^id: (.*)", write, re.MULTILINE) for write in writes] == [[b"1"], [b"2"], [b"3"]]
 
 
 @pytest.mark.parametrize(("size", "is_delayed"), [(1, True), (4_096, False)])
