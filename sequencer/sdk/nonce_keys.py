@@ -2,6 +2,9 @@
 
 A call holds its nonce key from before it reads the account until a node has acknowledged its transaction. The next call
 therefore never signs behind a transaction that may still be rejected, which would leave it behind a gap.
+
+A call that times out releases its key earlier, so that a stuck request does not block the key. Automatic calls then
+prefer other keys, and a call that gets this one first waits for the node's answer, for as long as its own time limit.
 """
 
 from __future__ import annotations
@@ -39,6 +42,8 @@ class _NonceKey:
     """Unlike a lock, this can be released by the task that continues for a cancelled call."""
     open_sequences: set[int] = field(default_factory=set)
     """The numbers of the transactions that await their outcomes."""
+    unanswered: set[anyio.Event] = field(default_factory=set)
+    """An event for each of those transactions that no node has acknowledged. It is set once that has changed."""
     min_sequence: int = 0
     """The number after those that have become final during the current turn, which its account may not show yet."""
 
@@ -59,7 +64,8 @@ class PayerKeys:
         await self.automatic_turns.acquire()
         try:
             free_keys = (candidate for candidate in AUTOMATIC_NONCE_KEYS if self.keys[candidate].turn.value > 0)
-            nonce_key = next(free_keys, 0)  # Calls that have named their keys may hold all the others.
+            # Calls that have named their keys may hold all the others.
+            nonce_key = min(free_keys, key=lambda candidate: bool(self.keys[candidate].unanswered), default=0)
             await self.keys[nonce_key].turn.acquire()
         except BaseException:
             self.automatic_turns.release()
@@ -78,6 +84,13 @@ class SequenceReservation:
         self._key.min_sequence = 0
         self._is_automatic = is_automatic
         self._holds_key = True
+        self._answered = anyio.Event()
+
+    async def wait_for_predecessors(self, seconds: float) -> None:
+        """Wait at most `seconds` until the transactions of calls that have timed out are acknowledged or given up."""
+        with anyio.move_on_after(seconds):
+            for answered in list(self._key.unanswered):
+                await answered.wait()
 
     def choose_sequence(self, account: AccountResponse) -> AccountResponse:
         """Take the next sequence number, and return the account with that number as the pending one."""
@@ -86,10 +99,20 @@ class SequenceReservation:
         while sequence in self._key.open_sequences:
             sequence += 1
         self._key.open_sequences.add(sequence)
+        self._key.unanswered.add(self._answered)
         self.sequence = sequence
         sequences = list(account.pending_sequences)
         sequences[self.nonce_key] = sequence
         return structs.replace(account, pending_sequences=tuple(sequences))
+
+    def on_acknowledged(self) -> None:
+        """Record that a node has the transaction, and release the key."""
+        self._stop_awaiting_answer()
+        self.release_key()
+
+    def _stop_awaiting_answer(self) -> None:
+        self._key.unanswered.discard(self._answered)
+        self._answered.set()
 
     def release_key(self) -> None:
         """Let the next call use the nonce key, unless this has happened already."""
@@ -105,4 +128,5 @@ class SequenceReservation:
             self._key.open_sequences.remove(self.sequence)
             if is_used:
                 self._key.min_sequence = max(self._key.min_sequence, self.sequence + 1)
+        self._stop_awaiting_answer()
         self.release_key()
