@@ -67,6 +67,15 @@ DIFFERENCES = (
         excuse=mismatches.is_gas_of_an_abort,
     ),
     Difference(
+        "The pending nonce, while a bundle is undecided",
+        "Counts the bundle",
+        "Counts it only at the gateway that took it. A transaction that loses the same nonce is `replaced`.",
+        "Counts it only at the gateway that took it. A transaction that loses the same nonce is `replaced`.",
+        kinds=EXTERNAL,
+        observe=observations.counts_a_waiting_bundle,
+        observed=(True, False, False),
+    ),
+    Difference(
         "Mailbox messages",
         "Found while the bundle runs",
         "Declared in advance",

@@ -12,11 +12,13 @@ from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
-from sequencer.protocol.ethereum.transaction import LEGACY, SET_CODE
+from sequencer.protocol.ethereum.transaction import LEGACY, SET_CODE, Transaction
+from sequencer.sdk import BundleBuilder, SyncClient, sign_bundle
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call
+from sequencer.sdk.evm.wrappers import draft_wrapper
 from sequencer.testing.rpc import call
-from tests.integration.kinds.chains import KEY, RECIPIENT, SENDER, Chain, make_reader
+from tests.integration.kinds.chains import GAS_PRICE, KEY, RECIPIENT, SENDER, Chain, make_reader
 
 REVERTING = op("REVERT", 0, 32)
 NUMBER = 0x43
@@ -62,6 +64,33 @@ def count_nonces_of_an_abort(chain: Chain) -> int:
         client.submit(item)
         assert "REVERT" in client.wait(item).reason
     return chain.read_nonce() - before
+
+
+def counts_a_waiting_bundle(chain: Chain) -> bool:
+    """Return whether the pending nonce counts a bundle that the validator has taken, and no gateway."""
+    nonce = chain.read_nonce()
+    with chain.connect() as client, SyncClient(chain.node_url) as native:
+        genesis = native.fetch_genesis()
+        if chain.kind == "embedded":  # The bundle waits for the sender's previous nonce.
+            client.submit(
+                item := client.sign_bundle([Call(chain.kind, RECIPIENT, key=KEY, gas=100_000, nonce=nonce + 1)])
+            )
+            chain.call("eth_sendRawTransaction", chain.sign(nonce=nonce))
+            is_counted = chain.read_nonce() == nonce + 2
+            client.wait(item).require_commit()
+            return is_counted
+        # The wrapper waits for the payer's previous sequence number.
+        account = native.get_account(chain.payer)
+        leg = Transaction(chain_id=chain.chain_id, nonce=nonce, max_fee_per_gas=GAS_PRICE, gas=100_000, to=RECIPIENT)
+        draft = draft_wrapper(genesis, chain.payer.address, [leg], [KEY], valid_until=account.time_ms // 1_000 + 600)
+        wrapper = draft.build(account.pending_sequences[0] + 1, account.height, 0, block_time_ms=account.time_ms)
+        signed = sign_bundle(wrapper, [chain.payer])
+        native.send(signed)
+        is_counted = chain.read_nonce() == nonce + 1
+        native.transact(BundleBuilder(genesis).add_payment(chain.payer, chain.payer.address, 1), chain.payer)
+        native.wait_for_final(signed.id)
+        chain.wait_for_receipt(draft.item.hashes[0])
+        return is_counted
 
 
 def find_outcome_of_a_changed_message(chain: Chain) -> str:

@@ -79,7 +79,7 @@ def test_A39c_transaction_displaces_only_much_more_gas_from_a_full_pool(monkeypa
     add(pool, 1, sender=2)
     with pytest.raises(RpcError, match="txpool is full"):
         add(pool, 0, sender=3)
-    assert pool.dropped == {transaction.hash: BundleStatus.EVICTED for transaction in large}
+    assert pool.departures == {transaction.hash: (BundleStatus.EVICTED, 0) for transaction in large}
 
 
 def test_A39c_skipped_transaction_is_wrapped_three_times_and_then_reported() -> None:
@@ -88,7 +88,7 @@ def test_A39c_skipped_transaction_is_wrapped_three_times_and_then_reported() -> 
     for attempt in range(MAX_ATTEMPTS):
         assert take(pool, True, attempt * SKIP_SECONDS) == [0]
         pool.update(signed.sender, 0, 1, (attempt + 1) * SKIP_SECONDS)
-    assert (pool.entries, dict(pool.dropped)) == ({}, {signed.hash: BundleStatus.INADMISSIBLE})
+    assert (pool.entries, dict(pool.departures)) == ({}, {signed.hash: (BundleStatus.INADMISSIBLE, 0)})
 
 
 def test_A39c_only_an_unwrapped_transaction_can_be_replaced() -> None:

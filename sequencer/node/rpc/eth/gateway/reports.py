@@ -15,8 +15,9 @@ from sequencer.node.rpc.eth.objects import Json
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction
 from sequencer.protocol.items.extensions.evm_bundle import compute_evm_bundle_id
-from sequencer.protocol.items.extensions.wrapper import EthereumLeg, read_wrapper
+from sequencer.protocol.items.extensions.wrapper import EthereumLeg, get_valid_until, read_wrapper
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Digest
 from sequencer.vm.extensions.ethereum.legs import read_custom_error
@@ -49,6 +50,16 @@ def describe_wrapper(digest: Digest, trace: BundleTrace, rules: ItemRules) -> ap
     if trace.decided_height is not None:
         report["wrapper"] = encode(trace.bundle)
     return report
+
+
+def find_published(digest: Digest, trace: BundleTrace, rules: ItemRules) -> Transaction | None:
+    """Return the plain transaction with this hash, with its sender, if the traced wrapper has it and has committed."""
+    if trace.bundle is None or trace.status is not BundleStatus.COMMITTED or get_valid_until(trace.bundle):
+        return None
+    for leg in read_wrapper(trace.bundle, rules).legs:
+        if leg.transaction.hash == digest:
+            return decode_transaction(leg.transaction.raw)
+    return None
 
 
 def _describe_leg(leg: EthereumLeg, trace: BundleTrace) -> api.LegReport:

@@ -11,6 +11,7 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count, islice, takewhile
+from typing import NamedTuple
 
 from cachetools import FIFOCache
 
@@ -23,11 +24,12 @@ from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.primitives import Digest, Height
 
 MAX_TRANSACTIONS = 8_192
 MAX_BYTES = 16 << 20
 MAX_PER_SENDER = 1_024
+MAX_DEPARTURES = 32_768
 MAX_PAYLOAD_BYTES = MAX_ITEM_BYTES - 512
 """The room for transactions in a wrapper. Each also takes `ENTRY_HEADER_BYTES`."""
 ENTRY_HEADER_BYTES = 3
@@ -59,10 +61,21 @@ class PooledTransaction:
 
     transaction: Transaction
     added_at: float
+    height: Height
+    """A height up to which the transaction had not run."""
     is_wrapped: bool = False
     committed_at: float | None = None
     attempts: int = 0
     """The number of times that it was skipped although it had its sender's next nonce."""
+
+
+class Departure(NamedTuple):
+    """A transaction that has left the pool."""
+
+    status: BundleStatus
+    """Its status unless it has run, which the pool cannot tell. Any gateway may have sent it."""
+    height: Height
+    """A height up to which it had not run."""
 
 
 @dataclass(slots=True)
@@ -116,8 +129,8 @@ class TransactionPool:
 
     def __init__(self) -> None:
         self.entries: dict[Digest, PooledTransaction] = {}
-        self.dropped: FIFOCache[Digest, BundleStatus] = FIFOCache(MAX_RECENT_HASHES)
-        """The latest transactions that the pool has given up on."""
+        self.departures: FIFOCache[Digest, Departure] = FIFOCache(MAX_DEPARTURES)
+        """The latest transactions that the pool has given up on, or whose nonces have been used."""
         self._queues: dict[bytes, _Queue] = {}
         self._overtaking_gas = 0
         """The gas that was wrapped out of turn since a sender last had its turn."""
@@ -130,8 +143,11 @@ class TransactionPool:
         # The pool itself need not drain, because a transaction can wait behind a missing nonce.
         return {"pool_miscount": self._bytes - sum(len(entry.transaction.raw) for entry in self.entries.values())}
 
-    def add(self, transaction: Transaction, account: EvmAccount, base_fee: int, now: float) -> None:
-        """Accept a transaction that has passed the stateless checks, or raise `RpcError` with geth's message."""
+    def add(self, transaction: Transaction, account: EvmAccount, base_fee: int, now: float, height: Height = 0) -> None:
+        """Accept a transaction that has passed the stateless checks, or raise `RpcError` with geth's message.
+
+        `account` includes the blocks up to `height`.
+        """
         require(admission.check_eoa(account.code_hash != EMPTY_CODE_HASH))
         self._advance(transaction.sender, account.nonce)
         queue = self._queues.get(transaction.sender) or _Queue(account.nonce, now)
@@ -153,10 +169,10 @@ class TransactionPool:
         if replaced is not None:
             self._remove(replaced, BundleStatus.REPLACED)
         self._queues[transaction.sender] = queue
-        new_entry = PooledTransaction(transaction, now)
+        new_entry = PooledTransaction(transaction, now, height)
         queue.entries[transaction.nonce] = new_entry
         self.entries[transaction.hash] = new_entry
-        self.dropped.pop(transaction.hash, None)
+        self.departures.pop(transaction.hash, None)
         self._bytes += len(transaction.raw)
         self._arrivals += 1
         self._recent.append(transaction.hash)
@@ -269,17 +285,16 @@ class TransactionPool:
         if (queue := self._queues.get(sender)) is not None and nonce > queue.nonce:
             queue.nonce = nonce
             for entry in [entry for key, entry in queue.entries.items() if key < nonce]:
-                self._remove(entry)
+                self._remove(entry, BundleStatus.REPLACED)
 
-    def _remove(self, entry: PooledTransaction, status: BundleStatus | None = None) -> None:
+    def _remove(self, entry: PooledTransaction, status: BundleStatus) -> None:
         transaction = entry.transaction
         queue = self._queues[transaction.sender]
         del self.entries[transaction.hash], queue.entries[transaction.nonce]
         self._bytes -= len(transaction.raw)
         if not queue.entries:
             del self._queues[transaction.sender]
-        if status is not None:
-            self.dropped[transaction.hash] = status
+        self.departures[transaction.hash] = Departure(status, entry.height)
 
 
 def _check_replacement(entry: PooledTransaction, new: Transaction) -> None:
