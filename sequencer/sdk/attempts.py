@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results.submissions import DROPPED_STATUSES, SubmissionsResponse
-from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.errors import NotFinalError, ResponseError, UnreachableError
 
 
 def may_have_been_processed(error: Exception) -> bool:
@@ -19,10 +19,15 @@ def may_have_been_processed(error: Exception) -> bool:
     if isinstance(error, UnreachableError):
         return error.check not in ("connect", "http.413")  # A proxy passes on no body that is too large.
     if not isinstance(error, ResponseError):
-        return False
+        return isinstance(error, NotFinalError)
     if error.code == ErrorCode.UNAVAILABLE:
         return "limit" not in error.data  # A node applies its limits before it runs a request.
     return error.code in (ErrorCode.INTERNAL_ERROR, ErrorCode.NOT_FINAL)
+
+
+def is_outcome_pruned(error: ResponseError) -> bool:
+    """Return whether a node has answered that the transaction may have run in a block that it lacks."""
+    return error.code == ErrorCode.NOT_FINAL and "oldest_height" in error.data
 
 
 def is_already_known(error: Exception) -> bool:

@@ -33,6 +33,8 @@ from sequencer.sdk.transport import RpcCaller
 
 MIN_DECLARED_GAS = 1 << 17
 """Transfers of ether and of tokens, and most single swaps, all declare this much."""
+EARLIER_ATTEMPT = "its sequence number is used, possibly by the same bundle in the clear or under earlier keys"
+"""Why a refusal of an encrypted bundle does not show that its plaintext has not run."""
 
 
 @readable("fee")

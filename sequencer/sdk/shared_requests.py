@@ -15,7 +15,7 @@ import anyio
 
 from sequencer.api import methods
 from sequencer.api.encoding import from_json, to_json
-from sequencer.api.errors import ErrorCode, make_rejection_error
+from sequencer.api.errors import ErrorCode, make_submission_error
 from sequencer.api.genesis_condition import add_genesis_condition
 from sequencer.api.min_height import add_min_height, is_read
 from sequencer.api.results.state import AccountResponse
@@ -90,9 +90,9 @@ class SharedRequests:
             problem = f"a proxy has refused a transaction of {len(signed.item_bytes)} bytes with HTTP 413"
             message = f"{node.url}: {problem}; raise its limit on bodies, or use another node"
             raise ResponseError(ErrorCode.INVALID_REQUEST, message, {"limit": "max_body_bytes"}) from None
-        if response.status == "rejected":
-            rejection = make_rejection_error(response)
-            raise make_response_error(int(rejection.code), str(rejection), to_json(rejection.data))
+        if response.status in ("rejected", "unknown"):
+            failure = make_submission_error(response)
+            raise make_response_error(int(failure.code), str(failure), to_json(failure.data))
 
     async def get_outcome(self, node: Endpoint, item_id: Digest, deadline: float) -> OutcomeResponse:
         """Return a transaction's outcome once it is conclusive, at `deadline`, or when the node holds no more calls."""

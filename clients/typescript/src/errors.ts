@@ -84,15 +84,16 @@ export class DroppedError extends Error {
   }
 }
 
-/** The wait ended without an outcome. The bundle may still commit, so send the same one again rather than a new one. */
+/** The wait ended without an outcome. The bundle may have run or still run, so send the same one again, not a new one. */
 export class NotFinalError extends Error {
   override name = "NotFinalError";
   constructor(
     readonly id: Hex,
     options?: ErrorOptions,
     details: string[] = [],
+    summary = "is not final yet and may still commit",
   ) {
-    super([`bundle ${id} is not final yet and may still commit`, ...details].join("; "), options);
+    super([`bundle ${id} ${summary}`, ...details].join("; "), options);
   }
 }
 

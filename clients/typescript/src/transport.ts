@@ -1,11 +1,12 @@
 /** Sends JSON-RPC requests, and decides which failures are worth another attempt. */
 import type { Hex } from "viem";
 import { anyBytes } from "./codec.js";
-import { MalformedError, NotFinalError, OutdatedGenesisError, RpcError, TransportError } from "./errors.js";
+import { DroppedError, MalformedError, NotFinalError, OutdatedGenesisError, RpcError, TransportError } from "./errors.js";
 
 const NOT_FINAL = 4;
 const INTERNAL_ERROR = -32603;
 const UNAVAILABLE = -32002;
+const REJECTED = -32003;
 const LIMIT_EXCEEDED = -32005;
 const OTHER_GENESIS = -32008;
 const MIN_BACKOFF_MS = 100;
@@ -85,12 +86,38 @@ export function mayHaveBeenProcessed(error: unknown): boolean {
   return error instanceof TransportError || hasCode(error, INTERNAL_ERROR) || hasCode(error, NOT_FINAL);
 }
 
+/** Returns whether a node has answered that a bundle may have run in a block that it lacks. */
+export const isOutcomePruned = (error: unknown): error is RpcError =>
+  hasCode(error, NOT_FINAL) && (error.data as { oldest_height?: number } | undefined)?.oldest_height !== undefined;
+
+/** Returns the rejection that such an answer means for a bundle which has never been sent before. */
+export function toRejection({ data }: RpcError): RpcError {
+  const { reason, path, detail } = data as Record<string, string>;
+  return new RpcError(REJECTED, `${reason} at ${path}: ${detail}`, data);
+}
+
+/** The rejections after which no copy of a bundle can run, with the status that each means. */
+const STATUS_BY_REJECTION = new Map([
+  ["SEQUENCE_USED", "replaced"],
+  ["EXPIRED", "expired"],
+]);
+
 /**
  * Throws unless the wait for a bundle can go on after this error.
  *
- * A refusal concerns only its own request, so it does not end the wait while an earlier copy `mayBeInFlight`.
+ * A refusal concerns only its own request, so it does not end the wait while an earlier copy `mayBeInFlight`, unless
+ * it rules out that copy too.
  */
 export function throwIfConclusive(error: unknown, id: Hex, mayBeInFlight: boolean): void {
+  if (isOutcomePruned(error)) {
+    const details = [error.message, "check that on an archive node before you pay again"];
+    throw new NotFinalError(id, { cause: error }, details, "may have executed");
+  }
+  if (mayBeInFlight && hasCode(error, REJECTED)) {
+    const { reason = "", record } = (error.data ?? {}) as { reason?: string; record?: { status: string } };
+    const status = STATUS_BY_REJECTION.get(reason);
+    if (status && (!record || DROPPED_STATUSES.includes(record.status))) throw new DroppedError(id, status, reason);
+  }
   if (mayBeInFlight && error instanceof OutdatedGenesisError) throw new NotFinalError(id, { cause: error });
   if (!isTransient(error) && !(mayBeInFlight && error instanceof RpcError)) throw error;
 }

@@ -49,6 +49,15 @@ for (const [name, first] of Object.entries(firstAttempts)) {
     assert.rejects(sendTo(t, [first, failure(-32003)], [status("unknown")], 500), { name: "NotFinalError" }));
 }
 
+const pruned = { error: { code: 4, message: "pruned", data: { reason: "SEQUENCE_USED", oldest_height: 9 } } };
+const used = { error: { code: -32003, message: "used", data: { reason: "SEQUENCE_USED" } } };
+
+test("a bundle that may have run in a pruned block ends the wait, and is not called rejected", (t) =>
+  assert.rejects(sendTo(t, [pruned], [status("unknown")], 500), { name: "NotFinalError", message: /may have executed/ }));
+
+test("an accepted bundle is replaced once a node that has forgotten it knows that another took its number", (t) =>
+  assert.rejects(sendTo(t, [accepted, used], [status("unknown")], 500), { name: "DroppedError", status: "replaced" }));
+
 test("a failed poll after an acceptance is not reported as a refusal", (t) =>
   assert.rejects(sendTo(t, [accepted], [failure(-32603)], 200), { name: "NotFinalError" }));
 

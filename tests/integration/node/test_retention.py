@@ -12,7 +12,7 @@ from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk import BundleBuilder, sign_bundle
-from sequencer.sdk.errors import DroppedError, NotFinalError, RejectedError
+from sequencer.sdk.errors import DroppedError, NotFinalError
 from sequencer.sdk.submission import Submission
 from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import Homes
@@ -78,7 +78,5 @@ async def test_executed_transaction_that_is_pruned_is_not_reported_as_replaced(t
         with pytest.raises(NotFinalError, match="may have executed") as caught:
             await resend(executed)
         assert not isinstance(caught.value, DroppedError)
-        with pytest.raises(RejectedError, match="has pruned it"):
-            await client.send(executed)
         with pytest.raises(DroppedError, match="was replaced"):  # No pruned block could contain it.
             await resend(rival)

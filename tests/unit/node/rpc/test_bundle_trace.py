@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from msgspec import structs
 
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.ordering.mempool.tables import DroppedTx, DropReason
+from sequencer.protocol.items.extensions.inbox import FORCED_ONLY_HEIGHT
 from sequencer.protocol.items.outcome import ItemResult, Reason, Status
 from tests.support.rpc_backend import make_genesis, make_transfer
 
@@ -43,3 +45,30 @@ def test_trace_maps_to_the_expected_status(trace: BundleTrace, status: BundleSta
 def test_A8_every_result_maps_to_a_status_and_none_is_partial(status: Status, reason: str) -> None:
     name = BundleTrace(ID, BUNDLE, 1, make_result(status, reason)).status.value
     assert name in {"pending", "committed", "aborted", "expired", "replaced", "inadmissible"}
+
+
+@pytest.mark.parametrize(
+    ("valid_from", "reason", "dropped_height", "may_be_wrong"),
+    [
+        (9, "SEQUENCE_USED", None, True),
+        (10, "SEQUENCE_USED", None, False),
+        (FORCED_ONLY_HEIGHT, "SEQUENCE_USED", None, True),
+        (9, "SEQUENCE_USED", 12, False),
+        (9, "EXPIRED", None, False),
+        (None, "EXPIRED", None, True),
+        (None, "UNFUNDED", None, False),
+        (None, None, 8, True),
+        (None, None, 9, False),
+    ],
+)
+def test_drop_is_doubtful_only_if_the_bundle_may_have_run_below_height_10(
+    valid_from: int | None, reason: str | None, dropped_height: int | None, may_be_wrong: bool
+) -> None:
+    bundle = make_transfer(make_genesis(), 0, 1).bundle
+    trace = BundleTrace(
+        ID,
+        bundle=None if valid_from is None else structs.replace(bundle, valid_from=valid_from),
+        result=None if reason is None else make_result(Status.INADMISSIBLE, reason),
+        dropped=None if dropped_height is None else DroppedTx(DropReason.REPLACED, dropped_height, OTHER),
+    )
+    assert trace.may_be_wrongly_dropped(oldest_height=10) == may_be_wrong
