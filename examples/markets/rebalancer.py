@@ -34,6 +34,7 @@ from sequencer.sdk import (
     Height,
     InRange,
     LocalError,
+    NotFinalError,
     RejectedError,
     SignedBundle,
     compute_fee,
@@ -254,7 +255,7 @@ class Agent:
             is_included = sequence > signed.bundle.sequence
             is_expired = proven.time_ms // 1_000 > signed.bundle.valid_until
             if not is_included and not is_expired:
-                with suppress(RejectedError):  # A rejection is unproven, and a copy may be included anyway.
+                with suppress(RejectedError, NotFinalError):  # Neither is proven, and a copy may be included anyway.
                     await client.send(signed)
                 return Progress.WAITING
             self._save(pending=None, min_height=height)

@@ -6,12 +6,15 @@ the very reason for the refusal. Code that repeats a submission must then report
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results.submissions import DROPPED_STATUSES, SubmissionsResponse
-from sequencer.sdk.errors import NotFinalError, ResponseError, UnreachableError
+from sequencer.protocol.items.outcome import Reason
+from sequencer.protocol.primitives import Digest
+from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
 
 
 def may_have_been_processed(error: Exception) -> bool:
@@ -28,6 +31,21 @@ def may_have_been_processed(error: Exception) -> bool:
 def is_outcome_pruned(error: ResponseError) -> bool:
     """Return whether a node has answered that the transaction may have run in a block that it lacks."""
     return error.code == ErrorCode.NOT_FINAL and "oldest_height" in error.data
+
+
+@contextmanager
+def allow_for_lag(item_id: Digest) -> Iterator[None]:
+    """Raise `NotFinalError` in place of `NOT_YET_VALID`, for a transaction that an earlier call may have sent.
+
+    A node that is behind gives that answer even if the transaction has run, because it has none of those blocks yet.
+    """
+    try:
+        yield
+    except RejectedError as error:
+        if error.reason != Reason.NOT_YET_VALID:
+            raise
+        problem = f"is not valid at the node's height ({error.message}), so it has run only if that node is behind"
+        raise NotFinalError(item_id, f"{problem}; send it again later") from error
 
 
 def is_already_known(error: Exception) -> bool:

@@ -62,7 +62,10 @@ class Fate(enum.Enum):
     FINAL = "final"
     """A verified certificate proves that it committed or aborted."""
     REJECTED = "rejected"
-    """It was never sent, or every node that received it reported discarding it. Its sequence number is not consumed."""
+    """This sender never sent it, or every node that received it reported discarding it, so it consumed no number here.
+
+    With the reason "DEADLINE", "PREDECESSOR" or "CLOSED", no node has looked whether another sender has sent it before.
+    """
     UNKNOWN = "unknown"
     """Its outcome is unproven. It timed out, or nodes report a `Reason` such as SEQUENCE_USED or EXPIRED for it."""
 

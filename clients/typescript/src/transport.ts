@@ -90,7 +90,11 @@ export function mayHaveBeenProcessed(error: unknown): boolean {
 export const isOutcomePruned = (error: unknown): error is RpcError =>
   hasCode(error, NOT_FINAL) && (error.data as { oldest_height?: number } | undefined)?.oldest_height !== undefined;
 
-/** Returns the rejection that such an answer means for a bundle which has never been sent before. */
+/** Returns whether a node has refused a bundle because it has not reached the first block in which that could run. */
+export const isTooEarly = (error: unknown) =>
+  hasCode(error, REJECTED) && (error.data as { reason?: string } | undefined)?.reason === "NOT_YET_VALID";
+
+/** Returns the rejection that a pruned outcome means for a bundle which has never been sent before. */
 export function toRejection({ data }: RpcError): RpcError {
   const { reason, path, detail } = data as Record<string, string>;
   return new RpcError(REJECTED, `${reason} at ${path}: ${detail}`, data);

@@ -55,6 +55,11 @@ const used = { error: { code: -32003, message: "used", data: { reason: "SEQUENCE
 test("a bundle that may have run in a pruned block ends the wait, and is not called rejected", (t) =>
   assert.rejects(sendTo(t, [pruned], [status("unknown")], 500), { name: "NotFinalError", message: /may have executed/ }));
 
+test("a bundle is not called rejected by a node that has not reached its first valid block", (t) => {
+  const early = { error: { code: -32003, message: "early", data: { reason: "NOT_YET_VALID" } } };
+  return assert.rejects(sendTo(t, [early], [status("unknown")], 200), { name: "NotFinalError", message: /early/ });
+});
+
 test("an accepted bundle is replaced once a node that has forgotten it knows that another took its number", (t) =>
   assert.rejects(sendTo(t, [accepted, used], [status("unknown")], 500), { name: "DroppedError", status: "replaced" }));
 

@@ -59,7 +59,9 @@ def pay(rollup: str, sender: int, value: int = 1, nonce: int | None = None) -> C
 @pytest.fixture(scope="module")
 def history() -> Iterator[History]:
     options = SHORT_RETENTION.split()
-    with Devnet(1, ROLLUPS, options=options, time="virtual", seed=1, strict=False, profile="development") as devnet:
+    with Devnet(
+        1, ROLLUPS, full_nodes=1, options=options, time="virtual", seed=1, strict=False, profile="development"
+    ) as devnet:
         with devnet.client() as client, SyncEvmClient(devnet.get_url("val0")) as evm:
             payer = sdk.Account(client.get_dev_accounts()[0].seed)
             native = sign_payment(client, payer, sequence=0)
@@ -143,6 +145,20 @@ def test_payment_that_has_run_is_not_rejected_by_an_overloaded_node(
             client.transact(make_payment(client, history.payer), history.payer, seconds=1)
 
 
+@pytest.mark.parametrize("method", ["send", "send_and_wait"])
+def test_payment_that_has_run_is_not_rejected_by_a_node_that_is_behind(history: History, method: str) -> None:
+    devnet = history.devnet
+    with devnet.client() as client, sdk.SyncClient(devnet.get_url("full0")) as behind:
+        behind.fetch_genesis()
+        devnet.partition("full0", ["val0", *devnet.executors])
+        devnet.wait_for_height(["val0"], devnet.get_height("full0") + 3)
+        signed = sign_payment(client, history.payer, client.get_account(history.payer).pending_sequences[0])
+        client.send_and_wait(signed)
+        with pytest.raises(sdk.NotFinalError, match="NOT_YET_VALID"):
+            getattr(behind, method)(signed)
+    devnet.heal()
+
+
 @pytest.mark.parametrize("options", [[], ["--encrypt"]])
 def test_command_reports_an_unknown_outcome_for_a_pruned_payment(
     history: History, options: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
@@ -184,7 +200,11 @@ def test_published_transaction_that_loses_its_nonce_to_a_bundle_is_replaced(hist
         evm.wait(bundle).require_commit()
         with pytest.raises(sdk.DroppedError, match="was replaced"):
             evm.wait(plain)
-    history.devnet.heal()
+        history.devnet.heal()
+        history.devnet.restart(history.devnet.list_executors_by_rollup()["right"][0])
+        # The gateway has forgotten since when it knows the transaction, and lacks the first blocks.
+        with pytest.raises(sdk.NotFinalError, match="may have executed"):
+            evm.wait(plain)
 
 
 def test_transaction_behind_a_gap_that_loses_its_nonce_at_another_gateway_is_replaced(history: History) -> None:
@@ -209,3 +229,25 @@ def test_transaction_that_one_gateway_has_evicted_and_another_has_sent_is_commit
         height = other.wait(waiting).height
         history.devnet.wait_for_height(history.devnet.executors, height + 1)
         evm.wait(waiting).require_commit()
+
+
+@pytest.mark.parametrize("is_native", [True, False], ids=["native", "embedded"])
+def test_waiting_transaction_whose_rival_another_node_took_is_replaced(history: History, is_native: bool) -> None:
+    devnet = history.devnet
+    devnet.wait_until_synced("full0", ["val0"])
+    devnet.partition("full0", ["val0", *devnet.executors])
+    with sdk.SyncClient(devnet.get_url("full0")) as client:
+        if is_native:
+            sequence = client.get_account(history.payer).pending_sequences[0]
+            loser = client.send(sign_payment(client, history.payer, sequence)).id
+            with devnet.client() as other:
+                other.transact(make_payment(other, history.payer), history.payer)
+        else:
+            with SyncEvmClient(devnet.get_url("full0")) as evm, SyncEvmClient(devnet.get_url("val0")) as other_evm:
+                item = evm.sign_transaction(pay("inner", 6))
+                evm.submit(item)
+                other_evm.transact(pay("inner", 6, value=2))
+            loser = item.id
+        devnet.heal()
+        with pytest.raises(sdk.DroppedError, match="was replaced"):
+            client.wait_for_final(loser)

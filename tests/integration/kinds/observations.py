@@ -81,7 +81,9 @@ def counts_a_waiting_bundle(chain: Chain) -> bool:
             return is_counted
         # The wrapper waits for the payer's previous sequence number.
         account = native.get_account(chain.payer)
-        leg = Transaction(chain_id=chain.chain_id, nonce=nonce, max_fee_per_gas=GAS_PRICE, gas=100_000, to=RECIPIENT)
+        leg = Transaction(
+            chain_id=chain.chain_id, sender=SENDER, nonce=nonce, max_fee_per_gas=GAS_PRICE, gas=100_000, to=RECIPIENT
+        )
         draft = draft_wrapper(genesis, chain.payer.address, [leg], [KEY], valid_until=account.time_ms // 1_000 + 600)
         wrapper = draft.build(account.pending_sequences[0] + 1, account.height, 0, block_time_ms=account.time_ms)
         signed = sign_bundle(wrapper, [chain.payer])

@@ -209,9 +209,11 @@ async def test_accepted_transaction_is_not_resent_while_the_chain_is_stalled(nur
     assert node.submissions == 1
 
 
-@pytest.mark.parametrize(("is_first_response_lost", "error"), [(False, RejectedError), (True, NotFinalError)])
-async def test_overload_until_the_deadline_is_a_rejection_unless_a_response_was_lost(
-    autojump_clock: MockClock, is_first_response_lost: bool, error: type[Exception]
+@pytest.mark.parametrize(
+    ("is_first_response_lost", "message"), [(False, "only if it was sent before"), (True, "may still become final")]
+)
+async def test_overload_until_the_deadline_says_whether_a_response_was_lost(
+    autojump_clock: MockClock, is_first_response_lost: bool, message: str
 ) -> None:
     class OverloadedEndpoint(Endpoint):
         calls = 0
@@ -226,7 +228,7 @@ async def test_overload_until_the_deadline_is_a_rejection_unless_a_response_was_
 
     async with Client(DEAD_URL, make_genesis()) as client:
         endpoint = client.endpoints[0] = OverloadedEndpoint(DEAD_URL)
-        with pytest.raises(error):
+        with pytest.raises(NotFinalError, match=message):
             await client.send_and_wait(make_transfer(client.genesis, 0), seconds=4.5)
     assert endpoint.calls == 5 + is_first_response_lost
 
