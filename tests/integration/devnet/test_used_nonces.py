@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
+import trio
 
 from sequencer import sdk
 from sequencer.api.encoding import to_hex
@@ -21,8 +22,11 @@ from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Instant
+from sequencer.sdk.bridge.client import Bridge
+from sequencer.sdk.bridge.journal import PaymentJournal, Signed
+from sequencer.sdk.bridge.l1 import L1Error
 from sequencer.sdk.evm import Call, SignedItem, SyncEvmClient, derive_key
-from sequencer.testing import Devnet
+from sequencer.testing import Devnet, wait_until
 from tests.support.devnet import SHORT_RETENTION, prune_first_blocks
 from tests.support.tools import needs_engine
 
@@ -62,6 +66,7 @@ def history() -> Iterator[History]:
     with Devnet(
         1, ROLLUPS, full_nodes=1, options=options, time="virtual", seed=1, strict=False, profile="development"
     ) as devnet:
+        devnet.kill("full0")
         with devnet.client() as client, SyncEvmClient(devnet.get_url("val0")) as evm:
             payer = sdk.Account(client.get_dev_accounts()[0].seed)
             native = sign_payment(client, payer, sequence=0)
@@ -77,7 +82,10 @@ def history() -> Iterator[History]:
             for item in items:
                 evm.submit(item)
                 evm.wait(item).require_commit()
-        time.sleep(10)  # The bundles expire.
+            wait_until(lambda: client.get_account(payer).time_ms // 1_000 > valid_until, 60, "the bundles' expiry")
+            height = client.get_status().height
+            wait_until(lambda: client.get_status().oldest_height > height, 60, "pruning")
+        devnet.heal()  # The full node returns through a snapshot, so it has never seen the transactions.
         prune_first_blocks(devnet)
         yield History(devnet, payer, native, dict(zip(ETHEREUM_ITEMS, items, strict=True)))
 
@@ -117,9 +125,15 @@ def test_second_copy_of_a_pruned_payment_in_the_log_is_not_reported_as_replaced(
     with history.devnet.client() as client:
         rival = sign_payment(client, history.payer, sequence=0)
         monkeypatch.setattr(Mempool, "on_submitted", order_unchecked)
-        client.transact(make_payment(client, history.payer), history.payer)
+        height = client.transact(make_payment(client, history.payer), history.payer).decided_height
+    monkeypatch.undo()
+    history.devnet.wait_for_height(["full0"], height + 1)
+    with sdk.SyncClient(history.devnet.get_url("full0")) as client:
         assert [client.get_receipt(signed.id).status for signed in (history.native, rival)] == ["unknown", "replaced"]
         assert client.get_trace(history.native.id).status == "unknown"
+        client.fetch_genesis()
+        with pytest.raises(sdk.NotFinalError, match="may have executed"):
+            client.send_and_wait(history.native)
 
 
 def test_payment_that_has_run_in_the_clear_is_not_rejected_when_it_is_encrypted(history: History) -> None:
@@ -174,6 +188,33 @@ def test_pruned_ethereum_item_that_is_sent_again_has_an_unknown_outcome(history:
     with SyncEvmClient(history.devnet.get_url("val0")) as evm, pytest.raises(sdk.NotFinalError) as caught:
         evm.submit(history.ethereum[name])
     assert caught.value.reason == "outcome_unknown"
+
+
+@pytest.mark.parametrize("rollup", ["alpha", "inner"])
+def test_resumed_withdrawal_that_is_pruned_has_an_unknown_outcome_and_is_forgotten(
+    history: History, rollup: str
+) -> None:
+    """The journal holds a pruned payment in place of the withdrawal, so that the test needs no L1."""
+    owner: sdk.Account | bytes = history.payer
+    sender = history.payer.address
+    earlier = Signed(history.native.id, history.native.item_bytes)
+    if rollup != "alpha":
+        (transaction,) = history.ethereum["embedded plain"].transactions
+        owner = derive_key(0)
+        sender = transaction.sender
+        earlier = Signed(transaction.hash, transaction.raw)
+    journal = PaymentJournal()
+    action = f"withdraw/{rollup}/{sender.hex()}/{PAYEE.hex()}/1"
+    journal.add(action, earlier)
+
+    async def resume() -> None:
+        async with sdk.Client(history.devnet.get_url("val0")) as client:
+            await client.fetch_genesis()
+            with pytest.raises(L1Error, match="may have run"):
+                await Bridge(client, Mock(journal=journal)).start_withdrawal(owner, rollup, PAYEE, 1)
+
+    trio.run(resume)
+    assert not journal.get(action)
 
 
 def test_pruned_ethereum_bundle_is_not_rejected_as_expired(history: History) -> None:
