@@ -62,10 +62,9 @@ class Fate(enum.Enum):
     FINAL = "final"
     """A verified certificate proves that it committed or aborted."""
     REJECTED = "rejected"
-    """This sender never sent it, or every node that received it reported discarding it, so it consumed no number here.
-
-    With the reason "DEADLINE", "PREDECESSOR" or "CLOSED", no node has looked whether another sender has sent it before.
-    """
+    """The nodes refuse it and it has not run, according to their unproven reports."""
+    UNSENT = "unsent"
+    """The sender gave up before a node took or rejected it, so it can run only if it was also sent in another way."""
     UNKNOWN = "unknown"
     """Its outcome is unproven. It timed out, or nodes report a `Reason` such as SEQUENCE_USED or EXPIRED for it."""
 
@@ -104,6 +103,8 @@ class _Transaction:
     rejected_by: frozenset[int] = frozenset()
     """The indices of the nodes that have rejected it."""
     rejection: str = ""
+    is_sequence_used: bool = False
+    """Whether a node has said so. The same transaction may have used the number before this sender started."""
 
 
 @dataclass(slots=True, eq=False)
@@ -277,12 +278,13 @@ class SendQueue:
         doubted: dict[_NonceKey, None] = {}
         for transaction, reason in rejected:
             transaction.rejected_by |= {node.index}
+            transaction.is_sequence_used |= reason == Reason.SEQUENCE_USED
             if len(transaction.rejected_by) < REJECTIONS_TO_BELIEVE and self._choose_next(node, now) is not node:
                 doubted[transaction.nonce_key] = None
-            elif reason == Reason.SEQUENCE_USED:  # The same transaction may have used it before this sender started.
-                self._end(transaction, Fate.UNKNOWN, reason)
+            elif transaction.is_sequence_used:  # A node with another reason may be behind.
+                self._end(transaction, Fate.UNKNOWN, Reason.SEQUENCE_USED.value)
             else:
-                self._reject(transaction, reason)
+                self._give_up(transaction, Fate.REJECTED, reason)
         for nonce_key in doubted:
             self._fail_over(nonce_key, now)
         for transaction in retried:
@@ -350,7 +352,7 @@ class SendQueue:
         """End all open transactions."""
         for transaction in list(self._open.values()):
             is_unknown = transaction.is_exposed or transaction.is_in_flight
-            self._end(transaction, Fate.UNKNOWN if is_unknown else Fate.REJECTED, CLOSED)
+            self._end(transaction, Fate.UNKNOWN if is_unknown else Fate.UNSENT, CLOSED)
 
     def _end_rejected(self, lost: Sequence[_Transaction], now: float) -> None:
         """End the lost transactions that every healthy node has refused to take again."""
@@ -430,17 +432,17 @@ class SendQueue:
         # Giving up would strand a successor that a node already holds, so the gap is retried for as long as possible.
         is_needed = any(later.is_exposed or later.is_in_flight for later in _get_successors(transaction))
         if not is_needed or age >= self._final_seconds:
-            self._reject(transaction, DEADLINE)
+            self._give_up(transaction, Fate.UNSENT, DEADLINE)
 
-    def _reject(self, transaction: _Transaction, reason: str) -> None:
-        """Reject a transaction and its unsent successors, which could not execute without it."""
+    def _give_up(self, transaction: _Transaction, fate: Fate, reason: str) -> None:
+        """End a transaction and its unsent successors, which could not execute without it."""
         if self._is_open(transaction):
             unsent = [later for later in _get_successors(transaction) if not (later.is_exposed or later.is_in_flight)]
             for ended in (transaction, *unsent):  # All are removed first, because a callback may queue them again.
                 self._remove(ended)
-            self._on_done(Completion(transaction.id, transaction.tag, Fate.REJECTED, None, reason, None))
+            self._on_done(Completion(transaction.id, transaction.tag, fate, None, reason, None))
             for later in unsent:
-                self._on_done(Completion(later.id, later.tag, Fate.REJECTED, None, PREDECESSOR, None))
+                self._on_done(Completion(later.id, later.tag, Fate.UNSENT, None, PREDECESSOR, None))
 
     def _end(
         self,

@@ -46,10 +46,10 @@ async def open_sender(
         client: Provides the nodes, the genesis and `failover_seconds`.
         on_done: Called exactly once for each queued transaction.
         on_block: Called for each final block, before the completions that it causes.
-        accept_seconds: A transaction that no node has taken this long after it was queued ends as rejected.
+        accept_seconds: A transaction that no node has taken this long after it was queued ends as unsent.
         final_seconds: Any other transaction that is not final this long after it was queued ends as unknown.
         max_transactions: The limit on open transactions. Keep it below the number that the network can take in
-            `accept_seconds`, or the end of a full queue is rejected.
+            `accept_seconds`, or the end of a full queue stays unsent.
         max_bytes: The total size of open transactions at which the queue is full.
 
     Raises:
@@ -109,7 +109,7 @@ class _Notifier:
 class Sender:
     """A bounded queue of transactions on their way to finality. Create it with `open_sender`.
 
-    Queue each payer's nonce key in sequence order. After a rejection, continue from the rejected sequence number.
+    Queue each payer's nonce key in sequence order. Continue from the first number that is rejected or unsent.
 
     Example:
         async with open_sender(client, on_done=print) as sender:

@@ -70,7 +70,7 @@ async def _run(network: BenchNetwork, phase: Phase) -> LatencyComparison:
 
 def _record(completion: Completion) -> None:
     report, due_at = completion.tag
-    if completion.fate is Fate.REJECTED:
+    if completion.fate in (Fate.REJECTED, Fate.UNSENT):
         report.rejections[completion.reason] += 1
     elif completion.fate is Fate.FINAL:
         report.final += 1

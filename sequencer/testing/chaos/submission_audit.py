@@ -138,8 +138,10 @@ class SubmissionAudit:
         signed = await self._sign(client)
 
         def on_done(completion: Completion) -> None:
-            if completion.fate is Fate.REJECTED:
-                self._refusals[to_hex(signed.id)] = f"the Sender reported it as rejected with {completion.reason}"
+            if completion.fate in (Fate.REJECTED, Fate.UNSENT):
+                self._refusals[to_hex(signed.id)] = (
+                    f"the Sender reported it as {completion.fate.value}: {completion.reason}"
+                )
             elif completion.height is not None:
                 is_committed = completion.status is Status.COMMIT
                 self._outcomes[to_hex(signed.id)] = ObservedDecision(completion.height, is_committed, completion.reason)

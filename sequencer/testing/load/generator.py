@@ -132,7 +132,7 @@ class LoadGenerator:
         self.tracker.on_block(block, trio.current_time())
 
     def _on_done(self, completion: Completion) -> None:
-        if completion.fate is Fate.REJECTED:
+        if completion.fate in (Fate.REJECTED, Fate.UNSENT):
             self._on_rejected(completion.tag, completion.reason)
         elif completion.fate is Fate.FINAL and completion.accepted_at is not None:
             self.tracker.add_time_since_acceptance(completion.tag, trio.current_time() - completion.accepted_at)

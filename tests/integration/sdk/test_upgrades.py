@@ -185,7 +185,7 @@ class TestAfterTwoUpgrades:
                 trio.run(send)
         assert network.client.get_receipt(signed.id).status == "unknown"
         trio.run(send)
-        assert [completion.fate for completion in completions] == [sdk.Fate.REJECTED, sdk.Fate.FINAL]
+        assert [completion.fate for completion in completions] == [sdk.Fate.UNSENT, sdk.Fate.FINAL]
 
     def test_bridge_commands_find_their_journals_under_a_later_genesis(self, network: Upgraded) -> None:
         assert network.client.genesis.hash != network.first.hash

@@ -139,11 +139,11 @@ def test_pending_bundle_is_not_resent_and_ends_with_its_late_outcome() -> None:
     assert [completion.status for completion in harness.done] == [Status.ABORT]
 
 
-def test_deadline_rejects_only_transactions_that_no_node_took() -> None:
+def test_deadline_ends_only_transactions_that_no_node_took() -> None:
     harness = Harness(3)
     harness.exchange(ACCEPTED, RETRY, RETRY)
     harness.wait(10)
-    assert harness.ends == [(Fate.REJECTED, "DEADLINE"), (Fate.REJECTED, "PREDECESSOR")]
+    assert harness.ends == [(Fate.UNSENT, "DEADLINE"), (Fate.UNSENT, "PREDECESSOR")]
     assert harness.send() == []
 
 
@@ -171,6 +171,14 @@ def test_rejection_by_a_second_node_ends_the_transaction(reason: str, fate: Fate
     assert (harness.ends, harness.send(1)) == ([], [0])
     harness.respond(REJECTED, node=1, reason=reason)
     assert harness.ends == [(fate, reason)]
+
+
+def test_node_that_is_behind_does_not_overrule_the_report_of_a_used_sequence_number() -> None:
+    harness = Harness(1)
+    harness.send()
+    harness.respond(REJECTED, reason="SEQUENCE_USED")
+    harness.exchange(REJECTED, node=1)
+    assert harness.ends == [(Fate.UNKNOWN, "SEQUENCE_USED")]
 
 
 def test_rejection_by_the_only_reachable_node_ends_the_transaction() -> None:
@@ -224,7 +232,8 @@ def test_under_random_faults_each_transaction_ends_once_and_no_node_has_a_reject
             harness.wait(rng.randrange(2))
         harness.wait(30)
         assert sorted(completion.tag for completion in harness.done) == list(range(200))
-        assert not taken & {completion.tag for completion in harness.done if completion.fate is Fate.REJECTED}
+        refused = {completion.tag for completion in harness.done if completion.fate in (Fate.REJECTED, Fate.UNSENT)}
+        assert not taken & refused
         assert not harness.queue.size_bytes
         assert not any(node.sent or node.ready for node in harness.nodes)
 
