@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
+from msgspec.structs import replace
+
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode
-from sequencer.api.results.submissions import DROPPED_STATUSES, SubmissionsResponse
+from sequencer.api.results.submissions import DROPPED_STATUSES, SubmissionResponse, SubmissionsResponse
 from sequencer.protocol.items.outcome import Reason
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
@@ -46,6 +48,13 @@ def allow_for_lag(item_id: Digest) -> Iterator[None]:
             raise
         problem = f"is not valid at the node's height ({error.message}), so it has run only if that node is behind"
         raise NotFinalError(item_id, f"{problem}; send it again later") from error
+
+
+def allow_for_earlier_call(response: SubmissionResponse) -> SubmissionResponse:
+    """Return a bulk result, as `unknown` if the node is too busy or too far behind to tell whether it has run."""
+    if response.status == "rejected" and response.reason in (Reason.QUEUE_FULL, Reason.NOT_YET_VALID):
+        return replace(response, status="unknown")
+    return response
 
 
 def is_already_known(error: Exception) -> bool:

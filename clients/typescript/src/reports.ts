@@ -58,7 +58,7 @@ export async function findReport(poller: Poller, hashes: Hex[], chainIds: Hex[])
 export async function findReplacement(poller: Poller, bundle: ItemIdentity): Promise<ItemIdentity | null> {
   const original = bundle.legs.map(({ digest }) => digest);
   const report = await findReport(poller, original, []);
-  if (!report || DROPPED_STATUSES.includes(report.status)) return null;
+  if (!report || [...DROPPED_STATUSES, "unknown"].includes(report.status)) return null;
   const hashes = report.legs.map(({ hash }) => hash);
   const isVersion = hashes.length === original.length && hashes.some((hash, i) => hash === original[i]);
   ensure(isVersion, "the node reports a bundle with other transactions");

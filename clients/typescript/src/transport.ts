@@ -100,6 +100,13 @@ export function toRejection({ data }: RpcError): RpcError {
   return new RpcError(REJECTED, `${reason} at ${path}: ${detail}`, data);
 }
 
+/** Returns the error for a bundle that cannot run any more, but may have run in a block that the node lacks. */
+export function makeUnknownOutcomeError(id: Hex, cause?: RpcError): NotFinalError {
+  const problem = cause?.message ?? "the node lacks the blocks that would tell";
+  const details = [problem, "check that on an archive node before you pay again"];
+  return new NotFinalError(id, cause && { cause }, details, "may have executed");
+}
+
 /** The rejections after which no copy of a bundle can run, with the status that each means. */
 const STATUS_BY_REJECTION = new Map([
   ["SEQUENCE_USED", "replaced"],
@@ -113,10 +120,7 @@ const STATUS_BY_REJECTION = new Map([
  * it rules out that copy too.
  */
 export function throwIfConclusive(error: unknown, id: Hex, mayBeInFlight: boolean): void {
-  if (isOutcomePruned(error)) {
-    const details = [error.message, "check that on an archive node before you pay again"];
-    throw new NotFinalError(id, { cause: error }, details, "may have executed");
-  }
+  if (isOutcomePruned(error)) throw makeUnknownOutcomeError(id, error);
   if (mayBeInFlight && hasCode(error, REJECTED)) {
     const { reason = "", record } = (error.data ?? {}) as { reason?: string; record?: { status: string } };
     const status = STATUS_BY_REJECTION.get(reason);

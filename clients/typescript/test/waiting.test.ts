@@ -55,6 +55,11 @@ const used = { error: { code: -32003, message: "used", data: { reason: "SEQUENCE
 test("a bundle that may have run in a pruned block ends the wait, and is not called rejected", (t) =>
   assert.rejects(sendTo(t, [pruned], [status("unknown")], 500), { name: "NotFinalError", message: /may have executed/ }));
 
+test("the wait ends once the node knows that a bundle cannot run any more, but not whether it has", (t) => {
+  const doubtful = { result: { status: "unknown", reason: "SEQUENCE_USED", proof: null } };
+  return assert.rejects(sendTo(t, [accepted], [doubtful], 500), { name: "NotFinalError", message: /may have executed/ });
+});
+
 test("a bundle is not called rejected by a node that has not reached its first valid block", (t) => {
   const early = { error: { code: -32003, message: "early", data: { reason: "NOT_YET_VALID" } } };
   return assert.rejects(sendTo(t, [early], [status("unknown")], 200), { name: "NotFinalError", message: /early/ });

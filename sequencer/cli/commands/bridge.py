@@ -444,7 +444,7 @@ def _describe_entry(bridge: Bridge, record: InboxRecord) -> dict[str, object]:
 
 async def _follow_entry(bridge: Bridge, record: InboxRecord, seconds: float) -> dict[str, object]:
     from sequencer.protocol.items.outcome import Status
-    from sequencer.sdk.errors import DroppedError, NotFinalError
+    from sequencer.sdk.errors import OUTCOME_UNKNOWN, DroppedError, NotFinalError
 
     result = _describe_entry(bridge, record)
     print_diagnostic(f"queued as inbox entry {record.position}; it runs once its L1 block is finalized")
@@ -452,7 +452,10 @@ async def _follow_entry(bridge: Bridge, record: InboxRecord, seconds: float) -> 
         receipt = await bridge.wait_for_entry(record, seconds)
     except DroppedError as error:
         return {"status": "aborted", **result, "reason": "", "message": str(error)}
-    except NotFinalError:
+    except NotFinalError as error:
+        if error.reason == OUTCOME_UNKNOWN:
+            bridge.journal.clear()  # Nothing is left that a repetition could continue.
+            raise
         return {"status": "pending", **result}
     except SequencerError as error:  # The entry is paid for and will run, even if its outcome cannot be verified.
         return {"status": "pending", **result, "message": str(error)}

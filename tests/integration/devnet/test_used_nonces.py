@@ -34,7 +34,7 @@ pytestmark = needs_engine
 
 ROLLUPS = "alpha,inner:evm,left:evm:executors=3,right:evm:executors=1"
 PAYEE = b"\x77" * 20
-ETHEREUM_ITEMS = ("embedded plain", "embedded bundle", "external plain", "external bundle", "wrapper")
+ETHEREUM_ITEMS = ("embedded plain", "embedded bundle", "external plain", "external bundle", "wrapper", "two signers")
 
 
 @dataclass
@@ -45,6 +45,8 @@ class History:
     payer: sdk.Account
     native: sdk.SignedBundle
     ethereum: dict[str, SignedItem]
+    spent: sdk.SignedBundle
+    """A bundle that has emptied its payer's fee balance, and has expired since."""
 
 
 def make_payment(client: sdk.SyncClient, payer: sdk.Account) -> sdk.BundleBuilder:
@@ -54,6 +56,40 @@ def make_payment(client: sdk.SyncClient, payer: sdk.Account) -> sdk.BundleBuilde
 
 def sign_payment(client: sdk.SyncClient, payer: sdk.Account, sequence: int) -> sdk.SignedBundle:
     return sdk.sign_bundle(make_payment(client, payer).build(payer, sequence, client.get_status().height), [payer])
+
+
+def spend_everything(client: sdk.SyncClient, funder: sdk.Account, seed: int) -> sdk.SignedBundle:
+    """Commit a bundle that leaves a new payer with too little for any fee, and wait until it has expired."""
+    payer = sdk.Account(bytes([seed]) * 32)
+    genesis = client.fetch_genesis()
+    client.transact(sdk.BundleBuilder(genesis).add_payment(funder, payer.address, 1_000_000), funder)
+    account = client.get_account(payer)
+    valid_until = account.time_ms // 1_000 + 3
+
+    def sign(amount: int) -> sdk.SignedBundle:
+        builder = sdk.BundleBuilder(genesis).add_payment(payer, funder.address, amount)
+        return sdk.sign_bundle(builder.build(payer, 0, account.height, valid_until=valid_until), [payer])
+
+    signed = sign(account.fee_balance - client.simulate(sign(900_000)).fee)
+    assert client.send_and_wait(signed).status is sdk.Status.COMMIT
+    assert client.get_account(payer).fee_balance < 100
+    wait_until(lambda: client.get_account(payer).time_ms // 1_000 > valid_until, 60, "the bundle's expiry")
+    return signed
+
+
+def run_sender(url: str, signed: sdk.SignedBundle) -> tuple[sdk.Fate, str]:
+    completions: list[sdk.Completion] = []
+
+    async def send() -> None:
+        async with sdk.Client(url) as client:
+            await client.fetch_genesis()
+            async with sdk.open_sender(client, completions.append, accept_seconds=1) as sender:
+                await sender.send(signed)
+                await sender.drain()
+
+    trio.run(send)
+    (completion,) = completions
+    return completion.fate, completion.reason
 
 
 def pay(rollup: str, sender: int, value: int = 1, nonce: int | None = None) -> Call:
@@ -71,6 +107,7 @@ def history() -> Iterator[History]:
             payer = sdk.Account(client.get_dev_accounts()[0].seed)
             native = sign_payment(client, payer, sequence=0)
             assert client.send_and_wait(native).status is sdk.Status.COMMIT
+            spent = spend_everything(client, payer, seed=1)
             valid_until = client.get_account(payer).time_ms // 1_000 + 10
             items = [
                 evm.sign_transaction(pay("inner", 0)),
@@ -78,6 +115,7 @@ def history() -> Iterator[History]:
                 evm.sign_transaction(pay("left", 0)),
                 evm.sign_bundle([pay("left", 1), pay("left", 1)], valid_until=valid_until),
                 evm.sign_wrapper([pay("left", 2)], payer),
+                evm.sign_bundle([pay("inner", 7), pay("inner", 8)], valid_until=valid_until),
             ]
             for item in items:
                 evm.submit(item)
@@ -87,7 +125,7 @@ def history() -> Iterator[History]:
             wait_until(lambda: client.get_status().oldest_height > height, 60, "pruning")
         devnet.heal()  # The full node returns through a snapshot, so it has never seen the transactions.
         prune_first_blocks(devnet)
-        yield History(devnet, payer, native, dict(zip(ETHEREUM_ITEMS, items, strict=True)))
+        yield History(devnet, payer, native, dict(zip(ETHEREUM_ITEMS, items, strict=True)), spent)
 
 
 @pytest.mark.parametrize("method", ["send", "send_and_wait", "wait_and_resend"])
@@ -96,6 +134,24 @@ def test_pruned_payment_that_is_sent_again_has_an_unknown_outcome(history: Histo
         getattr(client, method)(history.native)
     assert caught.value.reason == "outcome_unknown"
     assert sdk.may_have_been_processed(caught.value)
+
+
+def test_pruned_payment_that_has_emptied_its_payer_and_expired_has_an_unknown_outcome(history: History) -> None:
+    with history.devnet.client() as client:
+        for send in (client.send, client.send_and_wait):
+            with pytest.raises(sdk.NotFinalError, match="may have executed"):
+                send(history.spent)
+        assert [result.status for result in client.send_many([history.spent])] == ["unknown"]
+    assert run_sender(history.devnet.get_url("val0"), history.spent) == (sdk.Fate.UNKNOWN, "SEQUENCE_USED")
+
+
+def test_payment_that_has_emptied_its_payer_and_expired_is_known_until_it_is_pruned(history: History) -> None:
+    with history.devnet.client() as client:
+        spent = spend_everything(client, history.payer, seed=2)
+        assert client.send(spent).already_known is True
+        assert client.send_and_wait(spent).status is sdk.Status.COMMIT
+        assert [result.status for result in client.send_many([spent])] == ["accepted"]
+    assert run_sender(history.devnet.get_url("val0"), spent) == (sdk.Fate.UNKNOWN, "SEQUENCE_USED")
 
 
 def test_bulk_submission_tells_a_pruned_payment_from_a_new_one_with_its_number(history: History) -> None:
@@ -114,11 +170,13 @@ def test_second_copy_of_a_pruned_payment_in_the_log_is_not_reported_as_replaced(
     history: History, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     on_submitted = Mempool.on_submitted
+    ethereum = [history.ethereum[name] for name in ("embedded plain", "embedded bundle", "two signers")]
 
     def order_unchecked(mempool: Mempool, request: int, screened: Any, checked: Any, now: Instant, *rest: int) -> None:
-        """Order both bundles, as a faulty validator or the L1's inbox can."""
+        """Order the items, as a faulty validator or the L1's inbox can."""
         assert mempool.handover.add_to_lane is not None
-        for signed in (history.native, rival):
+        items: list[sdk.SignedBundle | SignedItem] = [history.native, rival, *ethereum]
+        for signed in items:
             mempool.handover.add_to_lane(signed.id, signed.item_bytes, now)
         on_submitted(mempool, request, screened, checked, now, *rest)
 
@@ -134,6 +192,14 @@ def test_second_copy_of_a_pruned_payment_in_the_log_is_not_reported_as_replaced(
         client.fetch_genesis()
         with pytest.raises(sdk.NotFinalError, match="may have executed"):
             client.send_and_wait(history.native)
+        with pytest.raises(sdk.NotFinalError, match="may have executed"):
+            client.wait_for_final(history.native.id, seconds=5)
+        with pytest.raises(sdk.NotFinalError, match="may still become final"):
+            client.wait_for_final(bytes([1]) * 32, seconds=1)
+    with SyncEvmClient(history.devnet.get_url("full0")) as evm:
+        for item in ethereum:
+            with pytest.raises(sdk.NotFinalError, match="may have executed"):
+                evm.wait(item, 5)
 
 
 def test_payment_that_has_run_in_the_clear_is_not_rejected_when_it_is_encrypted(history: History) -> None:
@@ -157,6 +223,8 @@ def test_payment_that_has_run_is_not_rejected_by_an_overloaded_node(
             client.send_and_wait(history.native, seconds=1)
         with pytest.raises(sdk.RejectedError, match="no node had capacity"):
             client.transact(make_payment(client, history.payer), history.payer, seconds=1)
+        assert [result.status for result in client.send_many([history.native])] == ["unknown"]
+    assert run_sender(history.devnet.get_url("val0"), history.native) == (sdk.Fate.UNSENT, "DEADLINE")
 
 
 @pytest.mark.parametrize("method", ["send", "send_and_wait"])
@@ -170,6 +238,7 @@ def test_payment_that_has_run_is_not_rejected_by_a_node_that_is_behind(history: 
         client.send_and_wait(signed)
         with pytest.raises(sdk.NotFinalError, match="NOT_YET_VALID"):
             getattr(behind, method)(signed)
+        assert [result.status for result in behind.send_many([signed])] == ["unknown"]
     devnet.heal()
 
 

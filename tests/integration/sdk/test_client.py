@@ -272,7 +272,7 @@ async def test_send_many_reports_no_rejection_if_an_earlier_node_may_have_the_it
         with pytest.raises(ResponseError) as caught:
             await client.send_many([signed])
     assert may_have_been_processed(caught.value)
-    for urls, status in (([first.url, healthy.url], "accepted"), ([DEAD_URL, overloaded.url], "rejected")):
+    for urls, status in (([first.url, healthy.url], "accepted"), ([DEAD_URL, overloaded.url], "unknown")):
         async with Client(urls) as client:
             (result,) = await client.send_many([signed])
         assert result.status == status
