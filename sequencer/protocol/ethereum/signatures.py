@@ -23,6 +23,15 @@ def is_canonical(r: int, s: int) -> bool:
     return 0 < r < _CURVE_ORDER and 0 < s <= _CURVE_ORDER // 2
 
 
+def make_canonical(signature: bytes) -> bytes:
+    """Return the form of a signature that has the lower s. `ecrecover` takes both, and gives the same signer."""
+    s = int.from_bytes(signature[32:64])
+    parity = int.from_bytes(signature[64:]) - V_OFFSET
+    if not _CURVE_ORDER // 2 < s < _CURVE_ORDER or parity not in (0, 1):
+        return signature
+    return signature[:32] + (_CURVE_ORDER - s).to_bytes(32) + bytes((V_OFFSET + 1 - parity,))
+
+
 def to_address(key: PublicKey) -> bytes:
     """Return the 20-byte address of a public key."""
     return keccak(key.format(compressed=False)[1:])[12:]

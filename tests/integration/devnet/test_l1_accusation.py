@@ -24,6 +24,7 @@ pytestmark = [needs_foundry, pytest.mark.release, pytest.mark.timeout(300)]
 
 ARGUMENT_TYPES = ("bytes32[8]", "bytes32[]", "uint256", "bytes")
 ETHER_ROOT_WORD = 3
+CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 
 
 @pytest.fixture
@@ -44,14 +45,23 @@ async def wait_for_posted_checkpoint(l1: L1Client, config: L1Config) -> bytes:
     return bytes.fromhex(transaction["input"][2:])
 
 
+def malleate(signature: bytes) -> bytes:
+    """Return the form of a signature with the higher s, which the L1 contract accepts too."""
+    high_s = CURVE_ORDER - int.from_bytes(signature[32:64])
+    return signature[:32] + high_s.to_bytes(32) + bytes((27 + 28 - signature[64],))
+
+
 def forge_checkpoint(devnet: Devnet, config: L1Config, calldata: bytes, signers: Sequence[int]) -> bytes:
-    """Return a call like `calldata`, but with other claims on the ether, which the given validators sign."""
+    """Return a call like `calldata`, but with other claims on the ether, which the given validators sign.
+
+    Their signatures are malleated, and validator 0 has an invalid one.
+    """
     words, committee, _, _ = decode(ARGUMENT_TYPES, calldata[4:])
     forged = [keccak(b"theft") if index == ETHER_ROOT_WORD else word for index, word in enumerate(words)]
     digest = keccak(encode(("uint256", "address", "bytes32[8]"), (config.chain_id, config.contract, forged)))
     keys = [read_key(devnet.get_home(f"val{signer}") / "keys/l1.pem", key_type="secp256k1") for signer in signers]
-    signatures = b"".join(sign_digest(key, digest) for key in keys)
-    bitmap = sum(1 << signer for signer in signers)
+    signatures = bytes(65) + b"".join(malleate(sign_digest(key, digest)) for key in keys)
+    bitmap = sum(1 << signer for signer in (0, *signers))
     return calldata[:4] + encode(ARGUMENT_TYPES, (forged, committee, bitmap, signatures))
 
 
@@ -64,10 +74,11 @@ async def test_K3_program_of_the_guide_slashes_those_who_signed_both_checkpoints
         config = bridge.contract.config
         alice = next(Account(entry.seed) for entry in await client.get_dev_accounts() if entry.name == "alice")
         honest = await wait_for_posted_checkpoint(bridge.contract.l1, config)
-        await program["accuse_signers"](client, alice, honest)
+        await program["accuse_signers"](client, alice, f"0x{honest.hex()}")
         assert await client.get_slashings() == []
 
-        await program["accuse_signers"](client, alice, forge_checkpoint(devnet, config, honest, signers=(1, 2, 3)))
+        forged = forge_checkpoint(devnet, config, honest, signers=(1, 2, 3))
+        await program["accuse_signers"](client, alice, f"0x{forged.hex()}")
         slashings = await client.get_slashings()
     # Any two quorums of the four validators share two or three.
     assert len(slashings) >= 2

@@ -19,7 +19,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.signatures import recover_address
+from sequencer.protocol.ethereum.signatures import make_canonical, recover_address
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Address, Digest, Epoch, PublicKey, Signature
 from sequencer.protocol.signing import compute_signing_bytes
@@ -131,7 +131,8 @@ def make_consensus_offence(evidence: Equivocation, key: PublicKey) -> ConsensusO
 
 def make_l1_offence(one: SignedCheckpoint, other: SignedCheckpoint) -> L1Offence:
     """Combine two signed checkpoints, or raise `LocalError` unless they differ and have the same signer and epoch."""
-    first, second = sorted((one, other))
+    # The L1 contract also accepts the other form of a signature, with which a signer could escape an accusation.
+    first, second = sorted(SignedCheckpoint(data, make_canonical(signature)) for data, signature in (one, other))
     key, other_key = (recover_address(keccak(data), signature) for data, signature in (first, second))
     if key is None or key != other_key:
         raise LocalError("signature: both checkpoints must be signed by the same L1 key")
