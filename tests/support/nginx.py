@@ -35,12 +35,12 @@ def run_nginx(config: str, directory: Path, node_port: int) -> Iterator[int]:
     files = ["-keyout", "d.example.org.key", "-out", CERTIFICATE]
     subprocess.run([*request.split(), *files], cwd=directory, check=True, timeout=TIMEOUT_SECONDS)
     temporary_paths = [f"{name}_temp_path temp;" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")]
-    with socket.create_server(("127.0.0.1", 0)) as outer, socket.create_server(("127.0.0.1", 0)) as inner:
+    with socket.create_server(("127.0.0.1", 0)) as outer:
         port = outer.getsockname()[1]
         replacements = {
             "listen 443": f"listen 127.0.0.1:{port}",
             "listen [::]:443": "# listen [::]:443",
-            "127.0.0.1:8443": f"127.0.0.1:{inner.getsockname()[1]}",
+            "unix:/run/": "unix:",  # The whole path could be too long for a socket.
             "127.0.0.1:21003": f"127.0.0.1:{node_port}",
             "/var/log/nginx/": "",
             "\nhttp {": "\nhttp { " + " ".join(temporary_paths),
@@ -52,11 +52,11 @@ def run_nginx(config: str, directory: Path, node_port: int) -> Iterator[int]:
         # Debian names its modules relative to the prefix.
         (directory / "modules").symlink_to("/usr/lib/nginx/modules")
         outer.setblocking(False)
-        inner.setblocking(False)
-        # nginx inherits the listening sockets that this variable names.
-        environment = {"NGINX": f"{outer.fileno()};{inner.fileno()};"}
+        directory.chmod(0o711)  # The workers of a root user's nginx run as another user.
+        # nginx inherits the listening socket that this variable names.
+        environment = {"NGINX": f"{outer.fileno()};"}
         command = [nginx, "-p", str(directory), "-c", "nginx.conf", "-e", "stderr"]
-        with subprocess.Popen(command, env=environment, pass_fds=[outer.fileno(), inner.fileno()]) as process:
+        with subprocess.Popen(command, cwd=directory, env=environment, pass_fds=[outer.fileno()]) as process:
             try:
                 yield port
             finally:

@@ -167,6 +167,19 @@ def test_proxy_passes_a_request_on_without_storing_its_body_first(proxy: Proxy) 
     assert proxy.request(USER, HEAD.replace(b"application/json", b"text/plain")) == 415
 
 
+@pytest.mark.release
+def test_proxy_stops_taking_input_that_the_node_does_not_read(proxy: Proxy) -> None:
+    call = {"jsonrpc": "2.0", "id": 1, "method": "seq_getTransactionReceipt"}
+    body = json.dumps(call | {"params": {"id": "0x" + "11" * 32, "wait_ms": 9_000}}).encode()
+    head = HEAD.replace(str(len(CALL)).encode(), str(len(body)).encode())
+    connection = proxy.connect(ATTACKER)
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16_384)
+    connection.sendall(head + body)
+    connection.settimeout(1)
+    with pytest.raises(TimeoutError):
+        connection.sendall(bytes(1 << 20))
+
+
 def run(command: str) -> str:
     return subprocess.check_output(shlex.split(command), text=True, timeout=TIMEOUT_SECONDS)
 

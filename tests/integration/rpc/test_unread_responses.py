@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import select
 import socket
+import sys
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 
+import psutil
 import pytest
 import trio
 from prometheus_client import CollectorRegistry
@@ -17,6 +19,7 @@ from trio.testing import wait_all_tasks_blocked
 from sequencer.api.errors import ErrorCode
 from sequencer.api.waiting import MAX_WAIT_MS
 from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.connections import KERNEL_UNREAD_BYTES
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.server import serve_rpc
 from tests.integration.rpc.conftest import RunningServer
@@ -132,3 +135,16 @@ async def test_short_body_with_many_values_counts_as_its_parsed_size(server: Ser
         await server.send_without_reading(ATTACKER, batch)
     await wait_until(lambda: server.registry.get_sample_value("sequencer_rpc_rejected_total", {"status": "503"}))
     assert "result" in await server.running.call("seq_status")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows a fixed size by doubling it")
+async def test_kernel_buffer_for_input_has_a_fixed_size(server: Server) -> None:
+    stream = await server.send_without_reading(ATTACKER, DISCOVER)
+    await stream.receive_some()
+    [accepted] = [
+        connection
+        for connection in psutil.Process().net_connections("tcp")
+        if connection.raddr == stream.socket.getsockname()
+    ]
+    with socket.fromfd(accepted.fd, socket.AF_INET, socket.SOCK_STREAM) as duplicate:
+        assert duplicate.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) == 2 * KERNEL_UNREAD_BYTES

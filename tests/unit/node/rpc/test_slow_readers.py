@@ -28,4 +28,4 @@ async def test_write_limit_ends_a_response_only_if_its_reader_hardly_advances(au
 
     assert await download(10_000) == RESPONSE
     with pytest.raises(trio.BrokenResourceError):
-        await download(1_000)
+        await download(100)
