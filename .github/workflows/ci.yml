@@ -38,7 +38,7 @@ jobs:
         with:
           go-version: "1.25"
           cache: false
-      - name: Keep the builds of Rust, geth and the Cosmos application
+      - name: Keep the builds of Rust, geth and wasmd
         uses: actions/cache@v4
         with:
           path: ~/.cache/shared-sequencer-node

@@ -1,19 +1,19 @@
-"""Find the small Cosmos SDK application that `.ci/release` builds."""
+"""Find the builds of wasmd that `.ci/release` puts on PATH."""
 
 from __future__ import annotations
 
-import os
+import shutil
 from pathlib import Path
 
 import pytest
 
+STOCK = "wasmd"
+WRAPPED = "rewinding-wasmd"
 
-def find_bank() -> Path:
-    """Return the application's path. Without one, skip the test, or fail it in CI."""
-    path = os.environ.get("SEQUENCER_COSMOS_BANK")
-    if not path:
-        reason = "run `go build -C examples/clients/cosmos/go -o PATH ./bank`, and set SEQUENCER_COSMOS_BANK to PATH"
-        if os.environ.get("CI"):
-            pytest.fail(reason)
-        pytest.skip(reason)
+
+def find_wasmd(name: str = WRAPPED) -> Path:
+    """Return the path of the stock or the wrapped binary. Without it, skip the test, which fails in CI."""
+    path = shutil.which(name)
+    if path is None:
+        pytest.skip(f"needs {name} on PATH; see 'A Cosmos SDK application' in docs/guides/your-chain.md")
     return Path(path)

@@ -18,7 +18,7 @@ _NEEDS_CLUSTER = "It needs a cluster. See scripts/check_deployment."
 EXEMPTIONS = {
     ("benchmarking", "The interpreter"): "It downloads a Python and replaces the environment, as .ci/run does.",
     ("external-executors", "go install"): "It downloads geth and compiles it for minutes, as .ci/run does.",
-    ("your-chain", "go build"): "It compiles wasmd for over ten minutes. The release check builds a small application.",
+    ("your-chain", "go build"): "It compiles wasmd for minutes, as .ci/release does.",
     ("operations", "Running as a service"): "It needs root and systemd. See scripts/check_deployment.",
     ("operations", "Containers"): "It needs a Docker engine. See scripts/check_deployment.",
     ("operations", "Kubernetes"): _NEEDS_CLUSTER,

@@ -1,4 +1,4 @@
-"""A Cosmos chain on which Alice and Bob pay each other, for wasmd or the application in `go/bank`.
+"""A Cosmos chain on which Alice and Bob pay each other, for wasmd with or without the wrapper.
 
 Anybody can derive their keys. Run: `python -m examples.clients.cosmos.demo BINARY`.
 """

@@ -1,4 +1,4 @@
-"""The Cosmos adapter with a real application, as a stock binary and inside the wrapper."""
+"""The Cosmos adapter with wasmd, as a stock binary and inside the wrapper."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import json
 import os
 import shlex
 import subprocess
+import tomllib
 from collections.abc import Iterator
 from contextlib import closing
 from hashlib import sha256
@@ -23,7 +24,7 @@ from sequencer.sdk import LocalError
 from sequencer.testing import wait_until
 from sequencer.testing.conformance.client.samples import BINDING, Samples
 from tests.support.client_conformance import check_client
-from tests.support.cosmos import find_bank
+from tests.support.cosmos import STOCK, WRAPPED, find_wasmd
 
 pytestmark = pytest.mark.release
 OVERDRAFT = 10 * demo.INITIAL_BALANCE
@@ -31,18 +32,18 @@ OVERDRAFT = 10 * demo.INITIAL_BALANCE
 
 @pytest.fixture(scope="module")
 def genesis(tmp_path_factory: pytest.TempPathFactory) -> str:
-    return demo.make_genesis(find_bank(), tmp_path_factory.mktemp("genesis"))
-
-
-@pytest.fixture(params=["stock", "wrapped"])
-def mode(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
-    monkeypatch.setenv("BANK_WITHOUT_WRAPPER", "1" if request.param == "stock" else "")
-    return str(request.param)
+    return demo.make_genesis(find_wasmd(STOCK), tmp_path_factory.mktemp("genesis"))
 
 
 @pytest.fixture
-def chain(genesis: str, tmp_path: Path) -> Iterator[CosmosChain]:
-    with closing(CosmosChain(find_bank(), genesis, tmp_path)) as chain:
+def binary() -> str:
+    """The name of the program that the adapter runs, unless a test has it as a parameter."""
+    return WRAPPED
+
+
+@pytest.fixture
+def chain(binary: str, genesis: str, tmp_path: Path) -> Iterator[CosmosChain]:
+    with closing(CosmosChain(find_wasmd(binary), genesis, tmp_path)) as chain:
         yield chain
 
 
@@ -63,7 +64,7 @@ def try_bundles(chain: CosmosChain, *bundles: list[bytes]) -> list[str | None]:
 
 
 def find_application(parent: int | None = None) -> Any:
-    (process,) = (child for child in psutil.Process(parent).children() if child.name() == find_bank().name)
+    (process,) = (child for child in psutil.Process(parent).children() if child.name() in (STOCK, WRAPPED))
     return process
 
 
@@ -100,9 +101,9 @@ def pay_with_amino_signature() -> bytes:
     return replace_fields(pay(5), auth_info_bytes=auth_info.SerializeToString(), signatures=[signature])
 
 
-# The modes differ only in how they discard a trial, so the slower one runs only the cases about that.
-@pytest.mark.parametrize(("mode", "case"), [("wrapped", ""), ("stock", "trace"), ("stock", "crash")], indirect=["mode"])
-def test_A59_adapter_passes_the_conformance_check(mode: str, case: str, genesis: str, tmp_path: Path) -> None:
+# The binaries differ only in how they discard a trial, so the slower one runs only the cases about that.
+@pytest.mark.parametrize(("binary", "case"), [(WRAPPED, ""), (STOCK, "trace"), (STOCK, "crash")])
+def test_A59_adapter_passes_the_conformance_check(binary: str, case: str, genesis: str, tmp_path: Path) -> None:
     samples = Samples(
         gas=demo.PAYMENT_GAS,
         first=pay(5),
@@ -113,12 +114,13 @@ def test_A59_adapter_passes_the_conformance_check(mode: str, case: str, genesis:
         forged=replace_fields(pay(5), signatures=TxRaw.FromString(pay(6)).signatures),
     )
     (tmp_path / "genesis.json").write_text(genesis)
-    report = check_client(tmp_path, demo.make_command(find_bank(), tmp_path / "genesis.json"), samples, case)
+    report = check_client(tmp_path, demo.make_command(find_wasmd(binary), tmp_path / "genesis.json"), samples, case)
     assert report["success"], report
 
 
+@pytest.mark.parametrize("binary", [STOCK, WRAPPED])
 def test_A59_queries_see_no_trial_and_only_a_discarded_trial_restarts_a_stock_binary(
-    mode: str, chain: CosmosChain
+    binary: str, chain: CosmosChain
 ) -> None:
     application = find_application()
     head = chain.get_head()
@@ -136,7 +138,7 @@ def test_A59_queries_see_no_trial_and_only_a_discarded_trial_restarts_a_stock_bi
     assert try_bundles(chain, [pay(6, sequence=1)]) == [None]
     chain.commit_block(make_block(chain))
     assert demo.get_balance(chain, "carol") == 5
-    assert (find_application() == application) == (mode == "wrapped")
+    assert (find_application() == application) == (binary == WRAPPED)
 
 
 def test_A59_bound_payment_runs_outside_its_leg_in_no_encoding(chain: CosmosChain) -> None:
@@ -198,7 +200,7 @@ def test_application_that_is_killed_after_a_trial_still_commits_that_block(chain
 def test_application_exits_when_the_adapter_is_killed(tmp_path: Path) -> None:
     (tmp_path / "secret").write_text("00" * 32)
     environment = os.environ | {"EXECUTION_DIRECTORY": ".", "EXECUTION_JWT_SECRET_FILE": "secret"}
-    command = shlex.split(demo.make_command(find_bank()))
+    command = shlex.split(demo.make_command(find_wasmd()))
     with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE) as adapter:
         try:
             assert adapter.stdout is not None
@@ -211,9 +213,49 @@ def test_application_exits_when_the_adapter_is_killed(tmp_path: Path) -> None:
 
 def test_own_genesis_may_start_at_any_height_but_cannot_change(genesis: str, tmp_path: Path) -> None:
     own_genesis = json.dumps(json.loads(genesis) | {"initial_height": 1000})
-    with closing(CosmosChain(find_bank(), own_genesis, tmp_path)) as chain:
+    with closing(CosmosChain(find_wasmd(), own_genesis, tmp_path)) as chain:
         assert try_bundles(chain, [pay(6)]) == [None]
         assert chain.commit_block(make_block(chain, [pay(5)])).number == 1
         assert demo.get_balance(chain, "carol") == 5
     with pytest.raises(LocalError, match="another genesis"):
-        CosmosChain(find_bank(), genesis, tmp_path)
+        CosmosChain(find_wasmd(), genesis, tmp_path)
+
+
+def test_authority_of_the_genesis_reaches_the_application(genesis: str, tmp_path: Path) -> None:
+    fields = json.loads(genesis)
+    fields["consensus"]["params"]["authority"] = {"authority": demo.get_address("carol")}
+    with closing(CosmosChain(find_wasmd(), json.dumps(fields), tmp_path)) as chain:
+        params = chain.query("/cosmos.consensus.v1.Query/Params", "")
+    assert demo.get_address("carol").encode().hex() in params
+
+
+def test_adapter_keeps_the_users_settings_and_reports_those_that_it_replaces(
+    genesis: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    path = tmp_path / "application/config/app.toml"
+    path.parent.mkdir(parents=True)
+    path.write_text('# Mine.\npruning = "nothing"\n\n[grpc]\nenable = true\naddress = "localhost:1"\n')
+    for _ in range(2):
+        CosmosChain(find_wasmd(), genesis, tmp_path).close()
+    settings = tomllib.loads(path.read_text())
+    assert (settings["pruning"], settings["grpc"]) == ("nothing", {"enable": False, "address": "localhost:1"})
+    assert path.read_text().startswith("# Mine.")
+    assert capsys.readouterr().err.count("the adapter has changed grpc.enable from True to False") == 1
+
+
+def test_adapter_refuses_a_home_that_it_has_not_created_and_deletes_nothing(genesis: str, tmp_path: Path) -> None:
+    key = tmp_path / "application/config/priv_validator_key.json"
+    key.parent.mkdir(parents=True)
+    key.write_text("secret")
+    with pytest.raises(LocalError, match="has files that the adapter has not created"):
+        CosmosChain(find_wasmd(), genesis, tmp_path)
+    assert key.read_text() == "secret"
+
+
+def test_corrected_genesis_loads_after_the_application_has_refused_the_first(genesis: str, tmp_path: Path) -> None:
+    fields = json.loads(genesis)
+    fields["app_state"]["bank"]["balances"] = "nonsense"
+    with pytest.raises(LocalError, match="has failed in init_chain"):
+        CosmosChain(find_wasmd(), json.dumps(fields), tmp_path)
+    with closing(CosmosChain(find_wasmd(), genesis, tmp_path)) as chain:
+        assert demo.get_balance(chain, "alice") == demo.INITIAL_BALANCE

@@ -15,7 +15,7 @@ from examples.solana import BUILT_IN, Swaps, load_demo
 from sequencer.cli.main import main
 from sequencer.sdk import SyncClient
 from sequencer.testing import Devnet, wait_until
-from tests.support.cosmos import find_bank
+from tests.support.cosmos import find_wasmd
 from tests.support.geth import needs_geth
 
 pytestmark = [pytest.mark.release, needs_geth, pytest.mark.timeout(550)]
@@ -49,7 +49,7 @@ def is_serving(devnet: Devnet, executors: list[str]) -> bool:
 def test_swap_on_four_chains_is_atomic_after_crashes_an_upgrade_and_a_new_executor() -> None:
     demos = {name: load_demo(name) for name in ("solana", "cosmos")}
     rollups = f"{BUILT_IN},cosmos:client:executors={EXECUTORS},geth:geth:executors={EXECUTORS}"
-    clients = {"cosmos": demos["cosmos"].make_command(find_bank())}
+    clients = {"cosmos": demos["cosmos"].make_command(find_wasmd())}
     with Devnet(VALIDATORS, rollups, options=OPTIONS, clients=clients) as devnet:
         run_command(devnet, "rollup", "register", "solana", "--vm", "client", "--executors", str(EXECUTORS))
         registered = [f"solana-{seat}" for seat in range(EXECUTORS)]
