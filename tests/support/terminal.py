@@ -35,6 +35,7 @@ SERVERS = {
     "sequencer bundle follow": "…",
     "sequencer bridge relay": "anchored epoch …",
     "sequencer prove": "Waiting for steps on …",
+    "wasmd start": "…committed state…",
     "anvil": "Listening on …",
     "geth .*--authrpc": "…HTTP server started…auth=true…",
 }

@@ -39,7 +39,7 @@ def get_gain(devnet: Devnet, account: str) -> int:
         return int(client.query("book", "query_balance", account)) - ledger.INITIAL_BALANCE
 
 
-@pytest.mark.guide("your-chain")
+@pytest.mark.guide("your-chain", "A first swap", "Plain transactions and other tools", "Check your client")
 def test_guide_swaps_with_the_ledger_and_checks_it(terminal: Terminal) -> None:
     terminal.start_pruned_devnet()
     for name, section in (("swap.py", "A first swap"), ("samples.py", "Check your client")):
