@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import shlex
 import subprocess
 import sys
@@ -28,7 +27,7 @@ from v4_proto.cosmos.crypto.secp256k1.keys_pb2 import PubKey
 from v4_proto.cosmos.tx.v1beta1.tx_pb2 import AuthInfo, SignDoc, SignerInfo, TxBody, TxRaw
 
 from examples.clients.cosmos.adapter import CosmosChain
-from examples.clients.cosmos.application import TIMEOUT_SECONDS, make_confined_command
+from examples.clients.cosmos.application import TIMEOUT_SECONDS, find_program, make_confined_command
 from sequencer.sdk import LocalError
 from sequencer.sdk.execution_server import get_data_directory, serve
 
@@ -49,8 +48,7 @@ def make_command(binary: Path, genesis: Path | None = None) -> str:
 
     Without a genesis, the chain funds `NAMES` and serves the query `query_balance(name)`.
     """
-    if not binary.is_file() or not os.access(binary, os.X_OK):
-        raise LocalError(f"{binary} is not a program; pass the path of a Cosmos SDK binary such as wasmd")
+    binary = find_program(binary)
     module = "demo" if genesis is None else "adapter"
     # This directory goes first, because py-libp2p installs another package `examples`.
     root = str(Path(__file__).resolve().parents[3])
@@ -101,7 +99,7 @@ def get_balance(chain: CosmosChain, name: str) -> int:
 def make_genesis(binary: Path, directory: Path) -> str:
     """Return the binary's default genesis with a fixed time and funds for `NAMES`. `directory` gets temporary files."""
     with TemporaryDirectory(dir=directory) as home:
-        command = make_confined_command(binary.absolute(), Path(home), "init", CHAIN_ID, f"--home={home}")
+        command = make_confined_command(find_program(binary), Path(home), "init", CHAIN_ID, f"--home={home}")
         result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
         if result.returncode:
             raise LocalError(f"`{binary} init` has failed: {result.stderr.strip()}")

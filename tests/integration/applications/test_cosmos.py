@@ -234,7 +234,7 @@ def test_adapter_keeps_the_users_settings_and_reports_those_that_it_replaces(
 ) -> None:
     path = tmp_path / "application/config/app.toml"
     path.parent.mkdir(parents=True)
-    path.write_text('# Mine.\npruning = "nothing"\n\n[grpc]\nenable = true\naddress = "localhost:1"\n')
+    path.write_text('# Mine.\npruning = "nothing"\nhalt-height = 1\n\n[grpc]\nenable = true\naddress = "localhost:1"\n')
     for _ in range(2):
         CosmosChain(find_wasmd(), genesis, tmp_path).close()
     settings = tomllib.loads(path.read_text())
@@ -259,3 +259,9 @@ def test_corrected_genesis_loads_after_the_application_has_refused_the_first(gen
         CosmosChain(find_wasmd(), json.dumps(fields), tmp_path)
     with closing(CosmosChain(find_wasmd(), genesis, tmp_path)) as chain:
         assert demo.get_balance(chain, "alice") == demo.INITIAL_BALANCE
+
+
+def test_program_is_found_on_path_and_a_misspelt_one_is_named(genesis: str, tmp_path: Path) -> None:
+    with pytest.raises(LocalError, match="wasnd is not a program"):
+        CosmosChain(Path("wasnd"), genesis, tmp_path)
+    CosmosChain(Path(WRAPPED), genesis, tmp_path).close()

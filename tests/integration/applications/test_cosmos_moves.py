@@ -45,11 +45,11 @@ def read_json(name: str) -> Any:
 
 def create_chain() -> None:
     """Create a home in which Alice validates and is the authority, and Bob has funds."""
-    wasmd("init", "node", "--chain-id=hub-1")
+    wasmd("init", "node", "--chain-id=mychain-1")
     for name in ("alice", "bob"):
         wasmd("keys", "add", name, KEYRING, "--no-backup")
         wasmd("genesis", "add-genesis-account", name, f"{FUNDS}stake", KEYRING)
-    wasmd("genesis", "gentx", "alice", f"{FUNDS // 2}stake", "--chain-id=hub-1", "--ip=127.0.0.1", KEYRING)
+    wasmd("genesis", "gentx", "alice", f"{FUNDS // 2}stake", "--chain-id=mychain-1", "--ip=127.0.0.1", KEYRING)
     wasmd("genesis", "collect-gentxs")
     genesis = read_json("chain/config/genesis.json")
     genesis["consensus"]["params"]["authority"]["authority"] = wasmd("keys", "show", "alice", "--address", KEYRING)
@@ -68,7 +68,7 @@ def create_chain() -> None:
 
 def send_under_comet(*message: str) -> None:
     """Send a transaction of Alice's, and wait until it has succeeded."""
-    options = ["--from=alice", "--chain-id=hub-1", "--gas=5000000", "--yes", "--output=json", KEYRING]
+    options = ["--from=alice", "--chain-id=mychain-1", "--gas=5000000", "--yes", "--output=json", KEYRING]
     digest = json.loads(wasmd("tx", *message, *options, f"--node={COMET_RPC}"))["txhash"]
 
     def has_succeeded() -> bool:
@@ -188,4 +188,5 @@ def test_running_chain_moves_in_and_out_with_its_balances_contracts_and_paramete
     params = read_json("chain/config/genesis.json")["consensus"]["params"]  # wasmd's query omits the authority.
     assert params["authority"]["authority"] == wasmd("keys", "show", "alice", "--address", KEYRING)
     assert params["block"]["max_gas"] == "50000000"
-    assert float(query("mint", "inflation")["inflation"]) > 0
+    inflation = float(before["app_state"]["mint"]["minter"]["inflation"])
+    assert float(query("mint", "inflation")["inflation"]) == pytest.approx(inflation, rel=0.001)
