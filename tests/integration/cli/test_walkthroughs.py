@@ -133,14 +133,16 @@ def test_devnet_starts_from_the_state_of_anvil_and_obeys_its_controls(terminal: 
 
 
 @pytest.mark.release
-@pytest.mark.guide("operations", "A local devnet")
+@pytest.mark.guide("local-cluster")
 @pytest.mark.guide("fault-injection", "Inject faults by hand")
 def test_local_devnet_takes_faults_and_keeps_its_home(terminal: Terminal) -> None:
     devnet = terminal.start_pruned_devnet()
+    terminal.run("example swap")
     terminal.run("fault partition")
     assert "partition" in terminal.run("fault list").output
     terminal.run("fault heal")
     terminal.stop(devnet)
+    terminal.stop(terminal.run("--rollups", "--validators 1"))
     devnet = terminal.run("--ready-file", "--validators 1")
     assert Path("ready.json").exists()
     terminal.stop(devnet)
