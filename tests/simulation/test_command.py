@@ -130,9 +130,9 @@ def test_unknown_feature_is_rejected_with_the_names_of_all_features(capsys: pyte
     assert ", ".join(FEATURES) in capsys.readouterr().err
 
 
-def test_guide_lists_every_feature() -> None:
-    guide = (ROOT / "docs/guides/fault-injection.md").read_text()
-    table = guide.partition("| Feature |")[2].partition("\n\n")[0]
+def test_specification_lists_every_feature() -> None:
+    document = (ROOT / "specs/node/simulator.md").read_text()
+    table = document.partition("| Feature |")[2].partition("\n\n")[0]
     assert re.findall(r"^\| `(\w+)`", table, flags=re.MULTILINE) == list(FEATURES)
 
 

@@ -151,7 +151,8 @@ def test_local_devnet_takes_faults_and_keeps_its_home(terminal: Terminal) -> Non
 
 @pytest.mark.release
 @needs_node
-@pytest.mark.guide("fault-injection", "Run Byzantine validators", "Run your own node")
+@pytest.mark.guide("byzantine-nodes", "Run Byzantine validators")
+@pytest.mark.guide("conformance", "Run your own node")
 def test_devnets_with_byzantine_and_foreign_nodes_execute_blocks(terminal: Terminal) -> None:
     terminal.stop(terminal.run("equivocating_leader"))
     terminal.stop(terminal.run("false_attestations", "--validators 1"))

@@ -85,7 +85,7 @@ def test_example_of_the_guide_requires_commits_that_need_the_program(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(ROOT)
-    (source,) = read_blocks("fault-injection", "Run your own node", "python")
+    (source,) = read_blocks("conformance", "Run your own node", "python")
     exec(source, {})
     summary = capsys.readouterr().err
     assert "commits and RPC answers during kill val2" in summary

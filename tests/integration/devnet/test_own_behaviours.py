@@ -102,7 +102,7 @@ def count_fired(devnet: Devnet, name: str) -> int:
 @pytest.fixture
 def guide_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """Return the name of a module with the guide's behaviours of an executor and of a supplier."""
-    _, _, executor, supplier = read_blocks("fault-injection", "Write a behaviour", "python")
+    _, _, executor, supplier = read_blocks("byzantine-nodes", "Write a behaviour", "python")
     (tmp_path / "guide_behaviours.py").write_text(f"{executor}\n{supplier}")
     monkeypatch.syspath_prepend(tmp_path)
     yield "guide_behaviours"
@@ -110,8 +110,8 @@ def guide_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[st
 
 
 def test_client_of_the_guide_submits_to_the_byzantine_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    behaviour, *_ = read_blocks("fault-injection", "Write a behaviour", "python")
-    (script,) = read_blocks("fault-injection", "Send transactions to a Byzantine node", "python")
+    behaviour, *_ = read_blocks("byzantine-nodes", "Write a behaviour", "python")
+    (script,) = read_blocks("byzantine-nodes", "Send transactions to a Byzantine node", "python")
     (tmp_path / "slow_voter.py").write_text(behaviour)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setenv("SEQUENCER_TIME", "virtual")

@@ -92,11 +92,11 @@ def test_failed_assertion_is_printed_once(tmp_path: Path, arguments: list[str]) 
     assert output.count("the price is 42") == 1
 
 
-@pytest.mark.guide("fault-injection", "Simulate, replay and shrink")
+@pytest.mark.guide("byzantine-nodes", "Simulate, replay and shrink")
 def test_behaviour_of_the_guide_runs_in_the_simulator_and_on_a_devnet(
     tmp_path: Path, terminal: Terminal, failures: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    behaviour, scenario, *_ = read_blocks("fault-injection", "Write a behaviour", "python")
+    behaviour, scenario, *_ = read_blocks("byzantine-nodes", "Write a behaviour", "python")
     (project := tmp_path / "project").mkdir()
     (project / "slow_voter.py").write_text(behaviour)
     (project / "scenario.py").write_text(scenario)
