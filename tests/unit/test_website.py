@@ -8,7 +8,7 @@ import pytest
 
 pytest.importorskip("mkdocs", reason="needs `uv sync --group docs`")
 
-from scripts.website.hooks import ROOT, expand_patterns, rewrite_links
+from scripts.website.hooks import ROOT, expand_patterns, find_rules, link_rules, rewrite_links
 
 
 @pytest.mark.parametrize(
@@ -18,6 +18,7 @@ from scripts.website.hooks import ROOT, expand_patterns, rewrite_links
         ("specs/README.md", "../docs/guides/evm.md", "../guides/evm.md"),
         ("docs/index.md", "../sequencer/protocol/errors.py", "sequencer/protocol/errors.py.md"),
         ("docs/index.md", "../specs/vectors/", "specs/vectors/files.md"),
+        ("CONTRIBUTING.md", ".ci/release", "ci/release.md"),
         ("README.md", "docs/latency-throughput.svg", "latency-throughput.svg"),
     ],
 )
@@ -34,6 +35,16 @@ def test_code_and_links_to_no_repository_file_are_unchanged(text: str) -> None:
     targets: list[Path] = []
     assert rewrite_links(text, ROOT / "docs/index.md", targets) == text
     assert targets == []
+
+
+def test_rule_id_becomes_a_link_to_its_heading() -> None:
+    linked = link_rules("See A8f.", ROOT / "docs/index.md", find_rules())
+    assert linked == 'See [A8f](../specs/core/deadlines.md#a8f--timeouts "A8f · Timeouts").'
+
+
+@pytest.mark.parametrize("text", ["`A8f`", "```\nA8f\n```", "### A8f · Timeouts", "[A8f](a.md)", "the L1", "P99"])
+def test_code_headings_links_and_other_names_get_no_link_to_a_rule(text: str) -> None:
+    assert link_rules(text, ROOT / "docs/index.md", find_rules()) == text
 
 
 def test_pattern_in_nav_expands_to_matching_unlisted_pages() -> None:
