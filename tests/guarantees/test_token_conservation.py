@@ -1,4 +1,4 @@
-"""Conservation of the included token: a rollup whose executors forge its messages pays out only what it holds."""
+"""Conservation of `BridgedToken`: a rollup whose executors forge its messages pays out only what it holds."""
 
 from __future__ import annotations
 
