@@ -40,8 +40,8 @@ from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction, si
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, Completion, open_sender, operation, sign_bundle
+from sequencer.sdk.connection.restarts import tolerate_restarts
 from sequencer.sdk.errors import ClientError, RejectedError
-from sequencer.sdk.restarts import tolerate_restarts
 from sequencer.testing import Devnet
 from sequencer.testing.bench.network import measure_verify_us
 

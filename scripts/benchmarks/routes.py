@@ -37,9 +37,9 @@ from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.client import Client
+from sequencer.sdk.connection.transport import MAX_CONNECTIONS, Endpoint
 from sequencer.sdk.evm import bind_and_sign
-from sequencer.sdk.finality import FinalBlock
-from sequencer.sdk.transport import MAX_CONNECTIONS, Endpoint
+from sequencer.sdk.verification.finality import FinalBlock
 from sequencer.testing.bench import external
 from sequencer.testing.bench.failures import Failures
 from sequencer.testing.bench.network import ACCEPT_SECONDS, BenchNetwork, bench_network, measure_verify_us

@@ -36,7 +36,7 @@ from sequencer.protocol.host.events import Event, ItemsSubmitted
 from sequencer.protocol.items.item import peek_bundle_id
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.replica.replica import Replica
-from sequencer.sdk.finality import FinalBlock
+from sequencer.sdk.verification.finality import FinalBlock
 from sequencer.testing.bench.network import BenchReport, bench_network
 from sequencer.testing.devnet.temporary import temporary_directory
 from sequencer.testing.load.generator import Phase

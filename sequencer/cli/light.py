@@ -66,7 +66,7 @@ def sync(
     the `trust` that it prints to --trust.
     """
     from sequencer.protocol.light import TrustedEpoch
-    from sequencer.sdk.epoch_sync import get_time_ms
+    from sequencer.sdk.verification.epoch_sync import get_time_ms
 
     with follow_node(url, genesis_file, trust, pin_genesis=pin_genesis) as client:
         client.check_trust(get_time_ms())
@@ -171,7 +171,7 @@ def follow_node(
     from sequencer.api.genesis_file import read_genesis
     from sequencer.protocol.chain.genesis import Genesis
     from sequencer.protocol.light import TrustedEpoch
-    from sequencer.sdk.upgrades import fetch_starting_genesis
+    from sequencer.sdk.verification.upgrades import fetch_starting_genesis
 
     _check_pin(genesis_file, pin_genesis)
     with connect(url) as nodes:
@@ -220,9 +220,9 @@ def _update(
     from sequencer.protocol.crypto.signatures import verify_ed25519
     from sequencer.protocol.light import LightClient, TrustedEpoch
     from sequencer.protocol.light.trust import is_seeded
-    from sequencer.sdk.directory import sync_directory
-    from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs
-    from sequencer.sdk.upgrades import UpgradeFollower
+    from sequencer.sdk.verification.directory import sync_directory
+    from sequencer.sdk.verification.epoch_sync import get_time_ms, sync_epochs
+    from sequencer.sdk.verification.upgrades import UpgradeFollower
 
     archive = open_archive(directory)
     if is_seeded(genesis) and (newest := archive.get(archive.end - 1)) is not None:

@@ -53,7 +53,7 @@ from sequencer.protocol.light.client import DEFAULT_MAX_AGE_SECONDS, MemoryArchi
 from sequencer.protocol.light.receipts import get_transaction_hashes
 from sequencer.protocol.light.trust import is_seeded
 from sequencer.protocol.primitives import Digest, Epoch, RollupId
-from sequencer.sdk.epoch_sync import get_time_ms
+from sequencer.sdk.verification.epoch_sync import get_time_ms
 
 MAX_FILE_BYTES = 16 << 20
 MAX_EVIDENCE_PER_FILE = 4_096

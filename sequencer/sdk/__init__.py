@@ -83,7 +83,6 @@ from sequencer.protocol.primitives import Address, Digest, Height, RollupId
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.secured_rollups.records import StepStatus
 from sequencer.protocol.version import ProtocolVersionError
-from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.builder import (
     Account,
@@ -98,6 +97,7 @@ from sequencer.sdk.builder import (
     with_suggested_price,
 )
 from sequencer.sdk.client import Client
+from sequencer.sdk.connection.attempts import may_have_been_processed
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import (
     ClientError,
@@ -110,10 +110,10 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.faucet import FaucetError, request_funds
-from sequencer.sdk.finality import FinalBlock, FinalTransaction
-from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import Sender, open_sender
+from sequencer.sdk.sending.send_queue import Completion, Fate
 from sequencer.sdk.trace import Trace
+from sequencer.sdk.verification.finality import FinalBlock, FinalTransaction
 from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
 from sequencer.vm.builtin.conditions import make_account_nonce_key
 from sequencer.vm.discovery import find_standard_operations

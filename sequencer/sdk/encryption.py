@@ -27,9 +27,9 @@ from sequencer.protocol.light.committees import VerifiedCommittees, verify_commi
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import Account, sign_bundle
-from sequencer.sdk.epoch_sync import get_time_ms, verify_with_sync
+from sequencer.sdk.connection.transport import RpcCaller
 from sequencer.sdk.errors import RejectedError
-from sequencer.sdk.transport import RpcCaller
+from sequencer.sdk.verification.epoch_sync import get_time_ms, verify_with_sync
 
 MIN_DECLARED_GAS = 1 << 17
 """Transfers of ether and of tokens, and most single swaps, all declare this much."""

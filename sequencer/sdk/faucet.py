@@ -19,8 +19,8 @@ from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Address
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
+from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import ClientError, DroppedError, RejectedError, ResponseError
-from sequencer.sdk.transport import Backoff
 
 if TYPE_CHECKING:
     from sequencer.sdk.evm import Call, EvmClient

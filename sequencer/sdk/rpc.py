@@ -23,7 +23,7 @@ from sequencer.api.results.submissions import ReceiptResponse, SimulationRespons
 from sequencer.api.results.validators import SlashingInfo, StakesResponse
 from sequencer.api.secured_rollups import SecurityInfo
 from sequencer.protocol.codec import decode, encode
-from sequencer.sdk.transport import Connection, Endpoint
+from sequencer.sdk.connection.transport import Connection, Endpoint
 
 __all__ = [
     "AccountResponse",

@@ -19,11 +19,11 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.client_item import ClientItem
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
+from sequencer.sdk.connection.transport import RESPONSE_TIMEOUT_SECONDS, Backoff, Connection, Endpoint
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import ClientError, UnreachableError
-from sequencer.sdk.finality import FinalBlock
-from sequencer.sdk.send_queue import AVOID_SECONDS, Completion, NodeQueue, SendQueue
-from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Backoff, Connection, Endpoint
+from sequencer.sdk.sending.send_queue import AVOID_SECONDS, Completion, NodeQueue, SendQueue
+from sequencer.sdk.verification.finality import FinalBlock
 
 KEEP_ALIVE_SECONDS = 5.0
 TIMER_SECONDS = 0.1

@@ -20,7 +20,7 @@ from examples.markets.rebalancer import Policy, Progress, open_agent
 from examples.markets.routing import Holding
 from sequencer.api import methods
 from sequencer.sdk import Account, Client
-from sequencer.sdk.transport import Params
+from sequencer.sdk.connection.transport import Params
 
 OWNER = Account(bytes([77]) * 32)
 POLICY = Policy(

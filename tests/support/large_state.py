@@ -25,7 +25,7 @@ from sequencer.protocol.host.effects import SaveSnapshot
 from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal, measure_entry
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.testing.bench import erc20
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.fault_types import NodeFaults

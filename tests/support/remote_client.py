@@ -18,7 +18,7 @@ from sequencer.node.extensions.execution_clients.remote.process import RemotePro
 from sequencer.protocol.host import execution_api as api
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.extensions.client_legs import make_binding, make_client_leg
-from sequencer.sdk.transport import Params
+from sequencer.sdk.connection.transport import Params
 from sequencer.testing import ledger
 
 ROLLUP = 1

@@ -43,8 +43,8 @@ def list_private_imports(program: str) -> Iterator[str]:
 
 
 def test_import_of_a_private_module_or_name_is_found() -> None:
-    program = "from sequencer import vm\nfrom sequencer.sdk import Client, finality\nimport sequencer.replica"
-    assert list(list_private_imports(program)) == ["sequencer.sdk.finality", "sequencer.replica"]
+    program = "from sequencer import vm\nfrom sequencer.sdk import Client, verification\nimport sequencer.replica"
+    assert list(list_private_imports(program)) == ["sequencer.sdk.verification", "sequencer.replica"]
 
 
 @pytest.mark.parametrize("directory", ["docs", "examples"])

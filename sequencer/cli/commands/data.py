@@ -20,7 +20,7 @@ from sequencer.cli.output import print_diagnostic, print_result
 if TYPE_CHECKING:
     from sequencer.cli.sending.wallet import Wallet
     from sequencer.sdk.client import Client
-    from sequencer.sdk.finality import FinalBlock
+    from sequencer.sdk.verification.finality import FinalBlock
 
 MAX_INPUT_BYTES = 64 << 20
 

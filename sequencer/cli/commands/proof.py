@@ -213,7 +213,7 @@ async def _find_state_height(client: Client, name: str, key: str, height: int) -
     from sequencer.api import methods
     from sequencer.protocol.chain.genesis import RollupKind
     from sequencer.protocol.primitives import SYSTEM_NAME
-    from sequencer.sdk.fresh_proofs import find_first_attestation
+    from sequencer.sdk.verification.fresh_proofs import find_first_attestation
 
     async def read_system(system_key: str, at_height: int) -> int:
         state = await client.request(methods.GET_STATE, methods.StateParams(SYSTEM_NAME, system_key, at_height))

@@ -19,8 +19,8 @@ from sequencer.protocol.display import escape
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
 from sequencer.protocol.parameters import MAX_LEGS
+from sequencer.sdk.connection.transport import RpcCaller
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.transport import RpcCaller
 
 _NAMES = {to_hex(MAILBOX_ADDRESS): "Mailbox", to_hex(CALLS_ADDRESS): "Calls"}
 _CUSTOM_ERROR = re.compile("execution reverted: custom error 0x[0-9a-f]+")

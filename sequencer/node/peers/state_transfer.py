@@ -32,8 +32,8 @@ from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import EMPTY, StateTree, encode_node
 from sequencer.protocol.state.witness import InvalidWitnessError, parse_node
 from sequencer.replica.sync.tree_download import MissingNodes
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.transport import Endpoint
 
 ATTEMPTS = 5
 RETRY_SECONDS = 1.0

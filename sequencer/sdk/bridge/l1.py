@@ -21,8 +21,8 @@ from sequencer.api.ethereum import Data, Quantity
 from sequencer.api.l1_urls import redact_urls, remove_secrets, resolve_urls
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError, SequencerError, VerificationError
+from sequencer.sdk.connection.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint, ResponseTimeout
 from sequencer.sdk.errors import ClientError, ResponseError, UnreachableError
-from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint, ResponseTimeout
 
 DEFAULT_ATTEMPTS = 12
 MAX_CALL_SECONDS = 30.0

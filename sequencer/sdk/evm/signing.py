@@ -26,8 +26,8 @@ from sequencer.protocol.items.extensions.evm_bundle import (
 )
 from sequencer.protocol.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
 from sequencer.protocol.primitives import Digest
-from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.evm.types import Conditions, SignedItem
+from sequencer.sdk.verification.epoch_sync import get_time_ms
 
 
 def bind_and_sign(

@@ -27,7 +27,7 @@ from sequencer.protocol.host.peer_messages import StreamKind
 from sequencer.protocol.native import require_engine
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.client import Client
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.testing.bench.bare_vm import BareVm
 from sequencer.testing.bench.erc20 import TOKEN_ADDRESS
 from sequencer.testing.bench.external import SINK

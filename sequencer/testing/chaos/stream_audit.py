@@ -18,7 +18,7 @@ from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ClientError, ResponseError
-from sequencer.sdk.finality import FinalBlock
+from sequencer.sdk.verification.finality import FinalBlock
 from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.chaos.relay import pipe, start_relays
 

@@ -29,8 +29,8 @@ from sequencer.sdk.builder import Account, BundleBuilder, choose_valid_until, ma
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import open_sender
+from sequencer.sdk.sending.send_queue import Completion, Fate
 from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.chaos.contract_workload import CALL_GAS, MAX_FEE
 from sequencer.testing.chaos.relay import pipe, start_relays

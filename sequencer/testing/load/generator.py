@@ -16,9 +16,9 @@ import trio
 
 from sequencer.protocol.errors import LocalError
 from sequencer.sdk.client import Client
-from sequencer.sdk.finality import FinalBlock
-from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import Sender, open_sender
+from sequencer.sdk.sending.send_queue import Completion, Fate
+from sequencer.sdk.verification.finality import FinalBlock
 from sequencer.testing.load.tracker import LoadReport, TxTracker
 from sequencer.testing.load.traffic import LoadTx, Traffic, TxPool
 

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
-from sequencer.sdk.finality import FinalBlock
+from sequencer.sdk.verification.finality import FinalBlock
 from sequencer.testing.load.traffic import LoadTx
 
 MAX_MISMATCHES = 10

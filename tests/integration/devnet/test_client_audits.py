@@ -19,9 +19,9 @@ from sequencer.node.rpc.eth.filters import LogCursor
 from sequencer.node.rpc.eth.logs import LogMatcher
 from sequencer.node.store.archive import ArchivedState
 from sequencer.ordering.mempool.evm_index import EvmIndex
-from sequencer.sdk import submission
 from sequencer.sdk.errors import UnreachableError
-from sequencer.sdk.finality import FinalityVerifier
+from sequencer.sdk.sending import submission
+from sequencer.sdk.verification.finality import FinalityVerifier
 from sequencer.testing import Devnet
 from sequencer.testing.chaos import reconnection
 from sequencer.testing.chaos.checker import Checker, ViolationError

@@ -16,9 +16,9 @@ from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.node.rpc.eth.gateway.reports import RECEIPT_SECONDS
 from sequencer.node.rpc.eth.service import REPORT_SECONDS
 from sequencer.node.rpc.eth.sources.relay import SIMULATE_LEGS
+from sequencer.sdk.connection.transport import Endpoint, Params
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
-from sequencer.sdk.transport import Endpoint, Params
 from sequencer.testing import Devnet
 from tests.support.geth import needs_geth
 from tests.support.tools import needs_engine

@@ -13,9 +13,9 @@ import trio
 
 from sequencer.node.http.limits import RpcLimits
 from sequencer.sdk import Account
+from sequencer.sdk.connection.transport import MAX_CONNECTIONS
 from sequencer.sdk.errors import ClientError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, derive_key
-from sequencer.sdk.transport import MAX_CONNECTIONS
 from sequencer.testing import Checker, Devnet
 from sequencer.testing.rpc import call, send
 from tests.support.tools import needs_engine
@@ -108,7 +108,7 @@ def test_client_with_calls_to_a_silent_rollup_gets_outcomes_on_the_others(monkey
             payer = Account((await client.client.get_dev_accounts())[0].seed)
             unsent = await client.sign_bundle([pay("left", sender=1), pay("inner", sender=1)])
             for name in ("STRAGGLER_SECONDS", "SILENCE_SECONDS"):
-                monkeypatch.setattr(f"sequencer.sdk.routing.{name}", FOREVER_SECONDS)
+                monkeypatch.setattr(f"sequencer.sdk.connection.routing.{name}", FOREVER_SECONDS)
             await trio.to_thread.run_sync(devnet.pause, "right-0")
             await pass_virtual_time(2)  # The next call makes a new survey.
             async with EvmClient(devnet.get_url("val0")) as busy:

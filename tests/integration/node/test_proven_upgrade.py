@@ -31,7 +31,7 @@ from sequencer.protocol.host.upgrade_messages import (
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.sdk import Account, BundleBuilder, NotFinalError, ResponseError, SyncClient, UnreachableError
-from sequencer.sdk.transport import Connection, Endpoint
+from sequencer.sdk.connection.transport import Connection, Endpoint
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.upgrades import copy_plan
 from sequencer.testing.devnet.virtual.world import World

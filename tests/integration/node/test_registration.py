@@ -19,10 +19,10 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedAbsence, VerifiedCertificate, VerifiedReceipt
-from sequencer.sdk import directory
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.verification import directory
 from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import Homes
 from tests.support.node_calls import wait_for_height

@@ -13,7 +13,7 @@ from sequencer.node.home.home import change_setting
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk import BundleBuilder, sign_bundle
 from sequencer.sdk.errors import DroppedError, NotFinalError
-from sequencer.sdk.submission import Submission
+from sequencer.sdk.sending.submission import Submission
 from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import Homes
 from tests.support.node_calls import send_transfer

@@ -6,7 +6,7 @@ from contextlib import aclosing
 from pathlib import Path
 
 from sequencer.sdk import BundleBuilder, Client, Completion, Fate, open_sender, operation, sign_bundle
-from sequencer.sdk.finality import FinalBlock
+from sequencer.sdk.verification.finality import FinalBlock
 from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import Homes
 from tests.support.node_calls import wait_for_height

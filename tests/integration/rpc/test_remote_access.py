@@ -22,8 +22,8 @@ from sequencer.node.http.cpu_budget import CpuBudget, Meter
 from sequencer.node.http.guard import RequestGuard
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.server import serve_rpc
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import UnreachableError
-from sequencer.sdk.transport import Endpoint
 from tests.integration.rpc.conftest import RunningServer
 from tests.integration.rpc.test_http import STATUS, connect, make_post
 from tests.support.nginx import CERTIFICATE, read_nginx_config, run_nginx

@@ -23,11 +23,11 @@ from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light import EvidenceSummary
 from sequencer.protocol.primitives import Digest
-from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, sign_bundle
 from sequencer.sdk.client import Client
+from sequencer.sdk.connection.attempts import may_have_been_processed
+from sequencer.sdk.connection.transport import Endpoint, Params
 from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
-from sequencer.sdk.transport import Endpoint, Params
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.integration.rpc.test_websockets import OverloadedNode
 from tests.support.rpc_backend import (
@@ -65,7 +65,7 @@ async def producing_blocks(node: InMemoryBackend) -> AsyncIterator[None]:
 
 async def survey_once(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the client keep its present view of the nodes, so that a bad one looks healthy although it falls behind."""
-    monkeypatch.setattr("sequencer.sdk.routing.SURVEY_INTERVAL_SECONDS", math.inf)
+    monkeypatch.setattr("sequencer.sdk.connection.routing.SURVEY_INTERVAL_SECONDS", math.inf)
     await client.router.rank()
 
 

@@ -20,7 +20,7 @@ from sequencer.protocol.light import LightClient
 from sequencer.protocol.results.executed import Decision
 from sequencer.sdk import Client
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.finality import FinalityVerifier
+from sequencer.sdk.verification.finality import FinalityVerifier
 from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
 from tests.support.core.external_rollups import DELTA, Item, negative_verdict, write_leg, yes_verdict
 from tests.support.rpc_backend import InMemoryBackend, make_genesis

@@ -27,10 +27,10 @@ from sequencer.sdk import (
     operation,
     sign_bundle,
 )
+from sequencer.sdk.connection.transport import Endpoint, Params
 from sequencer.sdk.encryption import round_gas
-from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import NotFinalError, RejectedError
-from sequencer.sdk.transport import Endpoint, Params
+from sequencer.sdk.verification.epoch_sync import get_time_ms
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.integration.sdk.test_client import build_swap, producing_blocks
 from tests.support.core.encryption import add_encryption_keys

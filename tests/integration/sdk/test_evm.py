@@ -19,9 +19,9 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, DecryptionError
 from sequencer.sdk.abi import encode_call
+from sequencer.sdk.connection.transport import Endpoint, Params
 from sequencer.sdk.errors import RejectedError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
-from sequencer.sdk.transport import Endpoint, Params
 from tests.integration.sdk.test_encryption import record_requests
 from tests.support.devnet import DevnetProcess, start_devnet
 

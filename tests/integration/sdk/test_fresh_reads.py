@@ -14,10 +14,11 @@ from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.sdk import Transfer, freshness
+from sequencer.sdk import Transfer
+from sequencer.sdk.connection.routing import Router
+from sequencer.sdk.connection.transport import Params
 from sequencer.sdk.evm import Call, EvmClient, SyncEvmClient, derive_key
-from sequencer.sdk.routing import Router
-from sequencer.sdk.transport import Params
+from sequencer.sdk.verification import freshness
 from sequencer.testing import Devnet
 from tests.support.devnet import run_cli
 from tests.support.geth import needs_geth

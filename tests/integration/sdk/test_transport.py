@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import trio
 
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import UnreachableError
-from sequencer.sdk.transport import Endpoint
 
 
 async def test_closing_an_endpoint_while_it_connects_closes_the_new_connection(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -21,8 +21,8 @@ from sequencer.cli.light import get_payments_directory
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.light import TrustedEpoch, TrustExpiredError, VerifiedReceipt
 from sequencer.protocol.version import PROTOCOL_VERSION
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.sdk.transport import Endpoint
 from sequencer.testing.devnet.api import Devnet, wait_until
 from tests.support.cli import JsonCli
 from tests.support.geth import needs_geth
@@ -161,7 +161,7 @@ class TestAfterTwoUpgrades:
                 await getattr(client, method)(signed)
 
         with monkeypatch.context() as patch:
-            patch.setattr("sequencer.sdk.upgrades.PROTOCOL_VERSION", PROTOCOL_VERSION - 1)
+            patch.setattr("sequencer.sdk.verification.upgrades.PROTOCOL_VERSION", PROTOCOL_VERSION - 1)
             with pytest.raises(sdk.OutdatedGenesisError):
                 trio.run(send)
         assert network.client.get_receipt(signed.id).status == "unknown"
@@ -180,7 +180,7 @@ class TestAfterTwoUpgrades:
                 await sender.drain()
 
         with monkeypatch.context() as patch:
-            patch.setattr("sequencer.sdk.upgrades.PROTOCOL_VERSION", PROTOCOL_VERSION - 1)
+            patch.setattr("sequencer.sdk.verification.upgrades.PROTOCOL_VERSION", PROTOCOL_VERSION - 1)
             with pytest.RaisesGroup(sdk.OutdatedGenesisError, flatten_subgroups=True):
                 trio.run(send)
         assert network.client.get_receipt(signed.id).status == "unknown"
@@ -211,7 +211,7 @@ class TestAfterTwoUpgrades:
     def test_client_of_an_older_release_names_the_version(
         self, network: Upgraded, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr("sequencer.sdk.upgrades.PROTOCOL_VERSION", PROTOCOL_VERSION - 1)
+        monkeypatch.setattr("sequencer.sdk.verification.upgrades.PROTOCOL_VERSION", PROTOCOL_VERSION - 1)
         with sdk.SyncClient(network.url, network.first) as client:
             network.check_nothing_is_sent(client, sdk.OutdatedGenesisError, f"protocol version {PROTOCOL_VERSION}")
 

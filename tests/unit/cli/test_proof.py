@@ -14,7 +14,7 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.light import LightClient
 from sequencer.protocol.results.proofs import Receipt
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.connection.transport import Endpoint
 from tests.support.core.execution import GENESIS
 from tests.support.core.proof_files import make_late_receipt
 

@@ -23,9 +23,9 @@ from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.signatures import sign_digest
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call
-from sequencer.sdk.transport import Endpoint
 from tests.support.core.client_calls import ClientHarness
 from tests.support.core.contracts import COMMITTED
 from tests.support.core.evm import CHAIN_A, CHAIN_B, CHAIN_C, FOREVER, make_evm_genesis

@@ -21,7 +21,7 @@ from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import operation
 from sequencer.sdk.client import Client
-from sequencer.sdk.transport import Params
+from sequencer.sdk.connection.transport import Params
 from tests.support.core.execution import ALICE, BALANCE, BOB, sign_certificate, transfer
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
 from tests.support.markets import RIVAL, ROLLUPS, TRADER, Market

@@ -10,10 +10,10 @@ import pytest
 from trio.testing import MockClock
 
 from sequencer.api.errors import ErrorCode
-from sequencer.sdk import call_groups
-from sequencer.sdk.background import BackgroundTasks
-from sequencer.sdk.call_groups import CallQueue, GroupLimit
 from sequencer.sdk.errors import ClientError, ResponseError, UnreachableError
+from sequencer.sdk.sending import call_groups
+from sequencer.sdk.sending.background import BackgroundTasks
+from sequencer.sdk.sending.call_groups import CallQueue, GroupLimit
 
 on_both_loops = pytest.mark.parametrize("backend", ["trio", "asyncio"])
 

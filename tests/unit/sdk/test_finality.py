@@ -18,7 +18,7 @@ from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.protocol.items.bundle import AtLeast
 from sequencer.protocol.items.outcome import OutcomeLeaf, Status
 from sequencer.protocol.light import LightClient
-from sequencer.sdk.finality import FinalBlock, FinalityVerifier
+from sequencer.sdk.verification.finality import FinalBlock, FinalityVerifier
 from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_transfer, sign_commitment
 
 GENESIS = make_genesis()

@@ -23,8 +23,8 @@ from sequencer.sdk.bridge.journal import Signed
 from sequencer.sdk.bridge.l1 import L1Error, L1FailureKind, Poller, classify_failure
 from sequencer.sdk.bridge.relayer import Turns
 from sequencer.sdk.bridge.transactions import Fees, transact
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.transport import Endpoint
 
 URL = "http://user:SECRET1@a:1/v2/SECRET2?key=SECRET3"
 KEY = bytes(31) + b"\1"

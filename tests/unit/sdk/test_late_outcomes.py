@@ -18,7 +18,7 @@ from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import LightClient
-from sequencer.sdk.finality import FinalityVerifier
+from sequencer.sdk.verification.finality import FinalityVerifier
 from tests.support.core.execution import ALPHA, sign_certificate
 from tests.support.core.external_rollups import EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
 from tests.support.rpc_backend import ALICE, BLOCK_INTERVAL_MS, InMemoryBackend, make_genesis, make_transfer

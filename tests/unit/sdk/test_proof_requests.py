@@ -14,7 +14,7 @@ from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.protocol.items.attestation import RootAttestation
 from sequencer.protocol.results.proofs import encode_certificate_file
 from sequencer.sdk.client import Client
-from sequencer.sdk.transport import Params
+from sequencer.sdk.connection.transport import Params
 from tests.support.core.execution import ALICE, ALPHA, BOB, GENESIS, EngineHarness, sign_certificate
 from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
 from tests.support.core.proof_files import PROOF_FIXTURE, make_verdict, verify

@@ -10,8 +10,8 @@ from sequencer.api.stream import MAX_REQUEST_BYTES, ItemRejection, SubmitCode, S
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.outcome import Status
-from sequencer.sdk.finality import FinalBlock, FinalTransaction
-from sequencer.sdk.send_queue import Completion, Fate, SendQueue
+from sequencer.sdk.sending.send_queue import Completion, Fate, SendQueue
+from sequencer.sdk.verification.finality import FinalBlock, FinalTransaction
 
 ACCEPTED, HELD, RETRY, REJECTED = SubmitCode
 

@@ -16,8 +16,8 @@ from trio.testing import MockClock, memory_stream_pair
 from sequencer.node.extensions.execution_clients.geth.connection import BLOCK_TIMEOUT_SECONDS, Geth
 from sequencer.sdk.bridge.l1 import MAX_TIMEOUT_SECONDS, L1Client
 from sequencer.sdk.bridge.scanner import MAX_LOG_BLOCKS, InboxScanner
+from sequencer.sdk.connection.transport import RESPONSE_TIMEOUT_SECONDS
 from sequencer.sdk.errors import UnreachableError
-from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS
 
 
 @dataclass

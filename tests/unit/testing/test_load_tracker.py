@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from sequencer.protocol.items.outcome import Status
-from sequencer.sdk.finality import FinalBlock, FinalTransaction
+from sequencer.sdk.verification.finality import FinalBlock, FinalTransaction
 from sequencer.testing.load.tracker import LoadReport, TxTracker
 from sequencer.testing.load.traffic import LoadTx
 

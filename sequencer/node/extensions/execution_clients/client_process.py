@@ -13,7 +13,7 @@ import trio
 
 from sequencer.node.extensions.execution_clients.process import ChildProcess
 from sequencer.protocol.errors import LocalError
-from sequencer.sdk.transport import RpcCaller
+from sequencer.sdk.connection.transport import RpcCaller
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.

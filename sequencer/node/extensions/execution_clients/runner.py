@@ -34,7 +34,7 @@ from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
 from sequencer.protocol.chain.genesis import ItemRules, Rollup
 from sequencer.protocol.host.events import ExecutionClientResponded
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.vm.extensions.execution_clients.blocks import get_block_capacity
 
 _REMOTE_ENDPOINT = "rpc_url", "jwt_secret_file"

@@ -40,8 +40,8 @@ from sequencer.protocol.validity_proofs.ledger import ValidityLedger
 from sequencer.protocol.validity_proofs.proofs import AGGREGATE_SLOTS
 from sequencer.sdk.builder import Account, BundleBuilder, suggest_max_price
 from sequencer.sdk.client import Client
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import ClientError
-from sequencer.sdk.transport import Endpoint
 
 MIN_AFFORDABLE_UPLOADS = 32
 POLL_SECONDS = 0.25

@@ -25,7 +25,7 @@ from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.node.rpc.request_slots import limit_wait
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.primitives import Digest
-from sequencer.sdk.waiting import WaitPacer
+from sequencer.sdk.sending.waiting import WaitPacer
 from sequencer.vm.extensions.ethereum.execution import Tracer
 
 WAIT_SHARE = 0.8

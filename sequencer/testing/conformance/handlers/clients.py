@@ -29,8 +29,8 @@ from sequencer.protocol.light import (
 from sequencer.protocol.light.client import DEFAULT_MAX_AGE_SECONDS
 from sequencer.protocol.light.committees import verify_committees
 from sequencer.protocol.light.directory import verify_directory
-from sequencer.sdk.finality import FinalityVerifier
-from sequencer.sdk.proof_requests import check_matches_request
+from sequencer.sdk.verification.finality import FinalityVerifier
+from sequencer.sdk.verification.proof_requests import check_matches_request
 from sequencer.testing.conformance.vectors import Json, from_hex
 
 

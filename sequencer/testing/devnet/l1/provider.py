@@ -19,8 +19,8 @@ from sequencer.api.encoding import encode_json
 from sequencer.api.l1_urls import remove_secrets
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.json_server import JsonRpcServer, read_body
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.transport import Endpoint
 from sequencer.testing.devnet.fault_types import ProviderFaults
 
 MAX_BODY_BYTES = 1 << 20

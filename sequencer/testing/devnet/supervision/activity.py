@@ -18,7 +18,7 @@ from sequencer.node.http.jsonrpc import Params
 from sequencer.node.lifecycle.stop_record import STOP_FILE, StopCause
 from sequencer.node.monitoring.logs import EVENT_LOG_FILE
 from sequencer.protocol.errors import SequencerError
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.testing.devnet.process import NodeHandle, read_log_tail
 from sequencer.testing.devnet.supervision.blocks import BlockSummary
 from sequencer.testing.rpc import CALL_SECONDS

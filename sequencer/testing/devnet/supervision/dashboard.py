@@ -34,8 +34,8 @@ from sequencer.node.rpc.dashboard import (
 from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.client import Client
+from sequencer.sdk.connection.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
 from sequencer.testing.devnet.fault_types import Fault
 from sequencer.testing.devnet.process import NodeHandle
 from sequencer.testing.devnet.supervision.explanations import find_explained_symptoms, summarize_faults

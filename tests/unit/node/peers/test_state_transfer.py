@@ -20,7 +20,7 @@ from sequencer.protocol.ethereum.transaction import Transaction, sign_transactio
 from sequencer.protocol.ethereum.trie import compute_list_root
 from sequencer.protocol.host.events import RollupStateFetched
 from sequencer.protocol.state.state_tree import StateTree, build_tree
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.connection.transport import Endpoint
 
 
 def test_A49c_head_that_contradicts_the_state_is_skipped() -> None:

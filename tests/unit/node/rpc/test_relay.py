@@ -24,9 +24,9 @@ from sequencer.node.rpc.eth.sources.relay import (
     SeenHeight,
     parse_response,
 )
+from sequencer.sdk.connection.routing import Router
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.routing import Router
-from sequencer.sdk.transport import Endpoint
 from tests.support.core.executors import GAMMA
 from tests.support.core.geth_rollup import GENESIS
 

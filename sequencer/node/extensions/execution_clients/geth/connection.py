@@ -12,8 +12,8 @@ from sequencer.node.extensions.execution_clients.geth.contents import GethReceip
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, Header, Log
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction
+from sequencer.sdk.connection.transport import Endpoint, Params, ResponseTimeout, RpcCaller
 from sequencer.sdk.errors import UnreachableError
-from sequencer.sdk.transport import Endpoint, Params, ResponseTimeout, RpcCaller
 
 GETH_NAME = "go-ethereum"
 GETH_VERSION = "1.17.10"

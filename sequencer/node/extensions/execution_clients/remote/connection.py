@@ -14,8 +14,8 @@ from sequencer.api import execution
 from sequencer.api.encoding import from_json
 from sequencer.api.execution import ExecutionBlock, ExecutionFailure, ExecutionHead
 from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.sdk.connection.transport import Endpoint, Params, RpcCaller
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.transport import Endpoint, Params, RpcCaller
 
 TIMEOUT_SECONDS = 20
 MAX_COMMIT_SECONDS = 3_600

@@ -23,8 +23,8 @@ from sequencer.node.rpc import client_queries
 from sequencer.node.rpc.client_queries import ClientQueries
 from sequencer.node.rpc.client_reads import ClientReads
 from sequencer.protocol.host import execution_api as api
+from sequencer.sdk.connection.transport import Params
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.transport import Params
 from sequencer.testing import ledger
 from tests.support.remote_client import Executor, LocalClient
 

@@ -23,8 +23,8 @@ from sequencer.node.extensions.execution_clients.remote.process import RemotePro
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import LocalError, StoreError
 from sequencer.protocol.host import execution_api as api
+from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.errors import UnreachableError
-from sequencer.sdk.transport import Endpoint
 from sequencer.testing import ledger
 from tests.support.remote_client import Executor, LocalClient, make_bundle
 from tests.support.waiting import wait_until

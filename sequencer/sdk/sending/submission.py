@@ -26,9 +26,10 @@ from sequencer.protocol.light import (
     VerifiedReceipt,
 )
 from sequencer.protocol.primitives import SYSTEM_NAME, Digest, Height
-from sequencer.sdk.attempts import is_outcome_pruned, may_have_been_processed
+from sequencer.sdk.connection.attempts import is_outcome_pruned, may_have_been_processed
+from sequencer.sdk.connection.routing import REJECTIONS_TO_BELIEVE, Router
+from sequencer.sdk.connection.transport import Backoff, Endpoint, use_connections_for
 from sequencer.sdk.encryption import EARLIER_ATTEMPT, EncryptedItem
-from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import (
     DEADLINE,
     MISSING_BLOCKS,
@@ -41,11 +42,10 @@ from sequencer.sdk.errors import (
     UnreachableError,
     make_unknown_outcome_error,
 )
-from sequencer.sdk.routing import REJECTIONS_TO_BELIEVE, Router
-from sequencer.sdk.shared_requests import SharedRequests
-from sequencer.sdk.transport import Backoff, Endpoint, use_connections_for
-from sequencer.sdk.upgrades import UpgradeFollower
-from sequencer.sdk.waiting import Turns, WaitPacer, sleep_until_retry, wait_for_outcome
+from sequencer.sdk.sending.shared_requests import SharedRequests
+from sequencer.sdk.sending.waiting import Turns, WaitPacer, sleep_until_retry, wait_for_outcome
+from sequencer.sdk.verification.epoch_sync import get_time_ms
+from sequencer.sdk.verification.upgrades import UpgradeFollower
 
 LOSS_EVIDENCE_BLOCKS = 2
 """How many further blocks must pass without an overdue transaction before it is resent."""

@@ -11,8 +11,8 @@ from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.light import LightClient, verify_state_proof, verify_trusted
 from sequencer.protocol.light.directory import verify_directory
 from sequencer.protocol.primitives import SYSTEM_NAME
-from sequencer.sdk.epoch_sync import get_time_ms, verify_with_sync
-from sequencer.sdk.transport import RpcCaller
+from sequencer.sdk.connection.transport import RpcCaller
+from sequencer.sdk.verification.epoch_sync import get_time_ms, verify_with_sync
 
 MAX_ATTEMPTS = 12
 RETRY_SECONDS = 0.25

@@ -28,9 +28,13 @@ from sequencer.api.min_height import add_min_height
 from sequencer.api.results.status import StatusResponse
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError
-from sequencer.sdk.attempts import check_bulk_result, choose_submission_error, is_already_known, is_outcome_pruned
-from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.transport import (
+from sequencer.sdk.connection.attempts import (
+    check_bulk_result,
+    choose_submission_error,
+    is_already_known,
+    is_outcome_pruned,
+)
+from sequencer.sdk.connection.transport import (
     MAX_RESPONSE_BYTES,
     RESPONSE_TIMEOUT_SECONDS,
     Endpoint,
@@ -39,6 +43,7 @@ from sequencer.sdk.transport import (
     Params,
     RpcCaller,
 )
+from sequencer.sdk.errors import ResponseError, UnreachableError
 
 REJECTIONS_TO_BELIEVE = 2
 """How many nodes must reject a transaction before it counts as rejected, provided that as many respond."""

@@ -29,11 +29,11 @@ from sequencer.protocol.light import (
     verify_state_proof,
 )
 from sequencer.protocol.primitives import SYSTEM_NAME, Height, RollupId
-from sequencer.sdk.epoch_sync import get_time_ms
-from sequencer.sdk.freshness import MinHeights, find_external_rollup
-from sequencer.sdk.proof_requests import check_matches_request
+from sequencer.sdk.connection.transport import Params
 from sequencer.sdk.state_keys import KeyResolver
-from sequencer.sdk.transport import Params
+from sequencer.sdk.verification.epoch_sync import get_time_ms
+from sequencer.sdk.verification.freshness import MinHeights, find_external_rollup
+from sequencer.sdk.verification.proof_requests import check_matches_request
 
 SystemReader: TypeAlias = Callable[[str, Height], Awaitable[int]]
 """Returns the proven amount under a key of the system state at a height."""

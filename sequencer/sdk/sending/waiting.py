@@ -9,8 +9,8 @@ from typing import TypeVar
 import anyio
 
 from sequencer.api.results.submissions import OutcomeResponse, ReceiptResponse
+from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.transport import Backoff
 
 MAX_TURN_FACTOR = 4
 """A turn grows to at most this many times its first length."""

@@ -14,8 +14,8 @@ import anyio
 from sequencer.api.min_height import BEHIND_REASON
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.primitives import Height, RollupId
+from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.transport import Backoff
 
 MAX_CATCH_UP_SECONDS = 15.0
 """How long a read is repeated while the nodes are behind its minimum height."""

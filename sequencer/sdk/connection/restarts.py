@@ -12,10 +12,10 @@ import anyio
 
 from sequencer.api.errors import ErrorCode
 from sequencer.protocol.errors import SequencerError
-from sequencer.sdk.attempts import choose_submission_error
+from sequencer.sdk.connection.attempts import choose_submission_error
+from sequencer.sdk.connection.routing import Router
+from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.routing import Router
-from sequencer.sdk.transport import Backoff
 
 _deadline: ContextVar[float] = ContextVar("restart_deadline", default=-math.inf)
 _T = TypeVar("_T")

@@ -27,11 +27,11 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Address, Digest, Height
+from sequencer.sdk.connection.routing import REJECTIONS_TO_BELIEVE
+from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import DEADLINE
-from sequencer.sdk.finality import FinalBlock
-from sequencer.sdk.routing import REJECTIONS_TO_BELIEVE
-from sequencer.sdk.transport import Backoff
-from sequencer.sdk.waiting import MAX_TURN_FACTOR
+from sequencer.sdk.sending.waiting import MAX_TURN_FACTOR
+from sequencer.sdk.verification.finality import FinalBlock
 
 PREDECESSOR = "PREDECESSOR"
 CLOSED = "CLOSED"

@@ -25,10 +25,16 @@ from sequencer.api.waiting import OUTCOME_METHODS, to_wait_ms
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Address, Digest, Height
-from sequencer.sdk.background import BackgroundTasks
-from sequencer.sdk.call_groups import MAX_GROUP_SIZE, CallQueue, GroupLimit
+from sequencer.sdk.connection.transport import (
+    MAX_CONNECTIONS,
+    MAX_WAITING_CONNECTIONS,
+    Endpoint,
+    RpcCaller,
+    get_needed_rollups,
+)
 from sequencer.sdk.errors import ResponseError, UnreachableError, make_response_error
-from sequencer.sdk.transport import MAX_CONNECTIONS, MAX_WAITING_CONNECTIONS, Endpoint, RpcCaller, get_needed_rollups
+from sequencer.sdk.sending.background import BackgroundTasks
+from sequencer.sdk.sending.call_groups import MAX_GROUP_SIZE, CallQueue, GroupLimit
 
 MAX_SHARED_ITEM_BYTES = 3_072
 """A larger transaction travels alone, so that it delays no small one. A full group fits a node's default limits."""

@@ -15,8 +15,8 @@ from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.errors import UnknownEpochError, VerificationError
 from sequencer.protocol.light.client import LightClient
 from sequencer.protocol.primitives import Epoch
+from sequencer.sdk.connection.transport import Backoff, RpcCaller
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.transport import Backoff, RpcCaller
 
 MAX_RETRIES = 5
 _T = TypeVar("_T")

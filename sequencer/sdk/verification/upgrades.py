@@ -22,9 +22,9 @@ from sequencer.protocol.errors import DecodeError, LocalError, SequencerError, V
 from sequencer.protocol.light import ForkError, LightClient, TrustedEpoch
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.version import PROTOCOL_VERSION, read_protocol_version
-from sequencer.sdk.epoch_sync import fetch_epoch_changes, get_time_ms, sync_epochs
+from sequencer.sdk.connection.transport import Endpoint, RpcCaller
 from sequencer.sdk.errors import OutdatedGenesisError, ResponseError, UnreachableError
-from sequencer.sdk.transport import Endpoint, RpcCaller
+from sequencer.sdk.verification.epoch_sync import fetch_epoch_changes, get_time_ms, sync_epochs
 
 STATUS_SECONDS = 3.0
 PROOF_SECONDS = 5.0

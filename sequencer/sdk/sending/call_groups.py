@@ -18,8 +18,8 @@ from typing import Generic, TypeVar
 import anyio
 
 from sequencer.protocol.errors import DecodeError, SequencerError
-from sequencer.sdk.background import BackgroundTasks
 from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.sending.background import BackgroundTasks
 
 MAX_GROUP_SIZE = 128
 GATHER_SECONDS = 0.02

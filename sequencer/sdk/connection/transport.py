@@ -34,7 +34,7 @@ from sequencer.api.stream import BlockMessage, ErrorMessage, SubmitRequest, Subm
 from sequencer.api.waiting import OUTCOME_METHODS
 from sequencer.api.websocket import STREAM_ERRORS, DisconnectedError, WebSocket
 from sequencer.protocol.codec import decode, encode
-from sequencer.sdk.connection_pool import ConnectionPool
+from sequencer.sdk.connection.connection_pool import ConnectionPool
 from sequencer.sdk.errors import UnreachableError, make_response_error
 
 CONNECT_TIMEOUT_SECONDS = 2.0

@@ -25,7 +25,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light.client import LightClient
 from sequencer.protocol.light.data import Publication, verify_data
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
-from sequencer.sdk.epoch_sync import get_time_ms
+from sequencer.sdk.verification.epoch_sync import get_time_ms
 
 _WITHOUT_OUTCOME = (*AttestationKind, ItemKind.ACCUSATION, ItemKind.INBOX)
 """The kinds of item that take effect without adding a leaf to the outcome tree."""

@@ -10,12 +10,12 @@ import anyio
 
 from sequencer.api.stream import BLOCKS_PATH, BlockMessage
 from sequencer.protocol.errors import DecodeError, VerificationError
-from sequencer.sdk.epoch_sync import sync_epochs
+from sequencer.sdk.connection.routing import Router
+from sequencer.sdk.connection.transport import Backoff, Connection, Endpoint
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.finality import FinalBlock, FinalityVerifier
-from sequencer.sdk.routing import Router
-from sequencer.sdk.transport import Backoff, Connection, Endpoint
-from sequencer.sdk.upgrades import UpgradeFollower
+from sequencer.sdk.verification.epoch_sync import sync_epochs
+from sequencer.sdk.verification.finality import FinalBlock, FinalityVerifier
+from sequencer.sdk.verification.upgrades import UpgradeFollower
 
 MAX_STALL_SECONDS = 30.0
 MIN_BYTES_PER_SECOND = 16_000
