@@ -172,6 +172,8 @@ def test_proxy_stops_taking_input_that_the_node_does_not_read(proxy: Proxy) -> N
     call = {"jsonrpc": "2.0", "id": 1, "method": "seq_getTransactionReceipt"}
     body = json.dumps(call | {"params": {"id": "0x" + "11" * 32, "wait_ms": 9_000}}).encode()
     head = HEAD.replace(str(len(CALL)).encode(), str(len(body)).encode())
+    # A connection that arrives before nginx has configured its listening socket would get the default buffers.
+    assert proxy.request(USER, HEAD + CALL) == 200
     connection = proxy.connect(ATTACKER)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16_384)
     connection.sendall(head + body)
