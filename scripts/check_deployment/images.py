@@ -98,8 +98,7 @@ def _copy_as_next_release() -> None:
     """Create `images/next-release`, a copy of the image whose program differs as a later release would."""
     run("cp -al images/sequencer images/next-release")
     (package,) = Path("images/next-release/opt/sequencer/lib").glob("*/site-packages/sequencer")
-    # A new store format would drop the old blocks, whose receipts the check compares.
-    for change in ("protocol", "parameter", "fee"):
+    for change in ("protocol", "parameter", "fee", "store"):
         apply_change(package, change)
 
 

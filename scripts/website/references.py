@@ -9,8 +9,7 @@ from typing import Any
 
 from scripts.website.python_api import render_python_api
 from sequencer.cli.main import build_command
-from sequencer.node.home.config import NodeConfig
-from sequencer.node.home.config_file import render_config
+from sequencer.node.home.config_file import render_reference
 
 CONSTRAINTS = {
     "minimum": "at least {}",
@@ -56,7 +55,7 @@ def render_settings() -> Iterator[str]:
         "A node reads `config.toml` from its home directory when it starts. This page shows every setting with its "
         "default. Only `name` is required. See [Operations](../operations.md) for how to create and change the file."
     )
-    top, *tables = render_config(NodeConfig(name="val0")).split("\n\n")
+    top, *tables = render_reference().split("\n\n")
     block = [top]
     for paragraph in tables:
         header = next((line for line in paragraph.splitlines() if line.startswith("[")), None)

@@ -28,7 +28,7 @@ from sequencer.node.home.replica_config import make_replica_config
 from sequencer.node.home.storage import open_store
 from sequencer.node.home.upgrades import EXPORT_FILE, PLAN_FILE, UPGRADE_DIRECTORY, has_export
 from sequencer.node.store.disk import Disk
-from sequencer.node.store.node_store import FORMAT_FILE, STORE_FORMAT
+from sequencer.node.store.store_format import FORMAT_FILE, STORE_FORMAT
 from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
@@ -69,7 +69,7 @@ class ContinuedNode:
         self.accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
         write_homes(network, scratch, make_configs(network))
         path = scratch / name
-        self.predecessor = read_genesis(recording / "genesis.bin", as_predecessor=True)
+        self.predecessor = read_genesis(recording / "genesis.bin")
         write_genesis(path, self.predecessor, Disk())
         shutil.copy(recording / FORMAT_FILE, path)
         (path / UPGRADE_DIRECTORY).mkdir()

@@ -14,11 +14,11 @@ from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.version import OLDEST_PREDECESSOR_VERSION, PROTOCOL_VERSION
+from sequencer.protocol.version import PROTOCOL_VERSION
 from tests.releases.record import AMOUNT, COMMITMENT_FILE, DIRECTORY, NODES, PAYEE, ContinuedNode, get_recording
 
 ContinueNode: TypeAlias = Callable[[Path, str], ContinuedNode]
-VERSIONS = sorted({OLDEST_PREDECESSOR_VERSION, PROTOCOL_VERSION})
+VERSIONS = [PROTOCOL_VERSION]
 RECORD_COMMAND = "`uv run python -m tests.releases.record`"
 
 

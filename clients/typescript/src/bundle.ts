@@ -101,11 +101,33 @@ export const bundleCodec = c.struct({ networkId: c.digest, ...bundleHeader, legs
 const idPreimage = c.struct({ ...bundleHeader, legs: c.list(c.digest), ...bundleOptions });
 export type Bundle = c.Decoded<typeof bundleCodec>;
 
+/** The fields of a bundle of protocol version 22, which old blocks hold (U8). */
+function fields22<T>(legs: c.Codec<T>) {
+  const { deps, ...terms } = bundleHeader;
+  const { noWait, maxPrice } = bundleOptions;
+  return { ...terms, decideWithin: c.uint(256), deps, legs, noWait, maxPrice };
+}
+const bundleCodec22 = c.struct({ networkId: c.digest, ...fields22(c.list(leg, 16, 1)) });
+const idPreimage22 = c.struct(fields22(c.list(c.digest)));
+
+/** Like `bundleCodec`, but it also reads a bundle from an old block, which has a timeout in place of its deps. */
+export const storedBundle: typeof bundleCodec = {
+  ...bundleCodec,
+  read(values, path) {
+    if (!Array.isArray(values) || Array.isArray(values[6])) return bundleCodec.read(values, path);
+    const fields = bundleCodec22.read(values, path);
+    return { ...fields, noVerdict: fields.decideWithin === 0 };
+  },
+};
+
 export const legDigest = (fields: Leg): Hex => hash("LEG", c.serialize(leg, fields, "leg"));
 
 /** Returns the id of a bundle whose legs are given as their digests. */
-export const idFromDigests = (networkId: Hex, fields: c.Decoded<typeof idPreimage>): Hex =>
-  hash("BUNDLE", networkId, c.serialize(idPreimage, fields, "bundle"));
+export function idFromDigests(networkId: Hex, fields: c.Decoded<typeof idPreimage> & { decideWithin?: number }): Hex {
+  const { decideWithin } = fields;
+  if (decideWithin === undefined) return hash("BUNDLE", networkId, c.serialize(idPreimage, fields, "bundle"));
+  return hash("BUNDLE", networkId, c.serialize(idPreimage22, { ...fields, decideWithin }, "bundle"));
+}
 
 /** Returns the id, which covers everything except the signatures (A1). */
 export const bundleId = (bundle: Bundle): Hex =>

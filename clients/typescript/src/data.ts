@@ -11,8 +11,10 @@ const legOrDigest: c.Codec<Leg | Hex> = {
   write: (value, path) => (typeof value === "string" ? c.digest.write(value, path) : leg.write(value, path)),
   read: (value, path) => (Array.isArray(value) ? leg : c.digest).read(value, path),
 };
+const committedFields = { ...bundleHeader, legs: c.list(legOrDigest, 16), ...bundleOptions };
 const decidedBundle = c.union({
-  committed: [1n, c.struct({ ...bundleHeader, legs: c.list(legOrDigest, 16), ...bundleOptions })],
+  committed: [1n, c.struct(committedFields)],
+  committedUnder22: [3n, c.struct({ ...committedFields, decideWithin: c.uint(256) })],
   aborted: [2n, c.struct({ id: c.digest, indices: c.list(c.legIndex, 16, 1) })],
 });
 export const dataProof = c.struct({

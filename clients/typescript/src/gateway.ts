@@ -1,6 +1,6 @@
 /** Hands a bundle to a gateway, and checks the wrapper in which the gateway has sent it (A39g). */
 import { keccak256, parseTransaction, toHex, type Hex } from "viem";
-import { bundleCodec, bundleId, legDigest } from "./bundle.js";
+import { bundleId, legDigest, storedBundle } from "./bundle.js";
 import { deserialize } from "./codec.js";
 import { DroppedError, ensure, RpcError, SimulationError } from "./errors.js";
 import { bundleHash, type SignedLeg } from "./evm.js";
@@ -51,7 +51,7 @@ async function explain(poller: Poller, bundle: object, error: unknown): Promise<
 
 /** Returns the id of a wrapper, and throws a VerificationError unless it carries the bundle with this hash. */
 export function identifyWrapper(genesis: Genesis, encoded: Hex, hash: Hex): Hex {
-  const wrapper = deserialize(bundleCodec, parseBytes(encoded, "wrapper"), "wrapper");
+  const wrapper = deserialize(storedBundle, parseBytes(encoded, "wrapper"), "wrapper");
   const raws = wrapper.legs.map(({ entries }) => entries[0] ?? "0x");
   ensure(bundleHash(raws.map((raw) => keccak256(raw))) === hash.toLowerCase(), "the wrapper carries another bundle");
   for (const [index, leg] of wrapper.legs.entries()) {
@@ -64,7 +64,7 @@ export function identifyWrapper(genesis: Genesis, encoded: Hex, hash: Hex): Hex 
 
 /** Decodes a wrapper, and throws a VerificationError unless it carries a version of the bundle. */
 function openWrapper(encoded: Hex, sent: SignedLeg[], validUntil: bigint) {
-  const wrapper = deserialize(bundleCodec, parseBytes(encoded, "wrapper"), "wrapper");
+  const wrapper = deserialize(storedBundle, parseBytes(encoded, "wrapper"), "wrapper");
   // Validators do not decode the transactions, so a hostile rollup could claim to have run those of another (A36g).
   const hasRollups = wrapper.legs.length === sent.length && wrapper.legs.every((leg, i) => leg.rollup === sent[i]!.rollup);
   // Anyone can put a leg into a plain wrapper, which has no deadline and commits although executors skip that leg.

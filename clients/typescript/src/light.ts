@@ -120,11 +120,25 @@ export class LightClient {
   }
 
   #adopt(successor: Genesis): void {
-    const { rollups } = this.genesis;
     this.#predecessors = [this.genesis, ...this.#predecessors].slice(0, MAX_PREDECESSORS);
-    // A genesis file does not list the rollups that have registered.
-    const isAmended = rollups.some(({ firstHeight }) => firstHeight !== undefined);
-    this.genesis = isAmended ? { ...successor, rollups } : successor;
+    this.genesis = this.#addRollups(successor);
+  }
+
+  /** Returns another genesis of this network with the rollups that have registered, which no genesis file lists. */
+  #addRollups(other: Genesis): Genesis {
+    const { rollups } = this.genesis;
+    return rollups.some(({ firstHeight }) => firstHeight !== undefined) ? { ...other, rollups } : other;
+  }
+
+  /** The earliest genesis under which this client can verify proofs. */
+  get oldestGenesis(): Genesis {
+    return this.#predecessors.at(-1) ?? this.genesis;
+  }
+
+  /** Returns a new client for the time before `oldestGenesis`, which names that predecessor by its hash (U6). */
+  startEarlier(predecessor: Genesis): LightClient {
+    getHalt(predecessor, this.oldestGenesis);
+    return new LightClient(this.#addRollups(predecessor), { isExpiring: this.#isExpiring, now: this.#now });
   }
 
   /** Returns whether this is the hash of the client's genesis, or of an earlier one that it has followed. */
@@ -141,7 +155,9 @@ export class LightClient {
   getMembers(epoch: bigint): Member[] {
     const genesis = this.getGenesis(epoch);
     const { firstEpoch } = genesis;
-    ensure(epoch >= firstEpoch, `epoch ${epoch} precedes the last upgrade; use the genesis of that time`);
+    if (epoch < firstEpoch) {
+      throw new UnknownEpochError(epoch, `epoch ${epoch} precedes the last upgrade; use the genesis of that time`);
+    }
     const listed = epoch === firstEpoch ? genesis.members : genesis.nextMembers;
     const members = epoch < firstEpoch + 2n ? listed : this.#ends.get(epoch - 1n)?.next;
     if (!members || this.#trustedDigest !== undefined) throw new UnknownEpochError(epoch);

@@ -4,7 +4,7 @@ import { epochChange } from "./certificates.js";
 import { deserialize } from "./codec.js";
 import { hashCommitment } from "./commitment.js";
 import { ensure, MalformedError, OutdatedGenesisError, RpcError, VerificationError } from "./errors.js";
-import { decodeGenesis, type Genesis } from "./genesis.js";
+import { checkRunnable, decodeGenesis, type Genesis } from "./genesis.js";
 import type { LightClient } from "./light.js";
 import { isOtherGenesis, isTransient, parseBytes, type Poller } from "./transport.js";
 
@@ -28,6 +28,8 @@ export async function fetchGenesis(request: Request, query: { genesis_hash?: Hex
 
 export class UpgradeFollower {
   #isConfirmed = false;
+  /** The follower for the time before the upgrade to the oldest genesis, once a proof has needed it. */
+  #earlier?: UpgradeFollower;
   /** The latest change to the light client. They run in turn, so that only one downloads a genesis. */
   #syncing: Promise<unknown> = Promise.resolve();
 
@@ -44,7 +46,8 @@ export class UpgradeFollower {
    */
   async submit(poller: Poller, method: string, params: object): Promise<unknown> {
     await this.check((name, values) => poller.call(name, values));
-    const { genesisHash, networkId } = this.light.genesis;
+    const { genesisHash, networkId, protocolVersion } = this.light.genesis;
+    checkRunnable(protocolVersion);
     try {
       await poller.call(method, params, genesisHash);
       return undefined;
@@ -74,6 +77,21 @@ export class UpgradeFollower {
   /** Applies the node's epoch changes, up to the first one of an unknown genesis. */
   syncEpochs(): Promise<void> {
     return this.#inTurn(() => this.#applyChanges());
+  }
+
+  /** Returns a light client for an epoch before this one's start, whose genesis an upgrade names by its hash. */
+  async goBackTo(epoch: bigint): Promise<LightClient> {
+    const { firstEpoch, predecessor } = this.light.oldestGenesis;
+    if (epoch >= firstEpoch) {
+      await this.syncEpochs();
+      return this.light;
+    }
+    ensure(predecessor?.isRecovery === false, `epoch ${epoch} precedes a recovery; use the genesis of that time`);
+    if (!this.#earlier) {
+      const { genesis } = await fetchGenesis(this.request, { genesis_hash: predecessor.commitment.genesisHash });
+      this.#earlier = new UpgradeFollower(this.light.startEarlier(genesis), this.request, true);
+    }
+    return this.#earlier.goBackTo(epoch);
   }
 
   #inTurn(action: () => Promise<void>): Promise<void> {

@@ -63,11 +63,15 @@ def export(
 
     The file holds no secrets. Pass it to `sequencer init --export`.
     """
+    from sequencer.cli.commands.earlier_homes import format_options, run_earlier_command
     from sequencer.node.extensions.upgrades.exports import export_home, read_progress
     from sequencer.node.home.home import read_home
 
     if output.exists():
         raise CommandError(f"--output {output}: the file exists; choose another name")
+    options = format_options(home=home, output=output, height=height, passphrase_file=passphrase_file, json=as_json)
+    if run_earlier_command(home, ["export", *options]):
+        return
     node = read_home(home, read_passphrase(passphrase_file))
     commitment, trust = export_home(node, output, height)
     progress = read_progress(node)
@@ -126,7 +130,7 @@ def _read_predecessor(
     from sequencer.protocol.light.trust import TrustedEpoch, compute_trust_expiry
 
     if path.is_dir():
-        home = read_home(path, passphrase, is_upgrading=True)
+        home = read_home(path, passphrase)
         genesis = home.genesis
         earlier = read_predecessors(path, genesis)
         if earlier and genesis.predecessor is not None and genesis.predecessor.commitment == exported:
@@ -137,7 +141,7 @@ def _read_predecessor(
             progress = read_progress(home)
             return genesis, progress.trust, progress.certified_height
     else:
-        genesis = read_genesis(path, as_predecessor=True)
+        genesis = read_genesis(path)
     if trust is None and compute_trust_expiry(genesis, genesis.first_epoch, lambda epoch: None) <= time.time() * 1_000:
         problem = "is so old that its validators could have forged the export"
         raise CommandError(

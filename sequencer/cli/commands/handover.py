@@ -46,11 +46,7 @@ def approve(
     verified = read_export(export, home, None, passphrase)
     genesis = _read_continuation(genesis_file, verified)
     members = {validator.l1_address for validator in verified.committee.validators}
-    keys = [
-        key_set
-        for key_set in read_home(home, passphrase, is_upgrading=True).keys.key_sets
-        if key_set.l1_address in members
-    ]
+    keys = [key_set for key_set in read_home(home, passphrase).keys.key_sets if key_set.l1_address in members]
     if not keys:
         raise CommandError(f"--home {home}: has no key of the committee of epoch {verified.committee.epoch}", "no_seat")
     approval = sign_digest(keys[0].l1, compute_approval_digest(genesis))

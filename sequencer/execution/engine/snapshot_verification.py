@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from sequencer.execution.atomicity.decision_records import MAX_DEPENDENCY_HEIGHTS
-from sequencer.execution.atomicity.pending_record import read_pending_leaf
+from sequencer.execution.atomicity.stored_records import read_pending_leaf
 from sequencer.execution.engine.baseline import BASELINE_KEY, hash_baseline
 from sequencer.execution.engine.commitments import compute_exec_root, compute_pending_root
 from sequencer.execution.engine.snapshot import MAX_BASELINE_STATES, MAX_NAMESPACES, SNAPSHOT_FORMAT, read_namespace

@@ -106,7 +106,7 @@ _VERIFIERS: dict[str, FileVerifier[VerifiedFile]] = {
     STATE_PROOF_FORMAT: verify_state_proof,
     EFFECTS_FORMAT: verify_effects,
     SOLVENCY_PROOF_FORMAT: verify_solvency,
-    CERTIFICATE_FORMAT: lambda data, genesis, verifier, _: verify_certificate(data, genesis, verifier),
+    CERTIFICATE_FORMAT: verify_certificate,
     EVIDENCE_FORMAT: verify_evidence,
 }
 

@@ -6,15 +6,16 @@ earlier bundles have proved true. Use a receipt for the outcome.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.attestation import Attestation
 from sequencer.protocol.items.certificate_checks import check_certificate
-from sequencer.protocol.light.chain import decode_file
+from sequencer.protocol.light.chain import decode_file, select_genesis
 from sequencer.protocol.results.proofs import decode_certificate_file
 
 
@@ -28,10 +29,23 @@ class VerifiedCertificate:
     """The names of the signers."""
 
 
-def verify_certificate(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedCertificate:
-    """Verify an executor certificate file, or raise `VerificationError`."""
+def verify_certificate(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedCertificate:
+    """Verify an executor certificate file, or raise `VerificationError`.
+
+    The file names no genesis, so it may be from before any upgrade that `committees` has followed.
+    """
     certificate = decode_file(decode_certificate_file, data)
     rejection = check_certificate(certificate, genesis.item_rules, verifier)
+    signed_under = genesis
+    while rejection is not None and signed_under.is_upgrade:
+        earlier = select_genesis(signed_under.first_epoch - 1, genesis, committees)
+        if earlier.first_epoch >= signed_under.first_epoch:
+            break
+        signed_under = earlier
+        if check_certificate(certificate, replace(genesis.item_rules, genesis_hash=earlier.hash), verifier) is None:
+            rejection = None
     if rejection is not None:
         field = rejection.path.removeprefix("item.").removeprefix("body.")
         raise VerificationError(f"certificate: {field}: {rejection.detail}", check=f"certificate.{field}")

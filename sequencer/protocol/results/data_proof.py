@@ -11,12 +11,12 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from msgspec import Meta
+from msgspec import Meta, structs
 
-from sequencer.protocol.codec import U64, WireStruct, encode
-from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.codec import U64, WireStruct
 from sequencer.protocol.items.bundle import MAX_DEPS, Bundle, Leg, MaxPrice
 from sequencer.protocol.items.leaves import ExecutionEntry, LegIndex, MerklePath
+from sequencer.protocol.items.stored_bundles import Bundle22
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId
 
@@ -35,29 +35,26 @@ class CommittedBundle(WireStruct, frozen=True, tag=1, tag_field="status"):
     no_verdict: bool
     max_price: MaxPrice
 
-    @classmethod
-    def from_bundle(cls, bundle: Bundle, rollup: RollupId) -> CommittedBundle:
+    @staticmethod
+    def from_bundle(bundle: Bundle, rollup: RollupId) -> CommittedBundle:
         """Return the part of a bundle that concerns `rollup`."""
-        legs = tuple([leg if leg.rollup == rollup else leg.digest for leg in bundle.legs])
-        return cls(
-            payer=bundle.payer,
-            nonce_key=bundle.nonce_key,
-            sequence=bundle.sequence,
-            valid_from=bundle.valid_from,
-            valid_until=bundle.valid_until,
-            deps=bundle.deps,
-            legs=legs,
-            no_wait=bundle.no_wait,
-            no_verdict=bundle.no_verdict,
-            max_price=bundle.max_price,
-        )
+        layout = CommittedBundle22 if isinstance(bundle, Bundle22) else CommittedBundle
+        fields = structs.asdict(bundle)
+        del fields["network_id"]
+        fields["legs"] = tuple([leg if leg.rollup == rollup else leg.digest for leg in bundle.legs])
+        return layout(**fields)
 
     def compute_id(self, network_id: Digest) -> Digest:
         """Return the id of the whole bundle (A1)."""
         digests = [leg.digest if isinstance(leg, Leg) else leg for leg in self.legs]
-        terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.deps)
-        options = (self.no_wait, self.no_verdict, self.max_price)
-        return hash_tagged(Tag.BUNDLE, network_id, encode((*terms, digests, *options)))
+        layout = Bundle22 if isinstance(self, CommittedBundle22) else Bundle
+        return layout(network_id=network_id, **structs.asdict(self)).compute_id(digests)
+
+
+class CommittedBundle22(CommittedBundle, frozen=True, tag=3):
+    """The same for a bundle of protocol version 22 (U8)."""
+
+    decide_within: U64
 
 
 class AbortedBundle(WireStruct, frozen=True, tag=2, tag_field="status"):
@@ -74,5 +71,5 @@ class DataProof(WireStruct, frozen=True):
     roots: ExecutionEntry
     path: MerklePath
     """From `roots` to the exec root of the height's commitment."""
-    bundles: tuple[CommittedBundle | AbortedBundle, ...]
+    bundles: tuple[CommittedBundle | CommittedBundle22 | AbortedBundle, ...]
     """In the order of their decisions. Only the size of the enclosing message limits their number."""

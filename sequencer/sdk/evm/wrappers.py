@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from msgspec import structs
 
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.binding import MARKER_GAS
 from sequencer.protocol.ethereum.block import Log
@@ -17,6 +16,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, OutputReference
 from sequencer.protocol.items.extensions.evm_bundle import compute_evm_bundle_id
 from sequencer.protocol.items.extensions.wrapper import compute_extra, get_valid_until, make_legs, read_wrapper
+from sequencer.protocol.items.stored_bundles import decode_stored
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.builder import BundleBuilder, choose_valid_until, declare_access
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign
@@ -127,7 +127,7 @@ def identify_wrapper(encoded: bytes, digest: Digest, genesis: Genesis) -> Digest
         VerificationError: The wrapper does not validly carry it.
         LocalError: It is a plain transaction, which can fail although its wrapper commits.
     """
-    bundle = decode(encoded, Bundle, "wrapper")
+    bundle = decode_stored(encoded, Bundle, "wrapper")
     rules = genesis.item_rules
     hashes = []
     if bundle.ethereum_gas and bundle.ethereum_gas.keys() <= rules.chain_ids.keys():
@@ -145,7 +145,7 @@ def identify_wrapper(encoded: bytes, digest: Digest, genesis: Genesis) -> Digest
 
 def open_wrapper(encoded: bytes, item: SignedItem, genesis: Genesis) -> Bundle:
     """Decode a gateway's wrapper. Raise `VerificationError` unless it carries the item's transactions."""
-    wrapper = decode(encoded, Bundle, "wrapper")
+    wrapper = decode_stored(encoded, Bundle, "wrapper")
     raws = [transaction.raw for transaction in item.transactions]
     if item.valid_until:
         is_carried = [leg.entries[0] if leg.gas else None for leg in wrapper.legs] == raws

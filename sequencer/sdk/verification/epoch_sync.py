@@ -33,7 +33,10 @@ async def sync_epochs(light: LightClient, node: RpcCaller, epoch: Epoch = U64_MA
         first = light.next_epoch
         trust = light.trust
         for info in await fetch_epoch_changes(node, first):
-            light.apply(decode(info.bytes, EpochChange, "epoch_change"), get_time_ms())
+            change = decode(info.bytes, EpochChange, "epoch_change")
+            if not light.is_behind(epoch) and change.commitment.genesis_hash != light.genesis.hash:
+                return  # The rest of the page lies after an upgrade.
+            light.apply(change, get_time_ms())
         if light.trust is not None:
             raise VerificationError(f"trust: the node has no proof that epoch {first} has ended", check="trust.missing")
         if trust is None and light.next_epoch == first:

@@ -28,7 +28,8 @@ from sequencer.node.home.upgrades import (
 )
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.epoch_changes import has_epoch_change
-from sequencer.node.store.node_store import EPOCH_DIRECTORY, STORE_FORMAT
+from sequencer.node.store.node_store import EPOCH_DIRECTORY
+from sequencer.node.store.store_format import STORE_FORMAT
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.primitives import Epoch
@@ -83,7 +84,14 @@ def schedule_upgrade(
     for home in homes:
         if read_genesis(home / GENESIS_FILE).hash != genesis.hash:
             raise DevnetError(f"the previous upgrade is incomplete on {home.name}; heal and wait for it", "usage")
-    notice_ms = VIRTUAL_NOTICE_MS if is_virtual else NOTICE_MS
+    plan = make_plan(genesis, homes, parameters, notice_ms=VIRTUAL_NOTICE_MS if is_virtual else NOTICE_MS)
+    for home in homes:
+        Disk().replace(home / PLAN_FILE, plan.to_bytes())
+    return ScheduledUpgrade(genesis.to_bytes(), plan.last_epoch)
+
+
+def make_plan(genesis: Genesis, homes: Sequence[Path], parameters: Sequence[str], *, notice_ms: int) -> PlanFile:
+    """Return a plan for this release whose halt is at least `notice_ms` away, or raise `DevnetError`."""
     last_epoch = _find_current_epoch(genesis, homes) + math.ceil(notice_ms / genesis.parameters.epoch_ms)
     names = [entry.partition("=")[0] for entry in parameters]
     try:
@@ -98,9 +106,7 @@ def schedule_upgrade(
         check_plan(plan, genesis)
     except SequencerError as error:
         raise DevnetError(str(error), "usage") from error
-    for home in homes:
-        Disk().replace(home / PLAN_FILE, plan.to_bytes())
-    return ScheduledUpgrade(genesis.to_bytes(), last_epoch)
+    return plan
 
 
 def write_joining_home(path: Path, config: NodeConfig, keys: NodeKeys, others: Sequence[Home]) -> None:
@@ -112,7 +118,7 @@ def write_joining_home(path: Path, config: NodeConfig, keys: NodeKeys, others: S
     genesis = source.genesis
     if config.storage.archive and genesis.predecessor is not None:
         completed = get_upgrade_directory(source.path, genesis)
-        predecessor = read_genesis(completed / PREDECESSOR_FILE, as_predecessor=True)
+        predecessor = read_genesis(completed / PREDECESSOR_FILE)
         export = read_own_export(completed / EXPORT_FILE, predecessor)
         write_home(path, config, keys, genesis, source.accounts, snapshot=export.snapshot)
         keep_export(path, genesis, predecessor, completed / EXPORT_FILE)

@@ -20,7 +20,7 @@ from sequencer.node.extensions.upgrades.preparation import prepare_start
 from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.node.home.home import change_setting, read_home
 from sequencer.node.home.upgrades import get_upgrade_directory
-from sequencer.node.store.node_store import JOURNAL_FILE, STORE_FORMAT
+from sequencer.node.store.node_store import JOURNAL_FILE
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.version import PROTOCOL_VERSION
@@ -97,7 +97,7 @@ async def test_U1_node_that_waits_for_a_release_serves_reads_and_resumes_when_th
         await homes.start()
         description = await operators.wait_for_problem("last_epoch_ended", "val0")
         assert export.exists()
-        assert f"protocol version {PROTOCOL_VERSION + 1} and store format {STORE_FORMAT}" in description
+        assert f"protocol version {PROTOCOL_VERSION + 1}" in description
         await homes.kill()
     await homes.start()
     assert await get_gold(homes, "val0", "bob") == USER_BALANCE
@@ -137,7 +137,7 @@ async def test_U1_validator_that_gets_the_plan_after_the_halt_follows_with_the_t
     async with homes.client("val1") as client:
         await client.send(transfer)
 
-    # A release with another store format cannot read the batch, so the transaction must be in the journal.
+    # The upgrade forgets unordered batches, so the transaction must be in the journal.
     await operators.schedule(next_release, "val1")
     await operators.wait_for_problem("last_epoch_ended", "val1")
     assert transfer.item_bytes in (tmp_path / "val1" / JOURNAL_FILE).read_bytes()

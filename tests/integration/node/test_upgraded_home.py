@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import re
 import shutil
-import sqlite3
 from collections.abc import AsyncIterator
-from contextlib import aclosing, closing
+from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -22,7 +21,7 @@ from sequencer.node.extensions.upgrades.plan_file import PlanFile
 from sequencer.node.home.home import change_setting, get_peer_address, read_home
 from sequencer.node.home.upgrades import EXPORT_FILE, PLAN_FILE, get_upgrade_directory, read_predecessors
 from sequencer.node.node import run_node
-from sequencer.node.store.node_store import STORE_FORMAT
+from sequencer.node.store.store_format import STORE_FORMAT
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.items.assets import make_balance_key
@@ -331,19 +330,18 @@ async def test_commands_that_read_a_home_change_nothing_and_a_new_archive_replay
     await wait_for_height(homes, await get_height(homes, "val0") + 1, "full0")
 
 
-@pytest.mark.parametrize("name", ["store_format", "archive.sqlite", "payloads.sqlite"])
-async def test_file_of_another_version_stops_a_node_before_it_changes_anything(node: EthNode, name: str) -> None:
+async def test_home_of_a_later_release_stops_a_node_before_it_changes_anything(node: EthNode) -> None:
     await node.homes.kill(*NAMES)
-    home = node.homes.get_home("gamma-0" if name == "payloads.sqlite" else "val0")
-    if name == "store_format":
-        (home / name).write_text(f"{STORE_FORMAT - 1}\n")
-    else:
-        with closing(sqlite3.connect(home / name)) as database:
-            database.execute("PRAGMA user_version = 99")
+    home = node.homes.get_home("val0")
+    before_the_change = read_home(home)
+    (home / "store_format").write_text(f"{STORE_FORMAT + 1}\n")
+    (home / "config.toml").write_text("setting_of_that_release = 1")
     before = hash_tree(home)
 
-    with pytest.raises(LocalError, match="run that version"):
-        await run_node(read_home(home))
+    with pytest.raises(LocalError, match="a later release"):
+        read_home(home)
+    with pytest.raises(LocalError, match="a later release"):
+        await run_node(before_the_change)
     assert await run_command("node", "--home", home, "--archive") == 2
 
     assert hash_tree(home) == before

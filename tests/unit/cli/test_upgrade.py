@@ -70,7 +70,6 @@ def test_impossible_change_is_refused_without_writing_a_plan(run: JsonCli, optio
         ("last_epoch = 3", "last_epoch = -3", "last_epoch"),
         ('genesis_hash = "0x', 'genesis_hash = "0xz', "genesis_hash"),
         ("idle_ms", "idle", "parameters.idle"),
-        ("store_format = ", "store_format = 1 # ", "store_format"),
     ],
 )
 def test_edited_plan_is_refused_and_leaves_the_scheduled_one(run: JsonCli, old: str, new: str, field: str) -> None:

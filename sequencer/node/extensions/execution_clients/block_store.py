@@ -12,10 +12,10 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from sequencer.node.store.schema_version import check_schema_version, create_schema
-from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.execution_api import ClientBlock
+from sequencer.protocol.items.stored_bundles import decode_stored
 from sequencer.protocol.primitives import Digest
 
 BLOCKS_FILE = "payloads.sqlite"
@@ -23,20 +23,10 @@ MAX_PAGE_BYTES = 1 << 20
 MAX_PAGE_BLOCKS = 256
 _COLUMNS = "(number INTEGER PRIMARY KEY, hash BLOB NOT NULL, data BLOB NOT NULL, failed BLOB)"
 _SCHEMA = f"""
-    CREATE TABLE blocks {_COLUMNS};
-    CREATE TABLE staged {_COLUMNS};
-    CREATE TABLE unfinished (inputs BLOB NOT NULL);
+    CREATE TABLE IF NOT EXISTS blocks {_COLUMNS};
+    CREATE TABLE IF NOT EXISTS staged {_COLUMNS};
+    CREATE TABLE IF NOT EXISTS unfinished (inputs BLOB NOT NULL);
 """
-SCHEMA_VERSION = 2
-"""The version of the file's tables.
-
-No export holds these blocks, so a release that raises this version must convert the file or refuse the upgrade.
-"""
-
-
-def check_blocks_format(home: Path) -> None:
-    """Raise `LocalError` if the home has the blocks of an execution client in another format. Change nothing."""
-    check_schema_version(home / BLOCKS_FILE, SCHEMA_VERSION, "run that version, whose blocks this one cannot use")
 
 
 class StoredRollupBlock(NamedTuple):
@@ -67,7 +57,7 @@ class RollupBlockStore:
         with self._transaction() as database:
             database.execute("PRAGMA journal_mode = WAL")
             database.execute("PRAGMA synchronous = FULL")
-            create_schema(database, _SCHEMA, SCHEMA_VERSION)
+            database.executescript(f"BEGIN; {_SCHEMA} COMMIT;")
             self.last_number: int = database.execute("SELECT max(number) FROM blocks").fetchone()[0] or 0
 
     def close(self) -> None:
@@ -92,7 +82,7 @@ class RollupBlockStore:
         """Return the inputs of the unfinished block, if there is one."""
         with self._transaction() as database:
             row = database.execute("SELECT inputs FROM unfinished").fetchone()
-        return None if row is None else decode(row[0], ClientBlock, "block")
+        return None if row is None else decode_stored(row[0], ClientBlock, "block")
 
     def finish(self, block: StoredRollupBlock) -> None:
         """Replace the unfinished block with its result."""

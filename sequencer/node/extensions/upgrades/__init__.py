@@ -15,6 +15,8 @@ names another release, the running node stops after the export, and the new rele
 Any other node needs no plan. Its upgraded peers prove the next genesis, its *successor* (`successor_server`,
 `successor_fetcher`), which then takes the place of the plan in these steps (`successor`).
 
+If the new release is started before the halt, it lets the earlier one run the node until then (`earlier_release`).
+
 After the loss of a quorum there is no halt. The operator then supplies the export and the genesis of a *recovery*, and
 the same switch follows.
 """

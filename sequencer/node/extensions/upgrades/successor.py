@@ -40,7 +40,7 @@ class Successor(WireStruct, frozen=True, dict=True):
 
     @cached_property
     def genesis(self) -> Genesis:
-        """The decoded file. It raises `DecodeError` for another protocol version."""
+        """The decoded file. It raises `DecodeError` for a later protocol version."""
         return Genesis.from_bytes(self.file)
 
     def list_epoch_changes(self) -> tuple[EpochChange, ...]:

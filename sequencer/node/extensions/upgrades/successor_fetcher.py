@@ -196,7 +196,7 @@ class SuccessorFetcher:
             file = await self._download(network, peer, commitment.epoch, commitment.genesis_hash)
             if file is None:
                 return
-            if (version := read_protocol_version(file)) != PROTOCOL_VERSION:
+            if (version := read_protocol_version(file)) > PROTOCOL_VERSION:
                 raise _UnprovenError(f"sync.trust needs protocol version {version}; {_NEW_HOME}")
             later = Genesis.from_bytes(file)
             if later.predecessor is None or not later.is_upgrade:

@@ -23,6 +23,7 @@ from sequencer.protocol.codec import U32, U64, WireStruct, decode, encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.stored_bundles import decode_stored
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest, Height
 from sequencer.protocol.readable_state import State, read_bytes
 from sequencer.protocol.state.journal import Journal
@@ -95,7 +96,7 @@ def list_items(state: State, block: Block) -> Iterator[tuple[int, Item]]:
 
 def read_bundle(state: State, number: int) -> Bundle:
     """Return the bundle of a committed item."""
-    return decode(b"".join(read_bytes(state, key) for key in _list_chunk_keys(state, number)), Bundle, "bundle")
+    return decode_stored(b"".join(read_bytes(state, key) for key in _list_chunk_keys(state, number)), Bundle, "bundle")
 
 
 def _read_item(state: State, number: int) -> Item | None:

@@ -24,7 +24,7 @@ from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.light.trust import is_seeded
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree
-from sequencer.protocol.version import OLDEST_PREDECESSOR_VERSION, PROTOCOL_VERSION, ProtocolVersionError
+from sequencer.protocol.version import OLDEST_PROTOCOL_VERSION, PROTOCOL_VERSION, ProtocolVersionError
 from sequencer.vm.interface import BlockContext
 from tests.support.core.execution import ALICE, BOB, make_child, sign_certificate
 from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS
@@ -157,32 +157,26 @@ def test_U2_export_of_an_unknown_format_is_refused_by_name(prefix: bytes) -> Non
         Export.from_bytes(bytes(data))
 
 
-def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_continued(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("sequencer.protocol.chain.genesis.OLDEST_PREDECESSOR_VERSION", PROTOCOL_VERSION - 1)
+def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_continued() -> None:
     fields = msgpack.decode(GENESIS.to_bytes())
     fields[Genesis.__struct_fields__.index("parameters")].pop()
     with pytest.raises(DecodeError):  # A release that adds a parameter must raise its version.
-        Genesis.from_predecessor_bytes(msgpack.encode(fields))
+        Genesis.from_bytes(msgpack.encode(fields))
     fields[0] -= 1
     data = msgpack.encode(fields)
-    with pytest.raises(DecodeError):
-        Genesis.from_bytes(data)
-    earlier = Genesis.from_predecessor_bytes(data)
+    earlier = Genesis.from_bytes(data)
     assert earlier.to_bytes() == data
     assert make_genesis_states(earlier)[0].root == make_genesis_states(GENESIS)[0].root
     assert upgrade(start_engine(earlier)).state.amended_genesis.network_id == earlier.hash != GENESIS.hash
 
 
-@pytest.mark.parametrize("version", [OLDEST_PREDECESSOR_VERSION - 1, PROTOCOL_VERSION + 1])
+@pytest.mark.parametrize("version", [OLDEST_PROTOCOL_VERSION - 1, PROTOCOL_VERSION + 1])
 def test_genesis_of_an_unsupported_version_names_the_version_whatever_follows(version: int) -> None:
-    for read in (Genesis.from_bytes, Genesis.from_predecessor_bytes):
-        with pytest.raises(ProtocolVersionError) as refusal:
-            read(msgpack.encode([version, {"unknown": "layout"}]))
-        assert refusal.value.version == version
+    with pytest.raises(ProtocolVersionError) as refusal:
+        Genesis.from_bytes(msgpack.encode([version, {"unknown": "layout"}]))
+    assert refusal.value.version == version
 
 
 def test_genesis_that_does_not_begin_with_a_version_is_refused() -> None:
     with pytest.raises(DecodeError, match="begins with the protocol version"):
-        Genesis.from_predecessor_bytes(msgpack.encode(["name"]))
+        Genesis.from_bytes(msgpack.encode(["name"]))

@@ -11,9 +11,9 @@ from random import Random
 import pytest
 
 from sequencer.node.store import archive, index
-from sequencer.node.store.archive import SCHEMA_VERSION, Archive
+from sequencer.node.store.archive import Archive
 from sequencer.node.store.disk import Durability
-from sequencer.node.store.node_store import STORE_FORMAT, NodeStore
+from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import PersistBlock, StoreCommitmentCertificate, StoreExecution, StoreStates
 from sequencer.protocol.host.executed_states import ExecutedStates
@@ -229,9 +229,3 @@ def test_states_of_a_closing_block_are_written_without_a_snapshot(tmp_path: Path
         store.perform([StoreStates(HISTORY[0]), StoreStates(closed)])
     with closing(Archive(store.home, Durability.OS)) as opened:
         assert opened.heights == range(2)
-
-
-def test_new_schema_comes_with_a_new_store_format() -> None:
-    first_store_formats = {3: 9}
-    assert first_store_formats[SCHEMA_VERSION] <= STORE_FORMAT
-    assert len(set(first_store_formats.values())) == len(first_store_formats)

@@ -7,7 +7,6 @@ import shutil
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
-from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
@@ -20,9 +19,9 @@ from sequencer.node.store.archive import Archive
 from sequencer.node.store.claims import open_claims
 from sequencer.node.store.continuation import continue_store, get_previous_store_directory
 from sequencer.node.store.disk import Disk, Durability
-from sequencer.node.store.encoding import encode_vote_record, scan_frames
-from sequencer.node.store.lineage import LINEAGE_FILE, GenesisStart, Lineage, write_lineage
-from sequencer.node.store.node_store import ALARM_FILE, FORMAT_FILE, JOURNAL_FILE, STORE_FORMAT, NodeStore, StoreOptions
+from sequencer.node.store.encoding import scan_frames
+from sequencer.node.store.lineage import LINEAGE_FILE
+from sequencer.node.store.node_store import ALARM_FILE, JOURNAL_FILE, NodeStore, StoreOptions
 from sequencer.node.store.scratch_copy import ScratchCopy
 from sequencer.node.store.states import REMEDY, explain_database_error
 from sequencer.protocol.chain.batch import decode_payload
@@ -131,14 +130,6 @@ def proceed(
     continue_store(home, DISK, genesis, snapshot, is_validator=True, options=options)
 
 
-def make_unreadable(home: Path) -> None:
-    """Give the store an earlier format, whose files this program would reject or truncate."""
-    (home / FORMAT_FILE).write_text(f"{STORE_FORMAT - 1}\n")
-    for pattern in ("blocks/*", "snapshots/*", "*.sqlite"):
-        for path in home.glob(pattern):
-            path.write_bytes(b"an earlier format")
-
-
 def check_continued(home: Path, genesis: Genesis, *, has_history: bool = True) -> None:
     height = genesis.header.height
     with open_store(home, genesis) as store:
@@ -228,16 +219,11 @@ def test_U4_state_below_the_export_replays_no_block_of_the_predecessor(home: Pat
         assert store.reader.get_block_heights() == (1, 6)
 
 
-@pytest.mark.parametrize("is_readable", [True, False])
-def test_U4_validator_that_voted_to_finalize_above_the_export_stays_on_its_genesis(
-    home: Path, is_readable: bool
-) -> None:
+def test_U4_validator_that_voted_to_finalize_above_the_export_stays_on_its_genesis(home: Path) -> None:
     with open_store(home) as store:
         assert not store.has_voted_to_finalize(2)
         store.perform([effects.PersistVote(VoteRecord(RecordKind.FINALIZE, 2, 1, make_digest(1)))])
         assert store.has_voted_to_finalize(2)
-    if not is_readable:
-        make_unreadable(home)
 
     with pytest.raises(LocalError, match="must stay on its genesis"):
         proceed(home, UPGRADE)
@@ -246,14 +232,11 @@ def test_U4_validator_that_voted_to_finalize_above_the_export_stays_on_its_genes
 
 
 @pytest.mark.parametrize("genesis", [UPGRADE, RECOVERY], ids=["upgrade", "recovery"])
-@pytest.mark.parametrize("is_readable", [True, False])
-def test_D1_outdated_vote_log_is_replaced_only_by_a_recovery(home: Path, genesis: Genesis, is_readable: bool) -> None:
+def test_D1_outdated_vote_log_is_replaced_only_by_a_recovery(home: Path, genesis: Genesis) -> None:
     shutil.rmtree(home / "votes")
     make_home(home.parent, DISK)
     with open_store(home) as store:
         assert store.load().observer_reason is not None
-    if not is_readable:
-        make_unreadable(home)
 
     proceed(home, genesis)
 
@@ -278,11 +261,9 @@ def test_U4_store_that_has_moved_on_refuses_its_old_genesis(home: Path) -> None:
         store.load()
 
 
-@pytest.mark.parametrize("case", ["upgrade", "recovery", "earlier format", "diverged"])
+@pytest.mark.parametrize("case", ["upgrade", "recovery", "diverged"])
 def test_U4_continuation_resumes_after_a_kill_at_every_write(home: Path, case: str) -> None:
-    genesis = UPGRADE if case in ("upgrade", "earlier format") else RECOVERY
-    if case == "earlier format":
-        make_unreadable(home)
+    genesis = UPGRADE if case == "upgrade" else RECOVERY
     if case == "diverged":
         with open_store(home) as store:
             wrong = replace(make_executed(CHAIN.blocks[3]), commitment=make_commitment(CHAIN.blocks[0]))
@@ -309,8 +290,6 @@ def test_U4_continuation_resumes_after_a_kill_at_every_write(home: Path, case: s
         assert not (copy / ALARM_FILE).exists()
         aside = get_previous_store_directory(copy, genesis)
         assert aside.exists() != has_history
-        if case == "earlier format":
-            assert (aside / "blocks" / "00000001.seg").read_bytes() == b"an earlier format"
 
 
 @pytest.mark.parametrize("has_index", [True, False])
@@ -336,13 +315,10 @@ def test_reading_a_crashed_store_changes_no_file_and_keeps_the_node_out(home: Pa
     assert not copy.home.exists()
 
 
-@pytest.mark.parametrize("is_readable", [True, False])
-def test_S9_large_claims_survive_and_those_of_an_undone_epoch_are_set_aside(home: Path, is_readable: bool) -> None:
+def test_S9_large_claims_survive_and_those_of_an_undone_epoch_are_set_aside(home: Path) -> None:
     kept, undone = (persist(epoch, index_bytes=1 << 30) for epoch in range(2))
     with open_store(home) as store:
         store.perform([kept, undone])
-    if not is_readable:
-        make_unreadable(home)
 
     proceed(home, RECOVERY)
 
@@ -353,17 +329,6 @@ def test_S9_large_claims_survive_and_those_of_an_undone_epoch_are_set_aside(home
     with open_claims(get_previous_store_directory(home, RECOVERY)) as reader:
         assert is_stored(reader, undone)
     assert hash_tree(home) == before
-
-
-def test_files_that_every_release_must_read_keep_their_encoding(home: Path) -> None:
-    """Raising `STORE_FORMAT` does not allow a change of these files. See "Versions" in specs/node/store.md."""
-    with open_store(home) as store:
-        store.perform([persist(0), persist(1, index_bytes=1 << 30)])
-    write_lineage(home, Lineage((GenesisStart(NETWORK_ID, 1, 2),), NETWORK_ID, is_complete=True), DISK)
-
-    paths = [path for pattern in ("claims/*", "epochs/*", LINEAGE_FILE) for path in sorted(home.glob(pattern))]
-    data = b"".join([encode_vote_record(ROLLBACK), *map(Path.read_bytes, paths)])
-    assert sha256(data).hexdigest()[:16] == "7239b76f0807961b"
 
 
 def test_U4_recovery_undoes_the_archived_blocks_of_an_external_rollup_by_their_numbers(tmp_path: Path) -> None:
@@ -418,7 +383,6 @@ def test_D1_only_a_recovery_makes_the_log_of_another_validator_usable(
     home: Path, genesis: Genesis, is_own: bool
 ) -> None:
     NodeStore(home, DISK, options=OPTIONS, owner=make_digest(1 if is_own else 2)).close()
-    make_unreadable(home)
     proceed(home, genesis)
     with closing(NodeStore(home, DISK, options=OPTIONS, owner=make_digest(1))) as store:
         assert (store.load().observer_reason is None) == (is_own or genesis is RECOVERY)

@@ -10,7 +10,7 @@ import pytest
 from msgspec import structs
 
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.node.store.node_store import FORMAT_FILE
+from sequencer.node.store.store_format import FORMAT_FILE
 from sequencer.protocol.chain.batch import decode_payload
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.effects import PersistBlock, StoreExecution
@@ -55,6 +55,6 @@ def test_store_of_another_version_is_refused_and_left_unchanged(tmp_path: Path, 
     if content is not None:
         (home / FORMAT_FILE).write_text(content)
     files = {path: path.read_bytes() for path in (home / "blocks").iterdir()}
-    with pytest.raises(LocalError, match="another version of sequencer"):
+    with pytest.raises(LocalError, match=FORMAT_FILE):
         open_store(home)
     assert {path: path.read_bytes() for path in files} == files

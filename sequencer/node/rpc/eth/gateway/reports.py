@@ -13,11 +13,11 @@ from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.node.rpc.eth.objects import Json
 from sequencer.protocol.chain.genesis import ItemRules
-from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction
 from sequencer.protocol.items.extensions.evm_bundle import compute_evm_bundle_id
 from sequencer.protocol.items.extensions.wrapper import EthereumLeg, get_valid_until, read_wrapper
+from sequencer.protocol.items.stored_bundles import encode_as_signed
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Digest
 from sequencer.vm.extensions.ethereum.legs import read_custom_error
@@ -48,7 +48,7 @@ def describe_wrapper(digest: Digest, trace: BundleTrace, rules: ItemRules) -> ap
         "wrapperId": trace.bundle_id,
     }
     if trace.decided_height is not None:
-        report["wrapper"] = encode(trace.bundle)
+        report["wrapper"] = encode_as_signed(trace.bundle)
     return report
 
 
