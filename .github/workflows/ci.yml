@@ -32,6 +32,8 @@ jobs:
           apt-get install -y -qq --no-install-recommends python3 python3-pip python3-venv
           rustup component add clippy rustfmt
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # Some tests take an earlier release from the history.
       - name: Trust the checkout, which belongs to another user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v5

@@ -21,8 +21,8 @@ def write_distribution(site: Path, name: str, vms: Mapping[str, str]) -> None:
     (directory / "entry_points.txt").write_text("[sequencer.vms]\n" + "".join(lines))
 
 
-def install_example(site: Path) -> None:
+def install_example(site: Path, package: Path = EXAMPLE) -> None:
     """Install the guide's package with the entry points that its pyproject.toml declares."""
-    project = tomllib.loads((EXAMPLE / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((package / "pyproject.toml").read_text())["project"]
     write_distribution(site, project["name"], project["entry-points"]["sequencer.vms"])
-    shutil.copy(EXAMPLE / "counter_vm.py", site)
+    shutil.copy(package / "counter_vm.py", site)

@@ -30,7 +30,7 @@ WAIT_SECONDS = 120
 PORTS_PER_RANGE = 10
 SERVERS = {
     ".*sequencer devnet": "Press Ctrl-C to stop.",
-    "sequencer example wallet": "…Press Ctrl-C to stop.",
+    r"(sequencer example |python -m examples\.)wallet": "…Press Ctrl-C to stop.",
     "sequencer node --home": "… is listening: …",
     "sequencer bundle follow": "…",
     "sequencer bridge relay": "anchored epoch …",
