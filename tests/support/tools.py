@@ -29,6 +29,10 @@ needs_foundry = pytest.mark.skipif(
     reason="needs Foundry; run `npm install`",
 )
 ENGINE_IS_MISSING = "needs the EVM engine; run `uv run sequencer build`, which needs Rust"
+needs_history = pytest.mark.skipif(
+    not (ROOT / ".git").exists() or (ROOT / ".git" / "shallow").exists(),
+    reason="git's history is missing; use a clone, and run `git fetch --unshallow` if it is shallow",
+)
 needs_engine = pytest.mark.engine
 needs_chromium = pytest.mark.skipif(
     shutil.which("chromium") is None or find_spec("playwright") is None,

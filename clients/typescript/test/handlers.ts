@@ -13,7 +13,7 @@ import { verifyCommittees } from "../src/encryption.js";
 import { ensure, ForkError, MalformedError, TrustExpiredError, VerificationError } from "../src/errors.js";
 import { verifyEvidence } from "../src/evidence.js";
 import { evmBinding } from "../src/evm.js";
-import { decodeDirectory, decodeGenesis, hashCommittee, type Genesis } from "../src/genesis.js";
+import { checkRunnable, decodeDirectory, decodeGenesis, hashCommittee, type Genesis } from "../src/genesis.js";
 import { LightClient } from "../src/light.js";
 import { openAbsence, openList } from "../src/lists.js";
 import { merklePath, openTreeProof, rootFromPath, treeProof } from "../src/merkle.js";
@@ -82,6 +82,7 @@ export const HANDLERS: Record<string, Handler> = {
 
   genesis: verifier((input) => {
     const genesis = genesisOf(input);
+    checkRunnable(genesis.protocolVersion);
     const { genesisHash, firstEpoch, timeMs, members, validatorsHash } = genesis;
     const height = genesis.predecessor?.commitment.height ?? 0n;
     const cut = members.map(() => [0n, hexToBytes(zeroHash)]);

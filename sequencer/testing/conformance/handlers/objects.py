@@ -41,6 +41,7 @@ from sequencer.protocol.secured_rollups.uploads import UploadContent
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.protocol.state.tree_proof import TreeProof, prove
+from sequencer.protocol.version import check_runnable
 from sequencer.testing.conformance.vectors import Json, from_hex
 
 
@@ -218,6 +219,7 @@ def _read_payload(given: Json) -> Json:
 
 def _describe_genesis(given: Json) -> Json:
     genesis = _read_genesis(given)
+    check_runnable(genesis.protocol_version)
     return {
         "genesis_hash": to_hex(genesis.hash),
         "network_id": to_hex(genesis.network_id),
