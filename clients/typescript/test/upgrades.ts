@@ -34,3 +34,6 @@ while (client.light.nextEpoch === client.genesis.firstEpoch) {
 }
 await send(await Client.connect(url, { genesisHash }));
 await send(new Client(url, pinned.genesis, { trust: client.light.trust }));
+
+const latecomer = await Client.connect(url);
+assert.equal((await latecomer.getProof({ kind: "outcome", id: first.signed.id })).decidedHeight, first.receipt.decidedHeight);

@@ -121,16 +121,12 @@ def read_tree(home: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}
 
 
-@pytest.mark.parametrize(
-    ("changes", "refusal"),
-    [(("protocol", "parameter", "fee"), f"protocol version {PROTOCOL_VERSION},"), (("store",), "store_format")],
-    ids=["rules", "store"],
-)
 @pytest.mark.guide("upgrades", "plan-upgrade", "--plan upgrade.toml", "node --home a")
-def test_U3_next_release_changes_nothing_before_the_halt_and_continues_the_network_after_it(
-    tmp_path: Path, terminal: Terminal, monkeypatch: pytest.MonkeyPatch, changes: tuple[str, ...], refusal: str
+def test_U3_next_release_without_history_changes_nothing_before_the_halt_and_continues_the_network_after_it(
+    tmp_path: Path, terminal: Terminal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    release = make_release(tmp_path / "release", *changes)
+    release = make_release(tmp_path / "release", "protocol", "parameter", "fee", "store")
+    refusal = f"protocol version {PROTOCOL_VERSION},"
     options = f"--rollups alpha,delta:executors=1 --param epoch_ms=1500 --validators a={terminal.get_address(21_000)}"
     terminal.enter(f"sequencer init --home net {options}")
     monkeypatch.chdir("net")
@@ -143,7 +139,7 @@ def test_U3_next_release_changes_nothing_before_the_halt_and_continues_the_netwo
 
     network.start()
     network.upgrade(release)
-    assert (network.get_status()["oldest_height"] == 1) == ("store" not in changes)
+    assert network.get_status()["oldest_height"] == 1
 
 
 @needs_foundry

@@ -23,10 +23,10 @@ from sequencer.node.home.upgrades import EXPORT_FILE, PLAN_FILE, get_upgrade_dir
 from sequencer.node.node import run_node
 from sequencer.node.store.store_format import STORE_FORMAT
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.version import PROTOCOL_VERSION
+from sequencer.protocol.version import FIRST_VERSION_OF_EVM_RULES, PROTOCOL_VERSION
 from sequencer.sdk import BundleBuilder, Client, operation, sign_bundle
 from sequencer.sdk.errors import ResponseError
 from sequencer.testing.devnet.virtual.world import World
@@ -191,13 +191,13 @@ async def test_U4_history_gives_the_same_answers_after_two_upgrades(
             assert (await anext(stream)).height == expected_height
         await client.get_proof_file("outcome", id=joint)
     async with homes.client("val0") as client:
-        with pytest.raises(VerificationError, match="genesis of that time"):
-            await client.get_proof_file("outcome", id=joint)
+        await client.get_proof_file("outcome", id=joint)  # It starts from the newest genesis.
 
-    def read_as_earlier_version(home: Path, genesis: Genesis) -> list[Genesis]:
-        return [replace(old, protocol_version=PROTOCOL_VERSION - 1) for old in read_predecessors(home, genesis)]
+    def read_with_earlier_evm(home: Path, genesis: Genesis) -> list[Genesis]:
+        version = FIRST_VERSION_OF_EVM_RULES - 1
+        return [replace(old, protocol_version=version) for old in read_predecessors(home, genesis)]
 
-    monkeypatch.setattr("sequencer.node.node.read_predecessors", read_as_earlier_version)
+    monkeypatch.setattr("sequencer.node.node.read_predecessors", read_with_earlier_evm)
     await homes.kill()
     await homes.start()
     running_code = ("debug_", "trace_", "ots_trace", "eth_call", "eth_estimate", "eth_create", "eth_simulate")
@@ -342,6 +342,6 @@ async def test_home_of_a_later_release_stops_a_node_before_it_changes_anything(n
         read_home(home)
     with pytest.raises(LocalError, match="a later release"):
         await run_node(before_the_change)
-    assert await run_command("node", "--home", home, "--archive") == 2
+    assert await run_command("node", "config", "set", "--home", home, "storage.archive", "true") == 2
 
     assert hash_tree(home) == before

@@ -132,6 +132,11 @@ class TestAfterTwoUpgrades:
         for receipt in network.receipts:
             assert network.client.wait_for_final(receipt.bundle_id).decided_height == receipt.decided_height
 
+    def test_client_of_the_newest_genesis_verifies_the_receipts_of_each_earlier_one(self, network: Upgraded) -> None:
+        with sdk.SyncClient(network.url, network.client.genesis, pin_genesis=True) as client:
+            for receipt in network.receipts:
+                assert client.wait_for_final(receipt.bundle_id).decided_height == receipt.decided_height
+
     def test_stream_from_the_first_genesis_yields_every_block(self, network: Upgraded) -> None:
         heights = range(1, network.client.genesis.header.height + 2)
         with sdk.SyncClient(network.url, network.first) as client, closing(client.follow_final(1)) as blocks:
