@@ -16,7 +16,7 @@ import anyio
 from anyio.abc import AsyncResource
 from msgspec import Struct
 
-from sequencer.api.encoding import from_json
+from sequencer.api.encoding import from_json, to_hex
 from sequencer.api.ethereum import Data, Quantity
 from sequencer.api.l1_urls import redact_urls, remove_secrets, resolve_urls
 from sequencer.protocol.display import readable
@@ -126,6 +126,17 @@ class L1Receipt(Struct, rename="camel"):
     gas_used: Quantity
     logs: list[L1Log]
     contract_address: Data | None = None
+
+    def get_event(self, contract: bytes, topic: bytes) -> L1Log:
+        """Return the first log of a contract that has this first topic, or raise `L1Error`.
+
+        A log's position means nothing. Under Amsterdam, for example, each transfer of ether adds one (EIP-7708).
+        """
+        for log in self.logs:
+            if log.address == contract and log.topics[:1] == [topic]:
+                return log
+        problem = f"the L1 transaction {to_hex(self.transaction_hash)} is mined, but its receipt lacks an event"
+        raise L1Error(f"{problem} of {to_hex(contract)}; use another endpoint", "missing_logs")
 
 
 @readable()

@@ -23,8 +23,11 @@ from sequencer.sdk.bridge.l1 import L1Client, L1Error, L1FailureKind, L1Receipt,
 from sequencer.sdk.errors import ResponseError
 
 DEFAULT_MINING_SECONDS = 120.0
-GAS_MARGIN = 40_000
-"""Added to an estimate, because another transaction may come first and leave two storage slots empty."""
+GAS_MARGIN = 300_000
+"""Added to an estimate, because a reorganization or a fork can raise the cost before the transaction is mined.
+
+Under Amsterdam, this pays for three new storage slots, or for one and a new account (EIP-8037). Unused gas is free.
+"""
 FIRST_RESEND_SECONDS = 2.0
 MAX_SIGNINGS = 4
 RECENT_BLOCKS = 64
@@ -97,9 +100,10 @@ async def prepare_transaction(
     balance = await l1.get_balance(sender, head.number)
     _check_balance(sender, balance, value + 1)
     call = {"from": sender, "data": data, "value": hex(value)} | ({"to": to} if to else {})
-    gas = await l1.query(Quantity, "eth_estimateGas", call, hex(head.number)) + GAS_MARGIN
+    gas = await l1.query(Quantity, "eth_estimateGas", call, hex(head.number))
     fees = replacing or await suggest_fees(l1, head.base_fee_per_gas)
     _check_balance(sender, balance, value + gas * fees.max_fee)
+    gas = min(gas + GAS_MARGIN, (balance - value) // max(1, fees.max_fee))
     nonce = await l1.get_nonce(sender, head.number)
     if replacing is None:
         nonce = max(nonce, await l1.query(Quantity, "eth_getTransactionCount", sender, "pending"))

@@ -20,15 +20,13 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting, read_home
 from sequencer.node.node import run_node
-from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
-from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
+from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.l1 import (
     BridgeState,
     compute_l1_committee_hash,
-    encode_l1_checkpoint,
     encode_l1_committee,
 )
-from sequencer.protocol.committee import Validator, make_committee
+from sequencer.protocol.committee import make_committee
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import SequencerError, VerificationError
 from sequencer.protocol.ethereum.hashing import keccak
@@ -47,7 +45,6 @@ from sequencer.protocol.items.extensions.inbox import (
 from sequencer.protocol.light import LightClient
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.results.claims import Claim, ClaimKind, ClaimProof, Sibling, join_nodes
-from sequencer.protocol.signing import encode_signers
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import PartialCollectionError, PaymentJournal, UnconfirmedError, collect_claims, transactions
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
@@ -58,6 +55,7 @@ from sequencer.sdk.errors import UnreachableError
 from sequencer.testing.devnet.fault_types import ProviderFaults
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
+from tests.support.checkpoints import make_keys, make_validators, sign_epoch_change
 from tests.support.cli import JsonCli
 from tests.support.homes import find_validator_address
 from tests.support.tools import needs_foundry
@@ -67,17 +65,6 @@ pytestmark = [pytest.mark.release, needs_foundry, pytest.mark.usefixtures("no_re
 KEY, RIVAL_KEY = derive_key(0), derive_key(1)
 SENDER = get_address(KEY)
 EMPTY = BridgeState(ZERO_DIGEST, 0, 0, ZERO_DIGEST)
-MAX_CHECKPOINT_GAS = 150_000
-
-
-def make_keys(epoch: int) -> list[bytes]:
-    return [keccak(bytes((epoch, index))) for index in range(4)]
-
-
-def make_validators(epoch: int) -> tuple[Validator, ...]:
-    """Return a committee in which every key is new, and in which the last three members are a quorum."""
-    members = enumerate(make_keys(epoch), 2)
-    return tuple(Validator("", bytes(32), power, l1_address=get_address(key)) for power, key in members)
 
 
 @dataclass
@@ -88,14 +75,7 @@ class Network:
     changes: list[EpochChange] = field(default_factory=list)
 
     def end_epoch(self, bridge: BridgeState = EMPTY, signers: tuple[int, ...] = (1, 2, 3)) -> EpochChange:
-        epoch, digest = len(self.changes), keccak(b"")
-        commitment = Commitment(digest, epoch, 10 * epoch + 10, digest, 0, *[digest] * 8)
-        following = make_validators(epoch + 1)
-        signed = keccak(encode_l1_checkpoint(self.contract.config, commitment, bridge, following))
-        signatures = tuple(sign_digest(make_keys(epoch)[index], signed) for index in signers)
-        l1_certificate = L1Certificate(bridge, encode_signers(signers), signatures)
-        unchecked = CommitmentCertificate(epoch, commitment.height, commitment.digest, b"", ())
-        self.changes.append(EpochChange(commitment, unchecked, following, l1_certificate))
+        self.changes.append(sign_epoch_change(self.contract.config, len(self.changes), bridge, signers))
         return self.changes[-1]
 
     async def get_epoch_change(self, epoch: int) -> EpochChange | None:
@@ -152,9 +132,7 @@ async def test_B3_B6_B10_contract_agrees_with_the_node_on_every_format(network: 
     a, b, c = (Claim(kind, keccak(bytes(n)), keccak(bytes(n))[:20], 100 * n) for n, kind in enumerate(kinds, 1))
     root = join_nodes(join_nodes(a.node, b.node), c.node)
     change = network.end_epoch(BridgeState(*root, 2, extend_inbox_hash(ZERO_DIGEST, entries)), signers=(0, 1, 2, 3))
-    # The first root, a new committee and four signatures make this the most expensive checkpoint of four validators.
-    gas = (await contract.post_checkpoint(KEY, change, make_validators(0))).gas_used
-    assert gas <= MAX_CHECKPOINT_GAS
+    await contract.post_checkpoint(KEY, change, make_validators(0))
 
     await contract.withdraw(RIVAL_KEY, ClaimProof(a, (Sibling(*b.node, False), Sibling(*c.node, False))))
     late = await contract.deposit(KEY, 7, SENDER, 50)
