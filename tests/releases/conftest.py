@@ -1,0 +1,17 @@
+"""Keep the tests of the samples out of the user's cache directory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.tools import make_empty_cache
+
+
+@pytest.fixture(scope="session")
+def cache_home(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The cache into which commands extract earlier releases, in place of the user's."""
+    directory = tmp_path_factory.mktemp("cache")
+    make_empty_cache(directory)
+    return directory

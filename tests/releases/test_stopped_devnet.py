@@ -1,0 +1,82 @@
+"""The devnet that each release has left resumes with its whole history, and finishes what it had begun."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from sequencer.testing.rpc import send
+from tests.releases.answers import list_losses, read_answers
+from tests.releases.opening import RELEASES, Sample
+from tests.releases.program import CALL_SECONDS, NETWORK, Network
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
+
+
+@pytest.fixture(scope="module", params=RELEASES, ids=lambda release: release.version)
+def sample(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, cache_home: Path) -> Sample:
+    return Sample(request.param, "devnet", tmp_path_factory.mktemp("devnet"), cache_home)
+
+
+@pytest.fixture(scope="module")
+def network(sample: Sample) -> Iterator[Network]:
+    sample.require_history()
+    with sample.start_devnet() as running:
+        yield running
+
+
+def test_each_earlier_answer_is_contained_in_the_new_one(sample: Sample, network: Network) -> None:
+    assert list_losses(sample, network, read_answers(sample)) == []
+
+
+def test_validator_has_repaired_none_of_its_files(network: Network) -> None:
+    # An archive can replay its blocks in place of a snapshot that it cannot read, so no answer would show that loss.
+    _, metrics = send(f"{network.url}/metrics", "", CALL_SECONDS, method="GET")
+    events = re.findall(r'^sequencer_events_total\{event="(\w+)"\} [1-9]', metrics.decode(), re.MULTILINE)
+    assert events
+    assert [event for event in events if event.endswith(("_corrupt", "_undecodable", "_unreadable"))] == []
+
+
+def test_pending_bundle_is_decided_on_both_rollups_alike(sample: Sample, network: Network) -> None:
+    pending = sample.facts["pending"]
+    # It may time out, because the validator can be ready long before the executor.
+    expected = {"committed": "1", "aborted": None}[network.wait_for_outcome(pending["id"])]
+    assert network.get_receipt(pending["id"])["height"] == pending["height"]
+    height = network.get_status()["height"]
+    network.process.wait_for(lambda: network.call("gamma-0", "seq_status")["height"] >= height, "gamma had caught up")
+    for node, rollup in (("val0", "large"), ("gamma-0", "gamma")):
+        assert network.call(node, "seq_getState", {"rollup": rollup, "key": pending["key"]})["value"] == expected
+
+
+@pytest.mark.usefixtures("network")
+def test_saved_bundle_files_run_on_the_earlier_state(sample: Sample) -> None:
+    expected = sample.facts["bundle_files"]
+    results = {name: sample.run("bundle", "send", f"bundles/{name}.json", codes=[0, 1]) for name in expected}
+    assert {name: result["status"] for name, result in results.items()} == expected
+    assert "NOT_EQUAL" in results["swap"]["reason"], "the executor has lost the key that the first swap set"
+
+
+@pytest.mark.usefixtures("network")
+def test_new_ethereum_bundle_commits(sample: Sample) -> None:
+    legs = [word for rollup in ("evm-a", "evm-b") for word in ("--leg", rollup, "0x" + "60" * 20, "--value", "1")]
+    assert sample.run("bundle", "send", *legs)["status"] == "committed"
+
+
+@pytest.mark.usefixtures("network")
+def test_saved_trust_state_follows_the_network_from_its_first_genesis(sample: Sample) -> None:
+    bundle_id = sample.run("bundle", "publish", "feed", "again")["id"]
+    trust = ["--genesis", "first-genesis.bin"]
+    sample.run("proof", "receipt", bundle_id, "--out", "new.receipt", *trust)
+    assert sample.run("proof", "verify", "new.receipt", "proofs/commit", *trust) == {"verified": 2, "rejected": 0}
+
+
+@pytest.mark.usefixtures("network")
+def test_receipts_from_before_an_upgrade_verify_with_the_devnets_current_genesis(sample: Sample) -> None:
+    sample.run("proof", "receipt", sample.facts["bundles"]["swap"], "--out", "old.receipt")
+    files = ["old.receipt", "proofs/commit", "proofs/after-upgrade"]
+    result = sample.run("proof", "verify", *files, "--genesis", f"{NETWORK}/genesis.bin")
+    assert result == {"verified": len(files), "rejected": 0}
