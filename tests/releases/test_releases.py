@@ -18,7 +18,7 @@ from sequencer.protocol.version import PROTOCOL_VERSION
 from tests.releases.record import AMOUNT, COMMITMENT_FILE, DIRECTORY, NODES, PAYEE, ContinuedNode, get_recording
 
 ContinueNode: TypeAlias = Callable[[Path, str], ContinuedNode]
-VERSIONS = [PROTOCOL_VERSION]
+VERSIONS = sorted(int(path.name.removeprefix("protocol-")) for path in DIRECTORY.glob("protocol-*"))
 RECORD_COMMAND = "`uv run python -m tests.releases.record`"
 
 
@@ -29,10 +29,8 @@ def continue_node(tmp_path: Path) -> Iterator[ContinueNode]:
         yield lambda path, name: stack.enter_context(closing(ContinuedNode(path, name, tmp_path / name)))
 
 
-def test_recordings_are_those_of_this_protocol_version_and_of_its_oldest_predecessor() -> None:
-    found = {path.parent for path in DIRECTORY.glob("*/genesis.bin")}
-    expected = {get_recording(version) for version in VERSIONS}
-    assert found == expected, f"record this version with {RECORD_COMMAND}, and delete the recordings of other versions"
+def test_this_protocol_version_has_a_recording() -> None:
+    assert PROTOCOL_VERSION in VERSIONS, f"record this version with {RECORD_COMMAND}"
 
 
 def test_execution_of_this_protocol_version_reaches_the_recorded_commitment(continue_node: ContinueNode) -> None:
