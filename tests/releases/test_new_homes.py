@@ -57,6 +57,14 @@ def test_member_file_assembles_a_genesis_that_its_keys_can_join(
     assert (check["role"], check["network_id"]) == ("validator", assembled["network_id"])
 
 
+def test_member_completes_its_home_with_the_saved_genesis(release: Release, tmp_path: Path, cache_home: Path) -> None:
+    sample = Sample(release, "homes", tmp_path, cache_home)
+    sample.require_history()
+    sample.run("init", "--home", "member", "--genesis", "assembled/genesis.bin", *PASSPHRASE_FILE)
+    check = sample.run("node", "config", "check", "--home", "member")
+    assert (check["role"], check["network_id"]) == ("validator", sample.facts["assembled_network_id"])
+
+
 @needs_engine
 def test_home_for_a_registered_rollup_still_knows_it(release: Release, tmp_path: Path, cache_home: Path) -> None:
     sample = Sample(release, "devnet", tmp_path, cache_home)

@@ -52,6 +52,18 @@ def test_pending_bundle_is_decided_on_both_rollups_alike(sample: Sample, network
         assert network.call(node, "seq_getState", {"rollup": rollup, "key": pending["key"]})["value"] == expected
 
 
+def test_waiting_transaction_commits_once_its_gap_is_filled_or_is_named_as_invalid(
+    sample: Sample, network: Network
+) -> None:
+    waiting = sample.facts["waiting"]
+    if sample.release.protocol_version == 22:  # No later version accepts its signatures, so the user must learn that.
+        assert f"the waiting bundle {waiting['id']} is of protocol version 22" in network.process.output
+        return
+    assert sample.run("bundle", "send", waiting["gap"])["status"] == "committed"
+    assert network.get_receipt(waiting["id"])["status"] != "unknown", "the journal's transaction is lost"
+    assert network.wait_for_outcome(waiting["id"]) == "committed"
+
+
 @pytest.mark.usefixtures("network")
 def test_saved_bundle_files_run_on_the_earlier_state(sample: Sample) -> None:
     expected = sample.facts["bundle_files"]
