@@ -172,7 +172,7 @@ class Scenario:
         """Send a bundle with one payment. Return its id once it has committed, or raise `RuntimeError` if it aborts."""
         builder = BundleBuilder(self.client.genesis).add_leg(rollup, signer, [payment])
         receipt = await self.client.transact(builder, payer, [signer], escape=escape, seconds=WAIT_SECONDS)
-        if receipt.status is not Status.COMMIT:
+        if receipt.status is Status.ABORT:
             raise RuntimeError(f"a payment on {rollup} aborted: {receipt.reason}")
         return receipt.bundle_id
 

@@ -7,20 +7,22 @@ nonce key and signs again if another caller took its sequence number.
 from __future__ import annotations
 
 import random
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import anyio
 
 from sequencer.api.errors import ErrorCode, explain_abort
+from sequencer.api.results.state import AccountResponse
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Address
-from sequencer.sdk.builder import Account, BundleBuilder, operation
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_next
 from sequencer.sdk.client import Client
 from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import ClientError, DroppedError, RejectedError, ResponseError
+from sequencer.sdk.sending.journal import JournalEntry, PaymentJournal
 
 if TYPE_CHECKING:
     from sequencer.sdk.evm import Call, EvmClient
@@ -40,38 +42,45 @@ class FaucetError(ClientError):
 
 
 async def request_funds(
-    client: Client, to: Address, *, fee_amount: int = FEE_AMOUNT, asset_amount: int = ASSET_AMOUNT
+    client: Client,
+    to: Address,
+    *,
+    fee_amount: int = FEE_AMOUNT,
+    asset_amount: int = ASSET_AMOUNT,
+    journal: PaymentJournal | None = None,
 ) -> dict[str, int]:
     """Fund an address, wait for finality, and return the amounts sent under the keys `fees` and `ROLLUP/ASSET`.
 
-    An amount of 0 is skipped. Each rollup is funded separately, so earlier transfers stand if a later one fails.
+    An amount of 0 is skipped. Each rollup is funded separately, so earlier transfers stand if a later one fails. A
+    second call with the same `journal` sends only the others.
 
     Raises:
         FaucetError: The network is not a devnet, or a transfer aborted.
     """
+    journal = journal or PaymentJournal()
     faucet = await _fetch_account(client)
     sent = {}
     if fee_amount:
-        await _send(client, faucet, BundleBuilder(client.genesis).add_payment(faucet, to, fee_amount))
+        builder = BundleBuilder(client.genesis).add_payment(faucet, to, fee_amount)
+        await _send(client, faucet, builder, JournalEntry(journal, "fees"))
         sent["fees"] = fee_amount
     # External rollups come last, because their executors may be down.
     for rollup in sorted(client.genesis.rollups, key=lambda rollup: rollup.is_external):
         if asset_amount and (assets := _list_assets(rollup, faucet.address)):
             transfers = [operation("transfer", asset, to, asset_amount) for asset in assets]
-            await _send(client, faucet, BundleBuilder(client.genesis).add_leg(rollup.name, faucet, transfers))
+            builder = BundleBuilder(client.genesis).add_leg(rollup.name, faucet, transfers)
+            await _send(client, faucet, builder, JournalEntry(journal, f"assets/{rollup.name}"))
             sent |= {f"{rollup.name}/{asset}": asset_amount for asset in assets}
     return sent
 
 
-async def send_from_shared_key(client: EvmClient, call: Call) -> None:
+async def send_from_shared_key(client: EvmClient, call: Call, entry: JournalEntry) -> None:
     """Send an Ethereum transaction and wait for it, signing again whenever another caller takes its nonce."""
     backoff = Backoff()
     for _ in range(MAX_ATTEMPTS):
-        # Equal requests would otherwise be one transaction. The difference is too small to replace another (O10).
-        fee = call.max_fee_per_gas or await client.suggest_max_fee(call.rollup)
-        fee += random.randrange(fee // 20)
         try:
-            await client.transact(replace(call, max_fee_per_gas=fee))
+            outcome = await client.resume(entry) or await client.transact(await client.make_unique(call), entry=entry)
+            outcome.require_commit()
             return
         except DroppedError as error:
             if error.reason != "replaced":
@@ -102,11 +111,17 @@ def _list_assets(rollup: Rollup, owner: Address) -> list[str]:
     return [key.split("/")[1] for key, _ in rollup.state if key.endswith(suffix)]
 
 
-async def _send(client: Client, faucet: Account, builder: BundleBuilder) -> None:
+async def _send(client: Client, faucet: Account, builder: BundleBuilder, entry: JournalEntry) -> None:
+    async def sign(account: AccountResponse, nonce_key: int) -> SignedBundle:
+        return sign_next(builder, client.genesis, [faucet], account, nonce_key)
+
     backoff = Backoff()
     for _ in range(MAX_ATTEMPTS):
         try:
-            receipt = await client.transact(builder, faucet, nonce_key=random.randint(0, MAX_NONCE_KEY))
+            receipt = await client.resume(entry)
+            if receipt is None:
+                nonce_key = random.randint(0, MAX_NONCE_KEY)
+                receipt = await client.transact_with(sign, faucet.address, nonce_key, entry=entry)
         except (DroppedError, RejectedError) as error:
             if error.reason not in ("replaced", Reason.SEQUENCE_USED):
                 raise

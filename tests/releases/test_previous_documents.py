@@ -38,7 +38,14 @@ class UpgradeStep(NamedTuple):
 
 PREVIOUS_RELEASE = "39d702e46"
 """The commit of the previous release. Empty `UPGRADE_STEPS` when you change it."""
-UPGRADE_STEPS: list[UpgradeStep] = []
+UPGRADE_STEPS = [
+    UpgradeStep(
+        "examples/validity.py",
+        "if receipt.status is not Status.COMMIT:",
+        "if receipt.status is Status.ABORT:",
+        "A bundle without a verdict is `published` instead of committed",
+    ),
+]
 
 EXAMPLES_FOR_A_DEVNET = [
     *("arbitrage", "channel", "external_swap", "flashswap", "guard", "margin"),

@@ -57,7 +57,8 @@ def deploy_network(
     transaction = trio.run(prepare)
     config = L1Config(transaction.chain_id or 0, transaction.created_address or b"")
     result = write(replace(network, genesis=name_contract(network.genesis, config, recovery_address)))
-    with guard_payment(directory / JOURNAL_FILE, as_json) as journal:
+    with guard_payment(as_json) as payment:
+        journal = payment.open_file(directory / JOURNAL_FILE)
         try:
             trio.run(_send, urls, key, transaction, journal)
         except SequencerError:
@@ -73,7 +74,8 @@ def resume_deployment(directory: Path, urls: str, key: bytes, as_json: bool) -> 
     if not (directory / JOURNAL_FILE).exists():
         return None
     genesis = read_genesis(directory / GENESIS_FILE)
-    with guard_payment(directory / JOURNAL_FILE, as_json) as journal:
+    with guard_payment(as_json) as payment:
+        journal = payment.open_file(directory / JOURNAL_FILE)
         transaction = decode_transaction(journal.get(_STEP)[0])
         if transaction.sender != get_address(key):
             raise CommandError(f"--l1-key: the deployment was started by 0x{transaction.sender.hex()}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -15,7 +16,7 @@ from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile
 from sequencer.cli.light import get_state_directory
 from sequencer.cli.output import print_diagnostic, print_result
 from sequencer.cli.sending.evm import parse_key
-from sequencer.cli.sending.payments import run_payment
+from sequencer.cli.sending.payments import guard_payment, run_payment
 
 if TYPE_CHECKING:
     from sequencer.execution.upgrades.export import VerifiedExport
@@ -101,7 +102,9 @@ def hand_over(
                 await contract.hand_over(key, genesis, verified.committee, signatures)
         return {"status": "handed_over", "genesis_hash": "0x" + genesis.hash.hex()}
 
-    run_payment(get_state_directory(genesis).with_name("payments") / "hand-over.json", run, as_json)
+    with guard_payment(as_json) as payment:
+        journal = payment.open_file(get_state_directory(genesis).with_name("payments") / "hand-over.json")
+        run_payment(payment, partial(run, journal), as_json)
 
 
 async def _post_remaining(contract: SettlementContract, key: bytes, export: VerifiedExport) -> None:

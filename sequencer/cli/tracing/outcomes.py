@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from typer import Exit
 
 from sequencer.cli.common import ExitCode
 from sequencer.cli.output import print_result
+
+if TYPE_CHECKING:
+    from sequencer.protocol.items.outcome import Status
+
+
+def describe_status(status: Status) -> str:
+    """Return the word with which commands report the status of a receipt."""
+    return {"COMMIT": "committed", "PUBLISHED": "published", "ABORT": "aborted"}[status.name]
 
 
 def explain_reason(result: Mapping[str, Any]) -> dict[str, object]:
@@ -31,6 +39,8 @@ def print_outcome(result: Mapping[str, object], as_json: bool) -> None:
     fields = explain_reason(result)
     if fields.pop("decided_height", None) not in (None, result.get("height")):
         fields["height"] = f"{result['height']} (decided at {result['decided_height']})"
+    if result.get("status") == "published":
+        fields["note"] = "no executor has vouched for the effect, so ask the rollup whether it has run"
     print_result(result if as_json else fields, as_json)
     would_fail = result.get("predicted_status") in ("abort", "inadmissible") or result.get("failures")
     if result.get("status") == "aborted" or would_fail:

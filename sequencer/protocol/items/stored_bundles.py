@@ -15,6 +15,8 @@ from sequencer.protocol.codec import U64, convert, decode, decode_untyped, encod
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.item import peek_client_item_id
 from sequencer.protocol.primitives import Digest
 
 _T = TypeVar("_T")
@@ -56,6 +58,14 @@ def decode_stored(data: bytes, schema: type[_T], path: str) -> _T:
             raise error from None
     restored: _T = _restore_bundles(convert(current, schema, path), untyped)
     return restored
+
+
+def identify_stored_item(item: bytes) -> Digest:
+    """Return the id that a client's item had under its own protocol version, even if it is invalid under this one."""
+    try:
+        return decode_stored(item, SignedBundle, "item").id
+    except DecodeError:
+        return peek_client_item_id(item)
 
 
 def _split_timeout(value: Any) -> tuple[tuple[object, ...], int] | None:

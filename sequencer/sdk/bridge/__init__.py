@@ -21,10 +21,10 @@ from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.protocol.results.claims import Claim, ClaimProof
 from sequencer.sdk.bridge.client import Bridge, PartialCollectionError, collect_claims
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, ContractStatus, InboxRecord, SettlementContract
-from sequencer.sdk.bridge.journal import PaymentJournal, Signed
 from sequencer.sdk.bridge.l1 import L1Block, L1Client, L1Error, L1Receipt
 from sequencer.sdk.bridge.relayer import FeeBudget, PostedCheckpoint, Relayer, Turns
 from sequencer.sdk.bridge.transactions import Fees, UnconfirmedError, wait_for_receipt
+from sequencer.sdk.sending.journal import PaymentJournal, Signed
 
 __all__ = [
     "DEFAULT_FREEZE_DELAY_SECONDS",

@@ -7,6 +7,7 @@ are sent, until a receipt appears or a block proves that another transaction has
 from __future__ import annotations
 
 import re
+import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -18,9 +19,9 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.ethereum import Data, Quantity
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address, sign_transaction
-from sequencer.sdk.bridge.journal import PaymentJournal, Signed
 from sequencer.sdk.bridge.l1 import L1Client, L1Error, L1FailureKind, L1Receipt, Poller, classify_failure, get_cause
 from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.sending.journal import PaymentJournal, Signed
 
 DEFAULT_MINING_SECONDS = 120.0
 GAS_MARGIN = 300_000
@@ -28,6 +29,7 @@ GAS_MARGIN = 300_000
 
 Under Amsterdam, this pays for three new storage slots, or for one and a new account (EIP-8037). Unused gas is free.
 """
+GAS_SALT = 4_096
 FIRST_RESEND_SECONDS = 2.0
 MAX_SIGNINGS = 4
 RECENT_BLOCKS = 64
@@ -42,6 +44,8 @@ _LOSSES = {
     "outcome_unknown": "may have been mined, because its nonce was used long ago, but no endpoint has its receipt; "
     "look it up in a block explorer before paying again",
 }
+_WITHOUT_EFFECT = ("refused", "underpriced", "replaced", "reverted")
+"""The findings that a transaction has paid nothing and never will. Only they let a journal forget it."""
 
 
 class UnconfirmedError(L1Error):
@@ -100,10 +104,13 @@ async def prepare_transaction(
     balance = await l1.get_balance(sender, head.number)
     _check_balance(sender, balance, value + 1)
     call = {"from": sender, "data": data, "value": hex(value)} | ({"to": to} if to else {})
-    gas = await l1.query(Quantity, "eth_estimateGas", call, hex(head.number))
+    estimate = await l1.query(Quantity, "eth_estimateGas", call, hex(head.number))
     fees = replacing or await suggest_fees(l1, head.base_fee_per_gas)
-    _check_balance(sender, balance, value + gas * fees.max_fee)
-    gas = min(gas + GAS_MARGIN, (balance - value) // max(1, fees.max_fee))
+    _check_balance(sender, balance, value + estimate * fees.max_fee)
+    gas = min(estimate + GAS_MARGIN, (balance - value) // max(1, fees.max_fee))
+    if replacing is None and gas > estimate + GAS_SALT:
+        # Two equal payments that are signed at once would otherwise be one transaction, which both would report.
+        gas -= secrets.randbelow(GAS_SALT)
     nonce = await l1.get_nonce(sender, head.number)
     if replacing is None:
         nonce = max(nonce, await l1.query(Quantity, "eth_getTransactionCount", sender, "pending"))
@@ -240,7 +247,7 @@ async def transact(
     Raises:
         UnconfirmedError: The transaction may still be mined, and stays in the journal.
         SequencerError: Nothing has been paid, except the gas of a transaction that reverted. After the reason
-            `outcome_unknown`, an earlier call may have paid.
+            `outcome_unknown`, an earlier call may have paid, so the transaction stays in the journal.
     """
     signings = 0
     while True:
@@ -261,7 +268,8 @@ async def transact(
         except UnconfirmedError:
             raise
         except L1Error as error:
-            journal.discard(action)
+            if error.reason in _WITHOUT_EFFECT:
+                journal.discard(action)
             # A server that lags reports a nonce that is taken. A later replacement may be the user's own payment.
             has_wrong_nonce = error.reason in ("underpriced", "stale_nonce") or (
                 is_stale and error.reason == "replaced"

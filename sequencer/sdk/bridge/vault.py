@@ -27,12 +27,12 @@ from sequencer.protocol.ethereum.vault import (
 from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.bridge.journal import PaymentJournal, Signed
 from sequencer.sdk.bridge.l1 import L1Error, Poller
 from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ClientError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
+from sequencer.sdk.sending.journal import PaymentJournal, Signed
 
 LEG_GAS = 150_000
 """The gas limit of both legs. They run no code of the recipient, so their cost is bounded."""

@@ -6,17 +6,28 @@ the very reason for the refusal. Code that repeats a submission must then report
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
-
-from msgspec.structs import replace
+from collections.abc import Iterable
 
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode
-from sequencer.api.results.submissions import DROPPED_STATUSES, SubmissionResponse, SubmissionsResponse
+from sequencer.api.min_height import BEHIND_REASON
+from sequencer.api.results.submissions import DROPPED_STATUSES, SubmissionsResponse
 from sequencer.protocol.items.outcome import Reason
-from sequencer.protocol.primitives import Digest
-from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
+from sequencer.sdk.errors import NotFinalError, ResponseError, UnreachableError
+
+_LASTING_REASONS = (
+    Reason.MALFORMED,
+    Reason.OVERSIZE,
+    Reason.UNKNOWN_KIND,
+    Reason.WRONG_CHAIN,
+    Reason.BAD_REFERENCE,
+    Reason.UNBALANCED,
+    Reason.ACCESS_REQUIRED,
+    Reason.NOT_FINAL,
+    Reason.BAD_SIGNATURE,
+    Reason.BAD_BINDING,
+    Reason.EXPIRED,  # A node checks the sequence number first, and no later block can admit the transaction.
+)
 
 
 def may_have_been_processed(error: Exception) -> bool:
@@ -26,7 +37,8 @@ def may_have_been_processed(error: Exception) -> bool:
     if not isinstance(error, ResponseError):
         return isinstance(error, NotFinalError)
     if error.code == ErrorCode.UNAVAILABLE:
-        return "limit" not in error.data  # A node applies its limits before it runs a request.
+        # A node applies its limits before it runs a request, and takes nothing while it is behind.
+        return "limit" not in error.data and not is_behind(error)
     return error.code in (ErrorCode.INTERNAL_ERROR, ErrorCode.NOT_FINAL)
 
 
@@ -35,26 +47,14 @@ def is_outcome_pruned(error: ResponseError) -> bool:
     return error.code == ErrorCode.NOT_FINAL and "oldest_height" in error.data
 
 
-@contextmanager
-def allow_for_lag(item_id: Digest) -> Iterator[None]:
-    """Raise `NotFinalError` in place of `NOT_YET_VALID`, for a transaction that an earlier call may have sent.
-
-    A node that is behind gives that answer even if the transaction has run, because it has none of those blocks yet.
-    """
-    try:
-        yield
-    except RejectedError as error:
-        if error.reason != Reason.NOT_YET_VALID:
-            raise
-        problem = f"is not valid at the node's height ({error.message}), so it has run only if that node is behind"
-        raise NotFinalError(item_id, f"{problem}; send it again later") from error
+def is_behind(error: ResponseError) -> bool:
+    """Return whether a node has refused a request because its state is too old for it."""
+    return error.code == ErrorCode.UNAVAILABLE and error.data.get("reason") == BEHIND_REASON
 
 
-def allow_for_earlier_call(response: SubmissionResponse) -> SubmissionResponse:
-    """Return a bulk result, as `unknown` if the node is too busy or too far behind to tell whether it has run."""
-    if response.status == "rejected" and response.reason in (Reason.QUEUE_FULL, Reason.NOT_YET_VALID):
-        return replace(response, status="unknown")
-    return response
+def depends_on_state(reason: str) -> bool:
+    """Return whether a node that is behind could give this reason for a transaction that has run in a later block."""
+    return reason not in _LASTING_REASONS
 
 
 def is_already_known(error: Exception) -> bool:

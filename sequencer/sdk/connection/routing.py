@@ -32,6 +32,7 @@ from sequencer.sdk.connection.attempts import (
     check_bulk_result,
     choose_submission_error,
     is_already_known,
+    is_behind,
     is_outcome_pruned,
 )
 from sequencer.sdk.connection.transport import (
@@ -223,10 +224,15 @@ class Router(RpcCaller):
         """Ask all nodes for their health, and return a phrase for each distinct problem."""
         return describe_problems(await self.fetch_statuses())
 
-    def use(self, endpoint: Endpoint) -> None:
-        """Prefer this node from now on, because it has served the client where another has not."""
-        route = self._get_route(None)
-        if (current := self.list_nodes()[0]) is not endpoint:
+    def use(self, endpoint: Endpoint, rollup: str | None = None) -> None:
+        """Prefer this node from now on, because it has served the client where another has not.
+
+        With `rollup`, that applies only to the calls that need its state.
+        """
+        route = self._get_route(rollup)
+        if rollup is not None:
+            route.preferred = endpoint
+        elif (current := self.list_nodes()[0]) is not endpoint:
             self._abandoned = current
             route.preferred = endpoint
             route.expires_at = -math.inf
@@ -281,7 +287,7 @@ class Router(RpcCaller):
             except ResponseError as error:
                 errors[endpoint] = error
                 if method.startswith(SUBMITTING_METHODS) and is_already_known(error):
-                    self._follow_submission(endpoint, rollup)
+                    self.use(endpoint, rollup)
                     raise
                 if _is_rejection(method, error):
                     rejections.append(error)
@@ -290,8 +296,9 @@ class Router(RpcCaller):
                 elif error.code == ErrorCode.NOT_EXECUTED and isinstance(name := error.data.get("rollup"), str):
                     rollup = rollup or name  # An executor must not fill the routes of a relay with invented names.
             else:
-                if errors and method.startswith(SUBMITTING_METHODS):
-                    self._follow_submission(endpoint, rollup)
+                has_left_old_node = any(isinstance(e, ResponseError) and is_behind(e) for e in errors.values())
+                if has_left_old_node or (errors and method.startswith(SUBMITTING_METHODS)):
+                    self.use(endpoint, rollup)
                 if method == methods.SEND_TRANSACTIONS.name:
                     check_bulk_result(result, errors.values())
                 return result
@@ -304,13 +311,6 @@ class Router(RpcCaller):
         if not rejections:
             raise self._choose_error(errors, rollup)
         raise rejections[0]  # A later node may reject only because it is behind.
-
-    def _follow_submission(self, endpoint: Endpoint, rollup: str | None) -> None:
-        """Send later calls to the node that has taken a transaction."""
-        if rollup is None:
-            self.use(endpoint)
-        else:
-            self._get_route(rollup).preferred = endpoint
 
     async def _find_next(
         self, errors: dict[Endpoint, ResponseError | UnreachableError], rollup: str | None

@@ -90,6 +90,11 @@ class SignedItem:
         return tuple(transaction.hash for transaction in self.transactions)
 
     @property
+    def has_several_senders(self) -> bool:
+        """Whether another signer could sign its leg again with other fees, which changes the bundle's hash (A30)."""
+        return len({transaction.sender for transaction in self.transactions}) > 1
+
+    @property
     def id(self) -> Digest:
         """The bundle hash, or the hash of a plain transaction, or the id of the sender's own wrapper."""
         if self.wrapper is not None:

@@ -8,19 +8,24 @@ from dataclasses import dataclass
 from msgspec import structs
 
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.binding import MARKER_GAS
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.mailbox import Message, read_sent
-from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, OutputReference
-from sequencer.protocol.items.extensions.evm_bundle import compute_evm_bundle_id
+from sequencer.protocol.items.client_item import SignedBundle
+from sequencer.protocol.items.extensions.evm_bundle import EVM_BUNDLE_KIND, EvmItem, compute_evm_bundle_id
 from sequencer.protocol.items.extensions.wrapper import compute_extra, get_valid_until, make_legs, read_wrapper
 from sequencer.protocol.items.stored_bundles import decode_stored
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.builder import BundleBuilder, choose_valid_until, declare_access
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign
 from sequencer.sdk.evm.types import LegReport, SignedItem
+
+_ITEM_PREFIX = 0x93
+"""The first byte of every item, and of no Ethereum transaction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,3 +163,18 @@ def open_wrapper(encoded: bytes, item: SignedItem, genesis: Genesis) -> Bundle:
     if not is_carried or chain_ids != [transaction.chain_id for transaction in item.transactions]:
         raise VerificationError("wrapper: carries other transactions", check="receipt.legs")
     return wrapper
+
+
+def decode_item(data: bytes) -> SignedItem:
+    """Return the transactions of an encoded wrapper, or of an item for embedded rollups that has no conditions.
+
+    The data may also be a raw transaction, which is what the journals of earlier releases have.
+    """
+    if data[0] != _ITEM_PREFIX:
+        return SignedItem((decode_transaction(data),))
+    if data[1] == EVM_BUNDLE_KIND:
+        wire = decode(data, EvmItem, "item")
+        return SignedItem(tuple(map(decode_transaction, wire.transactions)), wire.body.valid_until)
+    signed = decode_stored(data, SignedBundle, "item")
+    transactions = tuple(decode_transaction(leg.entries[0]) for leg in signed.bundle.legs if leg.gas)
+    return SignedItem(transactions, get_valid_until(signed.bundle), wrapper=signed)

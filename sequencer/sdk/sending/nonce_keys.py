@@ -10,7 +10,10 @@ prefer other keys, and a call that gets this one first waits for the node's answ
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
 import anyio
 from msgspec import structs
@@ -25,6 +28,14 @@ AUTOMATIC_NONCE_KEYS = range(8)
 """The nonce keys of the calls that name none. The others are left to programs that choose their own."""
 MIN_BALANCE_IN_KEY_FEES = 100
 """A client starts a further nonce key by itself only if the payer could pay for that this many times."""
+
+
+TurnTaker: TypeAlias = Callable[[bytes, ExitStack], Awaitable[None]]
+"""Waits for the turn of the sender with an address, which lasts until the stack is closed."""
+
+
+async def take_no_turn(address: bytes, turn: ExitStack) -> None:
+    """Return at once, for a client that shares its senders with no other process."""
 
 
 def can_afford_key(account: AccountResponse, nonce_key: int, parameters: Parameters) -> bool:

@@ -9,6 +9,7 @@ from typing import TypeVar
 import anyio
 
 from sequencer.api.results.submissions import OutcomeResponse, ReceiptResponse
+from sequencer.sdk.connection.attempts import is_behind
 from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import ResponseError
 
@@ -78,7 +79,7 @@ async def wait_for_outcome(
 ) -> _Outcome | None:
     """Return a node's answer once it is conclusive, or its latest one at `deadline`, or None if it was too busy.
 
-    `ask` makes a call that the node may hold until `deadline`. Its errors pass through, unless they can be retried.
+    `ask` makes a call that the node may hold until `deadline`. Its errors pass through, unless the node is only busy.
     """
     outcome = None
     while True:
@@ -88,7 +89,7 @@ async def wait_for_outcome(
             if outcome.is_conclusive:
                 return outcome
         except ResponseError as error:
-            if not error.is_retryable:
+            if not error.is_retryable or is_behind(error):
                 raise
             hint_ms = error.retry_after_ms
         await pacer.pause(hint_ms)

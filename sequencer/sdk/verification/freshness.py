@@ -11,9 +11,9 @@ from typing import TypeVar
 
 import anyio
 
-from sequencer.api.min_height import BEHIND_REASON
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.primitives import Height, RollupId
+from sequencer.sdk.connection.attempts import is_behind
 from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import ResponseError
 
@@ -57,7 +57,7 @@ async def retry_while_behind(read: Callable[[], Awaitable[_T]]) -> _T:
         try:
             return await read()
         except ResponseError as error:
-            if error.data.get("reason") != BEHIND_REASON or anyio.current_time() >= deadline:
+            if not is_behind(error) or anyio.current_time() >= deadline:
                 raise
         await anyio.sleep(backoff.next_delay())
 

@@ -14,11 +14,11 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.state import witness
 from sequencer.sdk.bridge import Bridge
 from sequencer.sdk.bridge.contract import SettlementContract
-from sequencer.sdk.bridge.journal import PaymentJournal, Signed
 from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient
+from sequencer.sdk.sending.journal import PaymentJournal, Signed
 from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import Homes
 from tests.support.tools import needs_engine

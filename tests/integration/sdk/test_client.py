@@ -33,6 +33,7 @@ from tests.integration.rpc.test_websockets import OverloadedNode
 from tests.support.rpc_backend import (
     ALICE,
     BOB,
+    GENESIS_TIME_MS,
     InMemoryBackend,
     make_evidence,
     make_genesis,
@@ -61,6 +62,12 @@ async def producing_blocks(node: InMemoryBackend) -> AsyncIterator[None]:
         nursery.start_soon(run)
         yield
         nursery.cancel_scope.cancel()
+
+
+@pytest.fixture
+def early_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the client take any new block of an `InMemoryBackend` for a current one, although it has a fixed date."""
+    monkeypatch.setattr("sequencer.sdk.sending.shared_requests.get_time_ms", lambda: GENESIS_TIME_MS)
 
 
 async def survey_once(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -163,11 +170,26 @@ async def test_wait_can_be_resumed_after_a_timeout(server: RunningServer) -> Non
         assert (await client.wait_for_final(caught.value.bundle_id)).status is Status.COMMIT
 
 
+@pytest.mark.usefixtures("early_clock")
 async def test_rejection_carries_reason_and_path(server: RunningServer) -> None:
-    async with Client(server.url, server.node.amended_genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client, producing_blocks(server.node):
         with pytest.raises(RejectedError) as caught:
             await client.send_and_wait(make_transfer(server.node.amended_genesis, 5))
     assert (caught.value.reason, caught.value.path) == ("SEQUENCE_GAP", "$.sequence")
+
+
+async def test_rejection_is_not_believed_from_a_node_that_adds_only_old_blocks(server: RunningServer) -> None:
+    """The node is catching up, so the transaction may have run in a block that it has yet to get."""
+    async with Client(server.url, server.node.amended_genesis) as client, producing_blocks(server.node):
+        with pytest.raises(NotFinalError, match="has run only if it was sent before"):
+            await client.send_and_wait(make_transfer(server.node.amended_genesis, 5), seconds=0.5)
+
+
+async def test_rejection_that_needs_no_state_is_believed_from_a_node_without_new_blocks(server: RunningServer) -> None:
+    forged = SignedBundle(make_transfer(server.node.amended_genesis, 0).bundle, (bytes(64),))
+    async with Client(server.url, server.node.amended_genesis) as client:
+        with pytest.raises(RejectedError, match="BAD_SIGNATURE"):
+            await client.send_and_wait(forged)
 
 
 class CongestedNode(InMemoryBackend):
@@ -184,10 +206,11 @@ class CongestedNode(InMemoryBackend):
         )
 
 
+@pytest.mark.usefixtures("early_clock")
 async def test_rejection_after_queue_full_is_raised(nursery: trio.Nursery) -> None:
     """No node accepted the first attempt, so no earlier copy can still commit."""
     server = await serve(nursery, CongestedNode())
-    async with Client(server.url, server.node.amended_genesis, failover_seconds=1) as client:
+    async with Client(server.url, server.node.amended_genesis) as client, producing_blocks(server.node):
         with pytest.raises(RejectedError) as caught:
             await client.send_and_wait(make_transfer(server.node.amended_genesis, 5))
     assert caught.value.reason == "SEQUENCE_GAP"
@@ -247,9 +270,10 @@ async def test_resending_a_final_transaction_returns_the_same_receipt(server: Ru
     assert first == second
 
 
+@pytest.mark.usefixtures("early_clock")
 async def test_send_many_returns_results_in_order(server: RunningServer) -> None:
     genesis = server.node.amended_genesis
-    async with Client(server.url, genesis) as client:
+    async with Client(server.url, genesis) as client, producing_blocks(server.node):
         responses = await client.send_many([make_transfer(genesis, sequence) for sequence in (0, 1, 7)])
     assert [response.status for response in responses] == ["accepted", "accepted", "rejected"]
     assert responses[2].reason == "SEQUENCE_GAP"

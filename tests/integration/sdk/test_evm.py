@@ -12,7 +12,7 @@ import trio
 
 from sequencer.api.contracts import load_contract
 from sequencer.api.mnemonic import derive_key
-from sequencer.cli.sending.evm import FAUCET_WEI, request_ether
+from sequencer.cli.sending.evm import FAUCET_WEI
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.binding import MARKER_GAS
 from sequencer.protocol.ethereum.transaction import get_address
@@ -240,7 +240,7 @@ async def test_simultaneous_faucet_calls_all_pay(devnet: DevnetProcess, client: 
     repeated, other = bytes([10]) * 20, bytes([11]) * 20
     async with trio.open_nursery() as nursery:
         for address in (repeated, repeated, other, other):
-            nursery.start_soon(trio.to_thread.run_sync, request_ether, devnet.ready["rpc"], address)
+            nursery.start_soon(trio.to_thread.run_sync, devnet.run_json, "account", "faucet", "0x" + address.hex())
     for rollup in ("evm-a", "evm-b"):
         assert [await client.get_balance(rollup, address) for address in (repeated, other)] == [2 * FAUCET_WEI] * 2
 

@@ -16,6 +16,7 @@ from sequencer.api.errors import RpcError
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.extensions.development.settings import Settings, read_settings
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.earlier_runs import find_used_nonce
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.development.control_sender import send_control
 from sequencer.node.rpc.eth.development.waiting_list import WaitingList, compute_tip
@@ -80,7 +81,7 @@ class Miner:
         """
         bundle = check_mined_item(item, self._node.amended_genesis.item_rules)
         if isinstance(bundle, Rejection):
-            return bundle
+            return await find_used_nonce(self._node, item, bundle) or bundle
         if self._backend.upstreams:
             await prefetch(self._backend, bundle)
         runner = self._backend.make_runner()
@@ -90,7 +91,7 @@ class Miner:
             await self._node.submit_items((item,))  # The first submission may not be on disk yet.
             return Accepted(bundle.id, is_known=True)
         if rejection := runner.check(bundle, reserved={}) or runner.check_fees(bundle):
-            return rejection
+            return await find_used_nonce(self._node, item, rejection) or rejection
         is_in_mempool = False
         if self._suits_mempool(bundle, runner):
             (result,) = await self._node.submit_items((item,))
