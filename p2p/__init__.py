@@ -12,6 +12,7 @@ A validator runs three libp2p hosts, each with one stream: `votes` and `data` co
     ├── peer                      combines a peer's sessions into up, message and down events
     │   └── session               the messages of one stream over one connection
     └── gossip, gossip_topic      validation and queues of gossip on the open host
+        └── gossip_mesh           which peers get gossip at once
 
 `py_libp2p` provides handshakes, protocol negotiation and gossipsub. It is the only package that imports libp2p.
 `protocols` holds the wire constants. specs/core/p2p.md specifies the protocol, and specs/node/networking.md lists the

@@ -20,11 +20,13 @@ MAX_PENDING_STREAMS: Final = 2
 class PeerConnection:
     """One authenticated connection with a peer."""
 
-    def __init__(self, peer_id: str, muxer: Muxer, ip: str) -> None:
+    def __init__(self, peer_id: str, muxer: Muxer, ip: str, local_address: str = "") -> None:
         self.peer_id = peer_id
         self.ip = ip
         self.address = get_address_group(ip)
         """The key for the limits per address."""
+        self.local_address = local_address
+        """The multiaddress at which this node has accepted the connection. It is empty if this node has dialed."""
         self.refusal: Literal["full", "banned"] | None = None
         """Set if the connection stays open only so that the peer can learn why it was refused."""
         self.was_usable = False

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from p2p.py_libp2p.gossipsub import HardenedRouter
+from p2p.py_libp2p.router import HardenedRouter
 from sequencer.cli.main import main
 from sequencer.testing import Checker, Devnet
 from sequencer.testing.devnet.api import wait_until

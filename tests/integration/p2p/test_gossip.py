@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import itertools
+from contextlib import AsyncExitStack
+from dataclasses import replace
 
 import pytest
 import trio
 
+from p2p.addresses import compute_peer_id
 from p2p.errors import ConfigurationError
+from p2p.gossip_mesh import DEGREE, HIGH_DEGREE
+from p2p.limits import PeerLimits
 from p2p.network import GossipArrived, LocalHost, NetworkConfig, NetworkEvent, RemotePeer
 from p2p.protocols import MAX_GOSSIP_BYTES, get_gossip_topic
 from tests.support.p2p_cluster import (
@@ -16,10 +21,11 @@ from tests.support.p2p_cluster import (
     TIMEOUT_SECONDS,
     RunningNetwork,
     get_peer,
+    make_config,
     run_cluster,
     run_node,
 )
-from tests.support.waiting import wait_until
+from tests.support.waiting import pass_virtual_time, wait_until
 
 
 async def wait_for_mesh(nodes: list[RunningNetwork]) -> None:
@@ -185,3 +191,33 @@ async def test_messages_are_advertised_under_the_ids_by_which_they_are_recognize
         assert receiver is not None
         advertised = sender._router.mcache.window(get_gossip_topic("items", NETWORK_ID))
         assert any(map(receiver._gossipsub._pubsub.seen_messages.has, advertised))
+
+
+@pytest.mark.parametrize(
+    ("count", "are_allowed"), [(14, False), (14, True), pytest.param(40, False, marks=pytest.mark.release)]
+)
+@pytest.mark.usefixtures("world")
+async def test_every_follower_of_one_validator_hears_every_message(count: int, are_allowed: bool) -> None:
+    """The messages span two backoffs. A full mesh refuses untrusted peers, but allowed ones make it change."""
+    messages = [b"message %d" % number for number in range(26)]
+    limits = PeerLimits(max_peers_per_address=count)
+    names = [b"follower %d" % number for number in range(count)]
+    allowed = frozenset(compute_peer_id(name.ljust(32)) for name in names if are_allowed)
+    async with AsyncExitStack() as stack:
+        config = replace(make_config(0, 1, {}), heartbeat_seconds=10.0, silence_seconds=60.0, limits=limits)
+        validator = await stack.enter_async_context(run_node(replace(config, allowed_peer_ids=allowed)))
+        followers = []
+        for name in names:
+            config = make_follower_config(name, validator)
+            config = replace(config, heartbeat_seconds=10.0, silence_seconds=60.0)
+            followers.append(await stack.enter_async_context(run_node(config)))
+        await wait_until(lambda: validator.network.get_statistics().gossip_peers == count)
+        assert validator.network._gossip is not None
+        mesh = validator.network._gossip._router.meshes[get_gossip_topic("items", NETWORK_ID)]
+        meshes = set()
+        for data in messages:
+            assert await followers[0].network.publish(data)
+            await pass_virtual_time(5)
+            meshes.add(frozenset(mesh.members))
+        assert [get_gossip(follower.log) for follower in followers[1:]] == [messages] * (count - 1)
+        assert (len(meshes) > 1, min(map(len, meshes))) == ((True, DEGREE) if are_allowed else (False, HIGH_DEGREE))

@@ -231,22 +231,24 @@ async def test_content_rejected_from_one_origin_is_accepted_from_another() -> No
 
 
 async def test_resubscribing_does_not_resend_recent_messages() -> None:
-    """Otherwise a hundred bytes could make the node send megabytes."""
+    """They are only offered. Otherwise a hundred bytes could make the node send megabytes."""
     off, on = [
         encode_packet(subscriptions=[rpc_pb2.RPC.SubOpts(subscribe=is_on, topicid=TOPIC)]) for is_on in (False, True)
     ]
     received: list[bytes] = []
+    offers: list[rpc_pb2.ControlIHave] = []
 
     async def listen(stream: INetStream) -> None:
         with suppress(BaseLibp2pError):
             while True:
                 packet = rpc_pb2.RPC.FromString(await read_varint_prefixed_bytes(stream))
+                offers.extend(packet.control.ihave)
                 received.extend(message.data for message in packet.publish)
 
     async def serve(connection: PeerConnection) -> bool:
         gossip = await connection.open_stream(MESHSUB)
         await gossip.write(on)
-        await wait_until(lambda: b"recent" in received)
+        await wait_until(lambda: offers)
         await gossip.write(encode_packet(control=rpc_pb2.ControlMessage(graft=[rpc_pb2.ControlGraft(topicID=TOPIC)])))
         await gossip.write((off + on) * 50 + MALFORMED_PACKETS["broken_key"])
         await wait_for_malformed(node)
@@ -259,7 +261,7 @@ async def test_resubscribing_does_not_resend_recent_messages() -> None:
         assert await node.network.publish(b"recent")
         with trio.fail_after(TIMEOUT_SECONDS):
             assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
-        assert received.count(b"recent") <= 2
+        assert received == [b"newest"]
 
 
 async def test_gossip_over_the_forwarder_budget_is_dropped_before_signature_checks(
@@ -326,8 +328,8 @@ async def test_subscriber_that_never_accepts_a_stream_leaves_no_state() -> None:
             with trio.fail_after(TIMEOUT_SECONDS):
                 assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
                 await wait_until(lambda: node.network.get_statistics().gossip_peers == 1)
-        assert not any(router._pending_messages.values())
-        assert host.peer_id not in map(str, router.mesh[TOPIC])
+        mesh = router.meshes[TOPIC]
+        assert host.peer_id not in map(str, (*mesh.members, *mesh.subscribers))
 
 
 async def test_replayed_messages_do_not_use_the_budget_of_their_origin() -> None:
