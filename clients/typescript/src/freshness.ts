@@ -4,9 +4,9 @@
  * A commitment has the state of an external rollup that its executors have attested last. The system state records the
  * height of that state and of the rollup's last change, so proofs of those two values show whether it lacks anything.
  */
-import { RpcError, TransportError } from "./errors.js";
+import { TransportError } from "./errors.js";
 import type { ProvenState } from "./state.js";
-import { Poller, post } from "./transport.js";
+import { isBehind, Poller, post } from "./transport.js";
 
 /** How long a read is repeated while the node is behind its minimum height. */
 const MAX_CATCH_UP_MS = 15_000;
@@ -59,8 +59,6 @@ export async function postWithMinHeight<T>(url: string, method: string, params: 
     }
   }
 }
-
-const isBehind = (error: unknown) => error instanceof RpcError && (error.data as { reason?: string })?.reason === "behind";
 
 /** Recognizes the errors of Node.js. A browser repeats such a request by itself. */
 function isBrokenConnection(error: unknown): boolean {

@@ -1,9 +1,11 @@
 /** Verifies inclusion proofs and receipts (specs/core/objects.md, "Proof files"). */
-import type { Hex } from "viem";
+import { hexToBytes, type Hex } from "viem";
+import { storedBundle } from "./bundle.js";
 import { batchRootOf, chain, openFile, type ProvenBlock, type TrustRoot } from "./chain.js";
 import * as c from "./codec.js";
+import { decode, type Value } from "./encoding.js";
 import { ensure } from "./errors.js";
-import { ItemKind, type ItemIdentity } from "./item.js";
+import { ItemKind, type ItemIdentity, type SignedBundle } from "./item.js";
 import { merklePath, rootFromPath } from "./merkle.js";
 
 const KINDS_WITH_LEGS: number[] = [ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE];
@@ -54,7 +56,8 @@ export interface Receipt extends Omit<Inclusion, "index"> {
    * and the height of the decision.
    */
   index: number | null;
-  status: "committed" | "aborted";
+  /** A bundle with `noVerdict` is `published` instead of committed, because its transactions may have failed (A21). */
+  status: "committed" | "published" | "aborted";
   /** Empty for a commit. For an abort, a text such as `NO:beta:TOO_LOW@legs[1].conditions[0]`. */
   reason: string;
   /** All fee units that the item has paid. */
@@ -101,11 +104,19 @@ export function openReceipt(root: TrustRoot, proof: Uint8Array): Receipt {
  *
  * Throws a MalformedError if the file cannot be decoded, and a VerificationError if it is false or for another bundle.
  */
-export function verifyReceipt(root: TrustRoot, proof: Uint8Array, bundle: ItemIdentity): Receipt {
+export function verifyReceipt(root: TrustRoot, proof: Uint8Array, bundle: ItemIdentity | SignedBundle): Receipt {
   const receipt = openReceipt(root, proof);
-  if (receipt.index === null && receipt.id === bundle.id) return receipt; // The id covers the legs.
-  ensure(receipt.id === bundle.id && receipt.kind === bundle.kind, `the receipt is for another item, ${receipt.id}`);
-  const describe = ({ legs }: ItemIdentity) => legs.map(({ rollup, digest }) => `${rollup}/${digest}`).join();
-  ensure(describe(receipt) === describe(bundle), "the receipt has other legs than the bundle");
-  return receipt;
+  // The id covers the legs.
+  if (receipt.index !== null || receipt.id !== bundle.id) {
+    ensure(receipt.id === bundle.id && receipt.kind === bundle.kind, `the receipt is for another item, ${receipt.id}`);
+    const describe = ({ legs }: ItemIdentity) => legs.map(({ rollup, digest }) => `${rollup}/${digest}`).join();
+    ensure(describe(receipt) === describe(bundle), "the receipt has other legs than the bundle");
+  }
+  return receipt.status === "committed" && needsNoVerdict(bundle) ? { ...receipt, status: "published" } : receipt;
+}
+
+function needsNoVerdict(bundle: ItemIdentity | SignedBundle): boolean {
+  if (bundle.kind !== ItemKind.BUNDLE || !("item" in bundle)) return false;
+  const [, body] = decode(hexToBytes(bundle.item), "item") as Value[];
+  return storedBundle.read(body!, "item.body").noVerdict;
 }

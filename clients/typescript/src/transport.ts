@@ -1,5 +1,5 @@
 /** Sends JSON-RPC requests, and decides which failures are worth another attempt. */
-import type { Hex } from "viem";
+import { zeroHash, type Hex } from "viem";
 import { anyBytes } from "./codec.js";
 import { DroppedError, MalformedError, NotFinalError, OutdatedGenesisError, RpcError, TransportError } from "./errors.js";
 
@@ -76,12 +76,15 @@ export const parseBytes = (hex: Hex, path: string) => anyBytes.write(hex, path) 
 const hasCode = (error: unknown, code: number): error is RpcError => error instanceof RpcError && error.code === code;
 export const isUnavailable = (error: unknown) => error instanceof TransportError || hasCode(error, UNAVAILABLE);
 export const isOtherGenesis = (error: unknown): error is RpcError => hasCode(error, OTHER_GENESIS);
+export const isBehind = (error: unknown) =>
+  hasCode(error, UNAVAILABLE) && (error.data as { reason?: string } | undefined)?.reason === "behind";
 export const isTransient = (error: unknown) =>
   isUnavailable(error) || hasCode(error, LIMIT_EXCEEDED) || isOtherGenesis(error);
 
 /** Returns whether a submission that has failed with this error may nevertheless have worked (specs/extensions/rpc.md). */
 export function mayHaveBeenProcessed(error: unknown): boolean {
-  // A node applies its limits before it runs a request.
+  // A node applies its limits before it runs a request, and takes nothing while it is behind.
+  if (isBehind(error)) return false;
   if (hasCode(error, UNAVAILABLE)) return (error.data as { limit?: string } | undefined)?.limit === undefined;
   return error instanceof TransportError || hasCode(error, INTERNAL_ERROR) || hasCode(error, NOT_FINAL);
 }
@@ -90,9 +93,19 @@ export function mayHaveBeenProcessed(error: unknown): boolean {
 export const isOutcomePruned = (error: unknown): error is RpcError =>
   hasCode(error, NOT_FINAL) && (error.data as { oldest_height?: number } | undefined)?.oldest_height !== undefined;
 
-/** Returns whether a node has refused a bundle because it has not reached the first block in which that could run. */
-export const isTooEarly = (error: unknown) =>
-  hasCode(error, REJECTED) && (error.data as { reason?: string } | undefined)?.reason === "NOT_YET_VALID";
+/** The reasons that no later block can change. A node checks the sequence number before it reports EXPIRED. */
+const LASTING_REASONS = [
+  ...["MALFORMED", "OVERSIZE", "UNKNOWN_KIND", "WRONG_CHAIN", "BAD_REFERENCE", "UNBALANCED", "ACCESS_REQUIRED"],
+  ...["NOT_FINAL", "BAD_SIGNATURE", "BAD_BINDING", "EXPIRED"],
+];
+
+/** Returns whether a node that is behind could give this rejection for a bundle that has run in a later block. */
+export function dependsOnState(error: unknown): boolean {
+  if (!hasCode(error, REJECTED)) return false;
+  const { reason = "", record } = (error.data ?? {}) as { reason?: string; record?: { status: string } };
+  const isKnown = record !== undefined && !DROPPED_STATUSES.includes(record.status);
+  return !isKnown && !LASTING_REASONS.includes(reason);
+}
 
 /** Returns the rejection that a pruned outcome means for a bundle which has never been sent before. */
 export function toRejection({ data }: RpcError): RpcError {
@@ -139,6 +152,8 @@ function suggestedDelayMs(error: unknown): number {
 /** Paces the requests of one wait, and ends them at its deadline. */
 export class Poller {
   lastError: unknown;
+  /** The height that the node must have before it answers any call, or 0. */
+  minHeight = 0;
   #backoffMs = MIN_BACKOFF_MS;
   #attemptedAt = performance.now();
   readonly #deadline: number;
@@ -159,9 +174,26 @@ export class Poller {
 
   /** Calls a method. With `genesisHash`, a node that has another genesis refuses the call. */
   call<T>(method: string, params: object, genesisHash?: Hex): Promise<T> {
+    const conditions = [genesisHash && `genesis_hash=${genesisHash}`, this.minHeight && `min_height=${this.minHeight}`];
+    const query = conditions.filter(Boolean).join("&");
     const separator = this.url.includes("?") ? "&" : "?";
-    const url = genesisHash === undefined ? this.url : `${this.url}${separator}genesis_hash=${genesisHash}`;
-    return post<T>(url, method, params, this.remainingMs);
+    return post<T>(query ? `${this.url}${separator}${query}` : this.url, method, params, this.remainingMs);
+  }
+
+  /**
+   * Waits until the node has every block that is final now, and makes later calls demand that height.
+   *
+   * The node must add a block, and that must be dated after this call. Either alone could mislead, because a node adds
+   * old blocks while it catches up, and this machine's clock may be slow.
+   */
+  async awaitCurrentHeight(): Promise<void> {
+    const startedMs = Date.now();
+    const readHead = () => this.call<{ height: number; time_ms: number }>("seq_getAccount", { address: zeroHash });
+    let head = await readHead();
+    do {
+      this.minHeight = head.height + 1;
+      head = await readHead();
+    } while (head.time_ms < startedMs);
   }
 
   /** Calls a method that the node may hold for `waitMs`, which is 0 if too many calls to that host are held already. */

@@ -351,7 +351,14 @@ test("a leg on a client rollup commits with other legs, aborts them, and can be 
   const mixed = await client.sendBundle([{ rollup: "evm-a", account, to: account.address }, onBook(1)], { payer: alice });
   assert.equal(mixed.status, "committed");
   const plain = await client.prepareBundle({ payer: alice.address, legs: [onBook(1, "unbound")], noVerdict: true });
-  assert.equal((await client.sendAndWait(await signBundle(plain, [alice]))).status, "committed");
+  const published = await client.sendAndWait(await signBundle(plain, [alice]));
+  assert.equal(published.status, "published");
+  assert.equal((await client.getProof({ kind: "outcome", id: published.id })).status, "published");
+  const bound = await send(onBook(1));
+  assert.equal(bound.status, "committed");
+  assert.equal((await client.getProof({ kind: "outcome", id: bound.id })).status, "committed");
+  const secret = await client.encryptBundle({ payer: alice.address, legs: [onBook(1, "unbound")], noVerdict: true }, [alice]);
+  assert.equal((await client.sendEncrypted(secret)).status, "published");
   const encrypted = await client.encryptBundle({ payer: alice.address, legs: [onBook(1)] }, [alice]);
   assert.equal((await client.sendEncrypted(encrypted)).status, "committed");
 });

@@ -12,11 +12,14 @@ const LOST = new Error("the connection broke");
 const accepted = { result: { status: "accepted" } };
 const status = (name: string, proof: string | null = null) => ({ result: { status: name, reason: "", proof } });
 const failure = (code: number) => ({ error: { code, message: "failed", data: { retry_after_ms: 1 } } });
+const behind = { error: { code: -32002, message: "behind", data: { reason: "behind" } } };
+const newHead = () => ({ result: { height: 5, time_ms: Date.now() } });
 
 /** Answers the n-th call of a method with the n-th entry of its script, and then repeats the last. */
-function sendTo(t: TestContext, sends: object[], statuses: object[], timeoutMs = 30_000) {
+function sendTo(t: TestContext, sends: object[], statuses: object[], timeoutMs = 30_000, getHead: () => object = newHead) {
   t.mock.method(globalThis, "fetch", async (_: string, { body }: { body: string }) => {
     if (JSON.parse(body).method === "seq_status") return Response.json({ result: { problems: { no_quorum: "2 of 4" } } });
+    if (JSON.parse(body).method === "seq_getAccount") return Response.json(await setImmediate(getHead()));
     const script = JSON.parse(body).method === "seq_sendTransaction" ? sends : statuses;
     const response = script.length > 1 ? script.shift() : script[0];
     if (response === LOST) throw LOST;
@@ -60,10 +63,20 @@ test("the wait ends once the node knows that a bundle cannot run any more, but n
   return assert.rejects(sendTo(t, [accepted], [doubtful], 500), { name: "NotFinalError", message: /may have executed/ });
 });
 
-test("a bundle is not called rejected by a node that has not reached its first valid block", (t) => {
-  const early = { error: { code: -32003, message: "early", data: { reason: "NOT_YET_VALID" } } };
-  return assert.rejects(sendTo(t, [early], [status("unknown")], 200), { name: "NotFinalError", message: /early/ });
-});
+const rejection = (reason: string) => ({ error: { code: -32003, message: reason, data: { reason } } });
+const oldHeads = { "is cut off": () => behind, "adds only old blocks": () => ({ result: { height: 5, time_ms: 0 } }) };
+for (const [name, getHead] of Object.entries(oldHeads)) {
+  for (const reason of ["NOT_YET_VALID", "UNFUNDED"]) {
+    test(`${reason} is not believed from a node that ${name}`, (t) =>
+      assert.rejects(sendTo(t, [rejection(reason)], [status("unknown")], 200, getHead), { name: "NotFinalError" }));
+  }
+}
+
+test("a rejection is believed once a node with a new block repeats it", (t) =>
+  assert.rejects(sendTo(t, [rejection("UNFUNDED")], [status("unknown")]), { name: "RpcError", message: "UNFUNDED" }));
+
+test("a rejection that needs no state is believed from any node", (t) =>
+  assert.rejects(sendTo(t, [rejection("BAD_SIGNATURE")], [status("unknown")], 200, () => behind), { name: "RpcError" }));
 
 test("an accepted bundle is replaced once a node that has forgotten it knows that another took its number", (t) =>
   assert.rejects(sendTo(t, [accepted, used], [status("unknown")], 500), { name: "DroppedError", status: "replaced" }));
@@ -136,7 +149,6 @@ test("a node that has upgraded unnoticed takes nothing from a pinned client", as
 });
 
 test("a read gets past a reset connection and a node that is behind, but a submission is sent only once", async (t) => {
-  const behind = { error: { code: -32002, message: "behind", data: { reason: "behind" } } };
   const script = [LOST, behind, { result: "0x1" }, LOST];
   const targets: unknown[] = [];
   const server = createServer((request, response) => {
