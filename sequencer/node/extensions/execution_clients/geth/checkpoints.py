@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from sequencer.api.encoding import to_hex
 from sequencer.node.extensions.execution_clients.geth.connection import (
-    BLOCK_TIMEOUT_SECONDS,
+    MAX_BLOCK_TIMEOUT_SECONDS,
     ZERO_HASH,
     Geth,
     format_call,
@@ -27,7 +27,7 @@ _PRECOMPILES = frozenset(map(to_hex, PRECOMPILES))
 _PAYER = to_hex(secrets.token_bytes(20))
 """The account that pays precompiles in simulations. It is secret, so that no contract can observe it."""
 _PAYMENT_GAS = 100_000
-_TIMEOUT = {"timeout": f"{BLOCK_TIMEOUT_SECONDS}s"}
+_TIMEOUT = {"timeout": f"{MAX_BLOCK_TIMEOUT_SECONDS}s"}
 _DIFF_TRACER = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}}
 _ACCESS_TRACER = {"tracer": "prestateTracer", "tracerConfig": {"disableCode": True, "includeEmpty": True}}
 _CHANGE_TRACER = """{

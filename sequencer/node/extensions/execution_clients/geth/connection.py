@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any
+
+import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.execution import sign_token
@@ -13,7 +16,7 @@ from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, Header, Log
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction
 from sequencer.sdk.connection.transport import Endpoint, Params, ResponseTimeout, RpcCaller
-from sequencer.sdk.errors import UnreachableError
+from sequencer.sdk.errors import ResponseError, UnreachableError
 
 GETH_NAME = "go-ethereum"
 GETH_VERSION = "1.17.10"
@@ -21,12 +24,17 @@ GETH_VERSION = "1.17.10"
 NAMESPACES = "eth,debug,testing"
 BLOCK_TIMEOUT_SECONDS = 120
 MAX_BLOCK_TIMEOUT_SECONDS = 3_600
+DEFAULT_WRITE_TIMEOUT_SECONDS = 30
+"""The time after which geth ends every call, unless it has `TIMEOUT_SETTING`."""
+TIMEOUT_SETTING = f"WriteTimeout = {MAX_BLOCK_TIMEOUT_SECONDS * 10**9}"
+"""The line under `[Node.HTTPTimeouts]` in geth's settings that leaves the limit to the executor."""
 RESPONSE_BYTES_PER_GAS = 10
 """The size that geth's responses may have, per unit of gas.
 
 A simulated transaction can return two bytes per unit of gas, which take twice as much as hex.
 """
 ZERO_HASH = to_hex(bytes(32))
+_TIMEOUT_CODE = -32002
 
 
 def make_install_command(version: str = GETH_VERSION) -> str:
@@ -42,6 +50,37 @@ def list_required_flags(gas_limit: int, *, is_archive: bool) -> list[str]:
     if is_archive:
         flags += " --gcmode archive --history.state 0"
     return flags.split()
+
+
+class _BlockEndpoint(Endpoint):
+    """Carries the executor's own calls, and names the remedy if geth ends one before the executor would."""
+
+    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
+        with _explaining_timeout():
+            return await super().call(method, parameters, path)
+
+    async def call_batch(self, calls: Sequence[tuple[str, Params]]) -> list[Any]:
+        with _explaining_timeout():
+            return await super().call_batch(calls)
+
+
+@contextmanager
+def _explaining_timeout() -> Iterator[None]:
+    remedy = f"put `{TIMEOUT_SETTING}` under [Node.HTTPTimeouts] in the file of geth's --config, and restart geth"
+    started = trio.current_time()
+    try:
+        yield
+    except ResponseError as error:
+        if error.code != _TIMEOUT_CODE:
+            raise
+        raise UnreachableError(f"geth has ended a slow call; {remedy}", check="timeout") from None
+    except UnreachableError as error:
+        # geth has only 0.1 s to send that error. If it is stalled at that moment, it closes the connection instead.
+        if error.check == "timeout" or trio.current_time() - started < DEFAULT_WRITE_TIMEOUT_SECONDS:
+            raise
+        raise UnreachableError(
+            f"{str(error).rstrip('.')}; unless geth has stopped, {remedy}", check=error.check
+        ) from None
 
 
 class Geth(RpcCaller):
@@ -72,8 +111,10 @@ class Geth(RpcCaller):
         limit = RESPONSE_BYTES_PER_GAS * self.gas_limit
         self._endpoints = (
             Endpoint(rpc_url, name="geth"),
-            Endpoint(rpc_url, limit, name="geth", timeout_seconds=self._timeout),
-            Endpoint(engine_url, name="geth's Engine API", timeout_seconds=self._timeout, make_token=self._make_token),
+            _BlockEndpoint(rpc_url, limit, name="geth", timeout_seconds=self._timeout),
+            _BlockEndpoint(
+                engine_url, name="geth's Engine API", timeout_seconds=self._timeout, make_token=self._make_token
+            ),
         )
 
     def reload_secret(self) -> None:
