@@ -9,6 +9,10 @@ class DialCause(Enum):
 
     UNREACHABLE = auto()
     """No handshake was completed."""
+    NOT_LISTENING = auto()
+    """The peer's machine has refused the TCP connection, or something on the way has."""
+    STOPPED = auto()
+    """The peer runs on this machine, has closed a working connection, and no longer listens. It has stopped."""
     CLOSED = auto()
     """The connection ended after the handshake, but before its stream was open."""
     REFUSED = auto()

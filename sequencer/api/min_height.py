@@ -14,8 +14,11 @@ SEEN_HEIGHT_PARAMETER = "seen_height"
 """Asks for a state that is no older than what any node has served at a height. It never waits for an open block."""
 HEIGHT_HEADER = "sequencer-height"
 """The header in which a node answers that parameter with its own height."""
+ALLOW_STALE_PARAMETER = "allow_stale"
+"""With the value `true`, a node that is behind the chain answers from the state that it has."""
+ALLOW_STALE_QUERY = f"?{ALLOW_STALE_PARAMETER}=true"
 BEHIND_REASON = "behind"
-"""The `data.reason` of the error `UNAVAILABLE` from a node that has not reached the minimum height in time."""
+"""The `data.reason` of the error `UNAVAILABLE` from a node that is behind the chain or the minimum height."""
 
 _READ_PREFIXES = ("seq_", "dev_", "rpc.", "executor_", "eth_", "net_", "web3_", "debug_", "trace_", "ots_", "txpool_")
 _FILTER_PREFIXES = ("eth_new", "eth_getFilterChanges", "eth_uninstallFilter")

@@ -1,7 +1,7 @@
 """Tell an operator how a node is doing, through its health checks, its log and its metrics.
 
 health           decides whether the node is in step with the chain
-initial_sync     remembers that a new node has not caught up yet
+lag              decides whether the node is behind, so that it must not present its state as current
 seat             explains why a validator or an executor does not sign
 abstention_log   explains why a validator has not voted for a block
 rollup_status    describes how far each rollup has got

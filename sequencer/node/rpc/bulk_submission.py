@@ -27,6 +27,7 @@ from sequencer.node.http.limits import (
     Throttle,
 )
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError, check_alarm
+from sequencer.node.rpc.stale_reads import find_refusal
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import DecodeError
@@ -85,7 +86,7 @@ class BulkSubmission:
         slots.release()
 
     async def _submit(self, request: SubmitRequest, throttle: Throttle) -> SubmitResponse:
-        if self._backend.is_in_initial_sync:  # An old state would reject valid items.
+        if find_refusal(self._backend) is not None:  # An old state would reject valid items.
             return _make_retry_response(request)
         try:
             with trio.fail_after(self._limits.max_request_seconds):

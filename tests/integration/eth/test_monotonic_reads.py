@@ -10,7 +10,6 @@ import pytest
 
 from sequencer.node.extensions.execution_clients.block_store import BLOCKS_FILE
 from sequencer.node.extensions.execution_clients.geth.process import GETH_DIRECTORY
-from sequencer.node.monitoring.initial_sync import INITIAL_SYNC_FILE
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, INDEX_FILE
 from sequencer.node.store.node_store import SNAPSHOT_DIRECTORY
 from sequencer.node.store.states import STATE_DIRECTORY
@@ -42,14 +41,19 @@ class Indexer:
             self._calls["eth_getTransactionReceipt"] = [transaction["hash"]]
         self._expected = {method: call(self.url, method, *params) for method, params in self._calls.items()}
 
-    def read(self) -> bool:
-        """Repeat the reads, and return whether all of them had a result."""
-        has_results = True
+    def list_answered(self, query: str = "") -> list[str]:
+        """Repeat the reads, and return the methods of those that had a result."""
+        answered = []
         for method, params in self._calls.items():
-            (response,) = call_batch(self.url, method, [params], 30)
-            assert "error" in response or response["result"] == self._expected[method]
-            has_results &= "result" in response
-        return has_results
+            (response,) = call_batch(self.url + query, method, [params], 30)
+            if "error" not in response:
+                assert response["result"] == self._expected[method]
+                answered.append(method)
+        return answered
+
+    def read(self, query: str = "") -> bool:
+        """Repeat the reads, and return whether all of them had a result."""
+        return self.list_answered(query) == list(self._calls)
 
     def is_syncing(self) -> bool:
         return call(self.url, "eth_syncing") is not False
@@ -80,17 +84,22 @@ def test_A39_relay_refuses_an_executor_that_is_behind_the_last_one_also_after_it
 
 
 @pytest.mark.parametrize("rollup", ["chain", "embedded"])
-def test_node_serves_the_same_state_without_peers_after_a_power_cut(rollup: str) -> None:
+def test_node_without_peers_serves_only_final_results_after_a_power_cut_unless_asked_for_its_old_state(
+    rollup: str,
+) -> None:
     with Devnet(1, "chain:evm:executors=1,embedded:evm", time="virtual", seed=1) as devnet:
         indexer = Indexer(devnet, "chain-0", rollup)
-        marker = devnet.get_home("chain-0") / INITIAL_SYNC_FILE
-        wait_until(lambda: not marker.exists(), 30, "the end of the initial sync")
         height = devnet.get_height("chain-0")
         devnet.power_cut("chain-0")
         devnet.kill("val0")
         devnet.restart("chain-0")
         assert devnet.get_height("chain-0") >= height
-        assert indexer.read()
+        assert indexer.list_answered() == ["eth_getTransactionReceipt"]
+        assert call(indexer.url, "eth_getBlockByNumber", "0x1", False)["number"] == "0x1"
+        for tag in ("latest", "0xffff"):
+            (response,) = call_batch(indexer.url, "eth_getBlockByNumber", [[tag, False]], 30)
+            assert response["error"]["data"] == {"reason": "behind"}
+        assert indexer.read("?allow_stale=true")
         assert indexer.is_syncing()
         devnet.heal(wait=False)
         indexer.wait_for_recovery()
@@ -121,7 +130,7 @@ def test_node_that_has_lost_its_store_refuses_reads_until_it_has_caught_up(is_pr
 
 
 @pytest.mark.release
-def test_node_that_restarts_during_its_initial_sync_still_refuses_reads_and_filters() -> None:
+def test_node_that_restarts_while_it_replaces_a_lost_store_still_refuses_reads_and_filters() -> None:
     with Devnet(1, "chain:evm:executors=1", time="virtual", seed=1) as devnet:
         devnet.wait_for_height(["val0"], 150, 120)
         indexer = Indexer(devnet, "chain-0")

@@ -23,7 +23,7 @@ async def test_O5_transactions_accepted_just_before_sigkill_commit_without_being
 
     await homes.start()
     async with homes.client("val0") as client:
-        # The validator must first end its initial sync, and hear from a quorum (D3b).
+        # The validator must first catch up, and hear from a quorum (D3b).
         while (await client.get_status()).problems:
             await sleep_between_polls()
     await homes.kill("val1", "val2", "val3")
