@@ -7,6 +7,7 @@ reads state only at block numbers. A server that lacks the block then fails, and
 from __future__ import annotations
 
 import enum
+import math
 import random
 import re
 from collections.abc import Awaitable, Callable, Sequence
@@ -22,7 +23,7 @@ from sequencer.api.l1_urls import redact_urls, remove_secrets, resolve_urls
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import DecodeError, SequencerError, VerificationError
 from sequencer.sdk.connection.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint, ResponseTimeout
-from sequencer.sdk.errors import ClientError, ResponseError, UnreachableError
+from sequencer.sdk.errors import ClientError, ResponseError, ThrottledError, UnreachableError
 
 DEFAULT_ATTEMPTS = 12
 MAX_CALL_SECONDS = 30.0
@@ -31,6 +32,8 @@ MAX_TIMEOUT_SECONDS = 60.0
 """The time that a slow endpoint gets for an answer, after shorter timeouts have not sufficed."""
 MIN_RETRY_SECONDS = 0.02
 MIN_RATE_LIMIT_SECONDS = 0.25
+MAX_RATE_LIMIT_SECONDS = 30.0
+"""The longest pause that an endpoint gets with the header `Retry-After`."""
 MAX_RETRY_SECONDS = 2.0
 MIN_POLL_SECONDS = 0.1
 MAX_POLL_SECONDS = 6.0
@@ -42,7 +45,7 @@ ARITHMETIC_PANIC = f"0x4e487b71{0x11:064x}"
 """The revert data of an overflow or underflow in Solidity."""
 
 _T = TypeVar("_T")
-_RATE_LIMIT = re.compile(r"rate.?limit|too many requests|request (rate|count|limit)|per second|capacity|quota|http 429")
+_RATE_LIMIT = re.compile(r"rate.?limit|too many requests|request (rate|count|limit)|per second|capacity|quota")
 
 
 class L1Error(ClientError):
@@ -72,6 +75,8 @@ def get_cause(error: SequencerError) -> str:
 
 def classify_failure(error: SequencerError) -> L1FailureKind:
     """Classify an error of `L1Client.call`. Providers share few codes: -32005 is both a rate and a range limit."""
+    if isinstance(error, ThrottledError):
+        return L1FailureKind.RATE_LIMIT
     text = get_cause(error)
     if isinstance(error, ResponseError) and error.data.get("data") == ARITHMETIC_PANIC:
         # While anvil mines a block, it can run a call on the new state with the previous block's timestamp. The time
@@ -176,6 +181,8 @@ class L1Client(AsyncResource):
         self._chain_id: int | None = None
         self._checked: set[int] = set()
         """The endpoints that have reported the right chain since they were last unreachable."""
+        self._paused_until = [-math.inf] * len(self._endpoints)
+        """The time until which each endpoint gets no call, because it has answered with the HTTP status 429."""
         self._height: int | None = None
         """The number of a block that is known to exist."""
 
@@ -266,6 +273,10 @@ class L1Client(AsyncResource):
                 return text
             return text[:MAX_MESSAGE_LENGTH]
 
+        while (pause := min(self._paused_until) - anyio.current_time()) > 0:  # noqa: ASYNC110
+            await anyio.sleep(pause)
+        if (pause := self._paused_until[index] - anyio.current_time()) > 0:  # `retry` moves on to a free endpoint.
+            raise ThrottledError(f"{endpoint.url}: {method}: paused after HTTP 429 Too Many Requests", pause)
         try:
             return from_json(await endpoint.call(method, parameters), result)
         except ResponseError as error:
@@ -277,6 +288,10 @@ class L1Client(AsyncResource):
             if error.check == "connect":  # Another server may come back at this address.
                 self._checked.discard(index)
             problem = clean(str(error).removeprefix(f"{endpoint.url}: "))
+            if isinstance(error, ThrottledError):
+                pause = min(max(error.retry_after_seconds, MIN_RATE_LIMIT_SECONDS), MAX_RATE_LIMIT_SECONDS)
+                self._paused_until[index] = max(self._paused_until[index], anyio.current_time() + pause)
+                raise ThrottledError(f"{endpoint.url}: {method}: {problem}", pause) from None
             raise UnreachableError(f"{endpoint.url}: {method}: {problem}", check=error.check) from None
 
     async def get_chain_id(self) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import random
 import socket
 from collections import Counter
@@ -19,8 +20,9 @@ from sequencer.api.encoding import encode_json
 from sequencer.api.l1_urls import remove_secrets
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.json_server import JsonRpcServer, read_body
+from sequencer.sdk.bridge.l1 import MAX_RATE_LIMIT_SECONDS
 from sequencer.sdk.connection.transport import Endpoint
-from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.errors import ResponseError, ThrottledError, UnreachableError
 from sequencer.testing.devnet.fault_types import ProviderFaults
 
 MAX_BODY_BYTES = 1 << 20
@@ -76,6 +78,9 @@ class L1Provider:
         except ResponseError as error:
             message = remove_secrets(error.message, self._upstream_url)
             response = _make_error(envelope, 200, error.code, message, error.data.get("data"))
+        except ThrottledError as error:
+            seconds = math.ceil(min(error.retry_after_seconds, MAX_RATE_LIMIT_SECONDS))
+            return Response("too many requests", 429, {"retry-after": str(seconds)})
         except UnreachableError:
             return Response("bad gateway", 502)
         except (ValueError, LookupError, TypeError, AttributeError):
