@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import re
+from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from sequencer.api.encoding import read_hex, to_hex
+from sequencer.sdk import Status, SyncClient
+from sequencer.sdk.sending.journal import JournalEntry, PaymentJournal
 from sequencer.testing.rpc import send
 from tests.releases.answers import list_losses, read_answers
 from tests.releases.opening import RELEASES, Sample
@@ -31,6 +36,22 @@ def network(sample: Sample) -> Iterator[Network]:
 
 def test_each_earlier_answer_is_contained_in_the_new_one(sample: Sample, network: Network) -> None:
     assert list_losses(sample, network, read_answers(sample)) == []
+
+
+def test_journal_with_a_bundle_that_has_run_yields_its_receipt(
+    sample: Sample, network: Network, tmp_path: Path
+) -> None:
+    bundle_id = sample.facts["bundles"]["bundle"]
+    receipt = network.get_receipt(bundle_id)
+    items = network.call("val0", "seq_getBlock", {"height": receipt["height"], "items": True})["items"]
+    # Both releases record a withdrawal from a native rollup in this form.
+    record = [b64encode(read_hex(text, "record")).decode() for text in (bundle_id, items[receipt["index"]])]
+    (path := tmp_path / "journal.json").write_text(json.dumps({"withdraw": [record]}))
+    with PaymentJournal.open(path) as journal, SyncClient(network.url) as client:
+        client.fetch_genesis()
+        resumed = client.resume(JournalEntry(journal, "withdraw"))
+    assert resumed is not None, "the caller would sign the payment again"
+    assert (to_hex(resumed.bundle_id), resumed.status) == (bundle_id, Status.COMMIT)
 
 
 def test_validator_has_repaired_none_of_its_files(network: Network) -> None:

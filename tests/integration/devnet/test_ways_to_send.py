@@ -176,7 +176,7 @@ def upgrade(column: Column) -> Iterator[tuple[Way, list[str]]]:
         yield way, column.continue_if_open(way, reports, column.list_nodes())
 
 
-OPTIONS = {pruning: SHORT_RETENTION.split(), upgrade: ["--epoch-seconds", "10"]}
+OPTIONS: dict[object, list[str]] = {pruning: SHORT_RETENTION.split(), upgrade: ["--epoch-seconds", "10"]}
 
 
 @pytest.mark.release

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -46,9 +47,16 @@ from sequencer.protocol.light import LightClient
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.results.claims import Claim, ClaimKind, ClaimProof, Sibling, join_nodes
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.bridge import PartialCollectionError, PaymentJournal, UnconfirmedError, collect_claims, transactions
+from sequencer.sdk.bridge import (
+    Bridge,
+    PartialCollectionError,
+    PaymentJournal,
+    UnconfirmedError,
+    collect_claims,
+    transactions,
+)
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
-from sequencer.sdk.bridge.l1 import L1Client, L1Error
+from sequencer.sdk.bridge.l1 import L1Client, L1Error, L1Receipt
 from sequencer.sdk.bridge.relayer import FeeBudget, PostedCheckpoint, Relayer, Turns
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import UnreachableError
@@ -58,6 +66,7 @@ from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
 from tests.support.checkpoints import make_keys, make_validators, sign_epoch_change
 from tests.support.cli import JsonCli
 from tests.support.homes import find_validator_address
+from tests.support.rpc_backend import make_genesis, make_transfer
 from tests.support.tools import needs_foundry
 
 pytestmark = [pytest.mark.release, needs_foundry, pytest.mark.usefixtures("no_retry_delays")]
@@ -387,6 +396,21 @@ async def test_deposit_that_was_dropped_and_outpriced_is_resumed_with_its_nonce(
     with pytest.raises(L1Error) as refusal:
         await transactions.wait_for_receipt(hosted.l1, unconfirmed.value.transactions)
     assert (refusal.value.reason, (await network.contract.get_status()).deposited) == ("replaced", 5)
+
+
+async def test_B8_item_is_forced_once_although_an_error_follows_its_l1_transaction(
+    network: Network, hosted: SettlementContract, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    genesis = make_genesis()
+    sign = AsyncMock(side_effect=[make_transfer(genesis, sequence).item_bytes for sequence in range(2)])
+    async with Client("http://unused", genesis) as client:
+        bridge = Bridge(client, hosted)
+        with monkeypatch.context() as patch:
+            patch.setattr(L1Receipt, "get_event", Mock(side_effect=L1Error("the receipt has no such log", "no_log")))
+            with pytest.raises(L1Error, match="no such log"):
+                await bridge.force_once(KEY, "pay", sign)
+        assert (await bridge.force_once(KEY, "pay", sign)).position == 0
+    assert (await network.contract.deposit(KEY, 7, SENDER, 1)).position == 1
 
 
 async def test_B10_exit_works_with_any_log_limit_and_pays_claims_without_logs(
