@@ -15,6 +15,7 @@ A validator runs three libp2p hosts, each with one stream: `votes` and `data` co
         └── gossip_mesh           which peers get gossip at once
 
 `py_libp2p` provides handshakes, protocol negotiation and gossipsub. It is the only package that imports libp2p.
+`host_names` looks up names, also for the SDK.
 `protocols` holds the wire constants. specs/core/p2p.md specifies the protocol, and specs/node/networking.md lists the
 workarounds for py-libp2p 0.8.
 """

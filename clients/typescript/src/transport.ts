@@ -59,13 +59,27 @@ async function exchange(url: string, body: string, timeoutMs: number): Promise<s
   }
 }
 
+/** What the error codes of `fetch` in Node.js mean. Its one timeout covers both the lookup and the connection. */
+const NETWORK_FAILURES = new Map([
+  ["ENOTFOUND", "the host name does not resolve"],
+  ["EAI_AGAIN", "the lookup of the host name timed out or failed; check the name servers"],
+  ["ETIMEDOUT", "the connection timed out"],
+  ["UND_ERR_CONNECT_TIMEOUT", "the lookup of the host name and the connection together took more than 10 s"],
+]);
+
+/** Returns the end of a message for an error of `fetch`. It is empty in a browser, which gives no reason. */
+function describeFailure(error: unknown): string {
+  const failure = NETWORK_FAILURES.get((error as { cause?: { code?: string } } | undefined)?.cause?.code ?? "");
+  return failure ? `: ${failure}` : "";
+}
+
 export async function post<T>(url: string, method: string, params: object, timeoutMs = Infinity) {
   const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
   let response: { result?: T; error?: { code: number; message: string; data?: unknown } } | null;
   try {
     response = JSON.parse(await exchange(url, body, timeoutMs));
   } catch (cause) {
-    throw new TransportError(`${method} got no response from ${url}`, { cause });
+    throw new TransportError(`${method} got no response from ${url}${describeFailure(cause)}`, { cause });
   }
   if (response?.error) throw new RpcError(response.error.code, response.error.message, response.error.data);
   if (response?.result === undefined) throw new TransportError(`${method} got no JSON-RPC response from ${url}`);

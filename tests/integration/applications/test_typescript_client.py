@@ -106,6 +106,11 @@ def test_proof_file_above_the_size_limit_is_refused_before_decoding(package: Pat
 
 
 @pytest.mark.release
+def test_slow_name_server_delays_a_call_and_a_failed_lookup_is_named(package: Path) -> None:
+    run_node(package, "dist/test/lookups.test.js")
+
+
+@pytest.mark.release
 def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
     run_node(package, "dist/test/waiting.test.js")
 

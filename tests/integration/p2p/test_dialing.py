@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import threading
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -18,7 +17,6 @@ from p2p.network import PeerUp
 from p2p.protocols import StreamName
 from p2p.py_libp2p.handshake import Libp2pHost
 from p2p.session import STREAM_SECONDS
-from p2p.sockets import IsolatedResolver
 from tests.support.p2p_cluster import SEEDS, STREAMS, get_peer, make_config, run_node, run_raw_host
 from tests.support.waiting import pass_virtual_time, wait_until
 
@@ -71,19 +69,6 @@ async def test_unreachable_address_is_reported_once_per_host() -> None:
         await wait_until(lambda: len(reports) >= len(STREAMS))
         await node.wait_for_count("dial_failed", node.count("dial_failed") + len(STREAMS))
     assert [report[0] for report in reports] == ["node1"] * len(STREAMS)
-
-
-async def test_hanging_lookups_leave_the_shared_threads_and_other_names_free(monkeypatch: pytest.MonkeyPatch) -> None:
-    resolver = IsolatedResolver()
-    release = threading.Event()
-    monkeypatch.setattr(socket, "getaddrinfo", lambda host, *_: host == "fast" or release.wait(20))
-    async with trio.open_nursery() as nursery:
-        for _ in range(50):
-            nursery.start_soon(resolver.getaddrinfo, "slow", 1)
-        assert await resolver.getaddrinfo("fast", 1)
-        borrowed = trio.to_thread.current_default_thread_limiter().borrowed_tokens
-        release.set()
-    assert borrowed == 0
 
 
 async def wait_closed(connection: PeerConnection) -> bool:

@@ -48,7 +48,7 @@ class EngineClient(Client):
         self.sent: list[SignedBundle] = []
         self.lie = ""
         self.ms_per_call = 0
-        super().__init__("http://unused", self.market.genesis, max_age_seconds=math.inf)
+        super().__init__("http://127.0.0.1:9", self.market.genesis, max_age_seconds=math.inf)
 
     async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any:
         harness = self.market.harness
@@ -114,7 +114,7 @@ async def test_bundle_has_not_expired_after_slow_proofs(tmp_path: Path) -> None:
 @pytest.mark.parametrize("rollup", ["delta", "gamma", "nowhere"])
 def test_holding_on_an_external_or_unknown_rollup_or_one_without_assets_is_refused(tmp_path: Path, rollup: str) -> None:
     policy = replace(POLICY, targets={A: Fraction(1, 2), Holding(rollup, "B"): Fraction(1, 2)})
-    client = Client("http://unused", EXTERNAL_GENESIS)
+    client = Client("http://127.0.0.1:9", EXTERNAL_GENESIS)
     with pytest.raises(LocalError, match="targets"), open_agent(client, TRADER, policy, tmp_path / "journal"):
         pass
 
