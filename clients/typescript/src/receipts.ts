@@ -1,7 +1,7 @@
 /** Verifies inclusion proofs and receipts (specs/core/objects.md, "Proof files"). */
 import { hexToBytes, type Hex } from "viem";
 import { storedBundle } from "./bundle.js";
-import { batchRootOf, chain, openFile, type ProvenBlock, type TrustRoot } from "./chain.js";
+import { batchRootOf, chain, openFile, toGenesis, type ProvenBlock, type TrustRoot } from "./chain.js";
 import * as c from "./codec.js";
 import { decode, type Value } from "./encoding.js";
 import { ensure } from "./errors.js";
@@ -112,11 +112,19 @@ export function verifyReceipt(root: TrustRoot, proof: Uint8Array, bundle: ItemId
     const describe = ({ legs }: ItemIdentity) => legs.map(({ rollup, digest }) => `${rollup}/${digest}`).join();
     ensure(describe(receipt) === describe(bundle), "the receipt has other legs than the bundle");
   }
-  return receipt.status === "committed" && needsNoVerdict(bundle) ? { ...receipt, status: "published" } : receipt;
+  const isPublished = receipt.status === "committed" && lacksVerdict(root, receipt, bundle);
+  return isPublished ? { ...receipt, status: "published" } : receipt;
 }
 
-function needsNoVerdict(bundle: ItemIdentity | SignedBundle): boolean {
-  if (bundle.kind !== ItemKind.BUNDLE || !("item" in bundle)) return false;
+function lacksVerdict(root: TrustRoot, receipt: Receipt, bundle: ItemIdentity | SignedBundle): boolean {
+  if (bundle.kind !== ItemKind.BUNDLE) return false;
+  const rollups = bundle.legs.map((leg) => toGenesis(root).rollups.find(({ id }) => id === leg.rollup));
+  // A bundle of protocol version 22 has `noVerdict` even if all of its rollups are embedded.
+  if (rollups.every((rollup) => rollup?.executors.length === 0)) return false;
+  if (!("item" in bundle)) {
+    // A verdict takes at least one further block.
+    return rollups.every(Boolean) && receipt.index !== null && receipt.decidedHeight === receipt.height;
+  }
   const [, body] = decode(hexToBytes(bundle.item), "item") as Value[];
   return storedBundle.read(body!, "item.body").noVerdict;
 }

@@ -50,6 +50,7 @@ def test_A21_every_receipt_of_a_bundle_without_a_verdict_is_published(
         proof = client.get_receipt(receipt.bundle_id).proof
         assert proof is not None
         by_id = [client.wait_for_final(receipt.bundle_id), client.verify_receipt(proof, receipt.bundle_id)]
+        by_id.append(sdk.verify_receipt(proof, client.genesis, sdk.verify_ed25519, client.light))
         account = client.get_account(alice)
         bundle = builder.build(alice, account.pending_sequences[0], account.height, no_verdict=escape)
         signed = sdk.sign_bundle(bundle, [alice])
@@ -64,7 +65,7 @@ def test_A21_every_receipt_of_a_bundle_without_a_verdict_is_published(
                 await sender.drain()
 
     trio.run(send)
-    assert [each.status for each in (receipt, *by_id, encrypted)] == [status] * 4
+    assert [each.status for each in (receipt, *by_id, encrypted)] == [status] * 5
     assert [completion.status for completion in completions] == [status]
 
 

@@ -42,11 +42,13 @@ def get_gain(devnet: Devnet, account: str) -> int:
 @pytest.mark.guide("your-chain", "A first swap", "Plain transactions and other tools", "Check your client")
 def test_guide_swaps_with_the_ledger_and_checks_it(terminal: Terminal) -> None:
     terminal.start_pruned_devnet()
-    for name, section in (("swap.py", "A first swap"), ("samples.py", "Check your client")):
+    programs = {"swap.py": "A first swap", "pay.py": "Send to your chain alone", "samples.py": "Check your client"}
+    for name, section in programs.items():
         (program,) = read_blocks("your-chain", section, "python")
         Path(name).write_text(program)
-    (expected,) = read_blocks("your-chain", "A first swap", "text")
-    assert terminal.enter("python swap.py").output.split() == expected.split()
+    for name in ("swap.py", "pay.py"):
+        (expected,) = read_blocks("your-chain", programs[name], "text")
+        assert terminal.enter(f"python {name}").output.split() == expected.split()
     terminal.follow()
 
 
@@ -80,7 +82,8 @@ def test_command_line_and_dashboard_explain_an_abort_and_a_condition_is_refused(
 ) -> None:
     def run(*arguments: str) -> str:
         main([*arguments, "--rpc", devnet.get_url("book-0")])
-        return "".join(capsys.readouterr())
+        output, errors = capsys.readouterr()
+        return output or errors
 
     overdraft = ledger.make_payment("dave", "alice", 10**9, sdk.make_binding(alice.address))
     leg = {"rollup": "book", "signer": "alice", "gas": 50_000, "transactions": ["0x" + overdraft.hex()]}
