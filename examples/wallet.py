@@ -136,9 +136,10 @@ class Relayer:
         raise RpcError(ErrorCode.METHOD_NOT_FOUND, f"method: must be describe, {FUND.name} or {RELAY.name}")
 
     def describe(self) -> dict[str, str]:
-        """Return the node's URL and the addresses of the contracts."""
+        """Return the node's URL and the addresses of the relayer and the contracts."""
         return {
             "node": self.url,
+            "sender": to_hex(get_address(KEY)),
             "contract": to_hex(self.bundles.address),
             "gold": to_hex(self.market.gold),
             "silver": to_hex(self.market.silver),

@@ -15,7 +15,7 @@ const abi = parseAbi([
   "function swap(address tokenIn, uint256 amountIn, uint256 minAmountOut, address to) returns (uint256)",
 ]);
 
-const { node, contract, gold, silver, pool } = await askRelayer("describe", {});
+const { node, sender: relayer, contract, gold, silver, pool } = await askRelayer("describe", {});
 const client = await Client.connect(node);
 const bundles = new WalletBundles(client, contract);
 const east = connectChain("east");
@@ -41,7 +41,7 @@ async function swap(amount, minimum) {
     { rollup: "west", to: pool, abi, functionName: "swap", args: [gold, amount, minimum, owner] },
   ];
   // With the same nonce, at most one of the attempts runs.
-  const signed = await bundles.sign(wallet, calls, { nonce: earlier?.nonce });
+  const signed = await bundles.sign(wallet, calls, { relayer, nonce: earlier?.nonce });
   localStorage.setItem(getAttemptKey(), JSON.stringify(signed.bundle));
 
   show("The relayer is sending the swap.");
@@ -60,7 +60,7 @@ async function showOutcome(bundle, answer) {
   const lines = [
     "The swap has not run, and nothing has moved.",
     `Reason: ${answer.message ?? "the relayer gave none"}`,
-    `Until ${deadline}, it can still run on the terms that you signed.`,
+    `Until ${deadline}, this site's relayer can still send it on the terms that you signed.`,
     "If you try again, at most one of the attempts runs.",
   ];
   show(lines.join("\n"), "failure");

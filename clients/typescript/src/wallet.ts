@@ -13,6 +13,7 @@ import type { BundleOutcome } from "./reports.js";
 
 /** This includes the time for which a person reads the bundle in her wallet. */
 const VALID_SECONDS = 300n;
+const VERSION = "2";
 const MAX_LEGS = 16;
 const MAX_MESSAGES = 16;
 const SERIES_BYTES = 24;
@@ -27,7 +28,8 @@ const STATUSES = ["unused", "executed", "cancelled", "replaced"] as const;
 /** The contract's ABI. The owner calls `cancel` and `execute` with ordinary transactions. */
 export const walletBundlesAbi = parseAbi([
   "struct Leg { uint256 chainId; address to; uint256 value; bytes32 methodHash; bytes32 dataHash; }",
-  "struct Bundle { address owner; bytes32 nonce; uint256 deadline; Leg[] legs; }",
+  "struct Bundle { address owner; address relayer; bytes32 nonce; uint256 deadline; Leg[] legs; }",
+  "function version() view returns (string)",
   "function networkId() view returns (bytes32)",
   "function getAccount(address owner) view returns (address)",
   "function getNextNonce(address owner, bytes24 series) view returns (bytes32)",
@@ -42,6 +44,7 @@ export const walletBundlesAbi = parseAbi([
 const TYPES = {
   Bundle: [
     { name: "owner", type: "address" },
+    { name: "relayer", type: "address" },
     { name: "nonce", type: "bytes32" },
     { name: "deadline", type: "uint256" },
     { name: "legs", type: "Leg[]" },
@@ -64,6 +67,7 @@ export type WalletCall = { rollup: string; to: Address; value?: bigint } & (
 /** What the owner signs. Numbers are hex quantities, so it is plain JSON. */
 export interface WalletBundle {
   owner: Address;
+  relayer: Address;
   nonce: Hex;
   /** The last block timestamp, in seconds, at which the bundle can run. */
   deadline: Hex;
@@ -71,6 +75,8 @@ export interface WalletBundle {
 }
 
 export interface WalletBundleOptions {
+  /** The account that will send the bundle. Nobody else can, even after an abort. */
+  relayer: Address;
   /** The last block timestamp, in seconds. The default is five minutes from now. */
   deadline?: bigint;
   /**
@@ -98,6 +104,7 @@ export interface Wallet {
  * A client of the contract that runs wallet bundles, which has the same address on each of its rollups.
  *
  * The methods throw a MalformedError for an invalid field, and if a rollup lacks this network's contract at that address.
+ * The contract of release 0.8.0 and before serves only for `getAccount`, and for the owner's own transactions.
  */
 export class WalletBundles {
   constructor(
@@ -116,13 +123,14 @@ export class WalletBundles {
   }
 
   /** Returns an unsigned bundle, or throws a MalformedError if it is too large to relay. */
-  async prepare(owner: Address, calls: readonly WalletCall[], options: WalletBundleOptions = {}): Promise<WalletBundle> {
-    checkFields(options, "options", ["deadline", "nonce"]);
+  async prepare(owner: Address, calls: readonly WalletCall[], options: WalletBundleOptions): Promise<WalletBundle> {
+    checkAddress(options?.relayer, "options.relayer");
+    checkFields(options, "options", ["relayer", "deadline", "nonce"]);
     checkLength(calls, "calls");
     const legs = calls.map((call, index) => this.#makeLeg(call, `calls[${index}]`));
     const deadline = options.deadline ?? (await getTimestamp(this.client, calls)) + VALID_SECONDS;
     check(typeof deadline === "bigint", "options.deadline", "a timestamp in seconds, as a bigint");
-    const bundle = { owner, nonce: options.nonce ?? zeroHash, deadline: toHex(deadline), legs };
+    const bundle = { owner, relayer: options.relayer, nonce: options.nonce ?? zeroHash, deadline: toHex(deadline), legs };
     const rollups = await this.#checkBundle(bundle);
     checkSize(bundle);
     return { ...bundle, nonce: options.nonce ?? (await this.#fetchNextNonce(owner, rollups)) };
@@ -143,12 +151,12 @@ export class WalletBundles {
   /** Returns the argument of viem's `signTypedData`. Its domain has no chain id, so the wallet can be on any chain. */
   makeTypedData(bundle: WalletBundle) {
     const salt = this.client.genesis.networkId;
-    const domain = { name: "WalletBundles", version: "1", verifyingContract: this.address, salt };
+    const domain = { name: "WalletBundles", version: VERSION, verifyingContract: this.address, salt };
     return { domain, types: TYPES, primaryType: "Bundle" as const, message: toStruct(bundle) };
   }
 
   /** Prepares a bundle, and asks the wallet for one signature. */
-  async sign(wallet: Wallet, calls: readonly WalletCall[], options: WalletBundleOptions = {}): Promise<SignedWalletBundle> {
+  async sign(wallet: Wallet, calls: readonly WalletCall[], options: WalletBundleOptions): Promise<SignedWalletBundle> {
     check(wallet?.account, "wallet", "a viem wallet client with an `account`, as wagmi's getWalletClient returns it");
     const bundle = await this.prepare(wallet.account.address, calls, options);
     const signature = await wallet.signTypedData(this.makeTypedData(bundle));
@@ -158,8 +166,8 @@ export class WalletBundles {
   /**
    * Simulates and sends a bundle, which may come from anybody. Relaying it again is safe, because it runs at most once.
    *
-   * The local `account` pays for the gas on each chain, and `payer` for the wrapper if the bundle needs one. The result
-   * and the errors are those of `Client.sendBundle`.
+   * The local `account` is the bundle's relayer. It pays for the gas on each chain, and `payer` for the wrapper if the
+   * bundle needs one. The result and the errors are those of `Client.sendBundle`.
    */
   async relay(
     signed: SignedWalletBundle,
@@ -170,6 +178,8 @@ export class WalletBundles {
     checkFields(options, "options", ["payer", "timeoutMs"]);
     const { bundle, signatures } = signed;
     const rollups = await this.#checkBundle(bundle);
+    const isRelayer = account?.address?.toLowerCase() === bundle.relayer.toLowerCase();
+    check(isRelayer, "account", `that of the bundle's relayer, ${bundle.relayer}`);
     check(Array.isArray(signatures) && signatures.length === rollups.length, "signatures", "a list with one for each leg");
     const transactions = rollups.map(({ name }, index) => {
       checkBytes(signatures[index], `signatures[${index}]`);
@@ -215,8 +225,9 @@ export class WalletBundles {
 
   /** Checks the fields of a bundle and the contract on its chains, and returns the rollup of each leg. */
   async #checkBundle(bundle: WalletBundle): Promise<Rollup[]> {
-    checkFields(bundle, "bundle", ["owner", "nonce", "deadline", "legs"]);
+    checkFields(bundle, "bundle", ["owner", "relayer", "nonce", "deadline", "legs"]);
     checkAddress(bundle.owner, "bundle.owner");
+    checkAddress(bundle.relayer, "bundle.relayer");
     checkBytes(bundle.nonce, "bundle.nonce");
     check(size(bundle.nonce) === 32, "bundle.nonce", "32 bytes long");
     checkQuantity(bundle.deadline, "bundle.deadline");
@@ -234,20 +245,34 @@ export class WalletBundles {
       return rollup;
     });
     await this.#checkDeployment(rollups);
+    await this.#checkVersion(rollups[0]!);
     return rollups;
+  }
+
+  /** Refuses a contract that expects another message. */
+  async #checkVersion({ name }: Rollup): Promise<void> {
+    const method = { abi: walletBundlesAbi, functionName: "version" } as const;
+    const data = await this.#callUnlessReverted(name, encodeFunctionData(method));
+    const remedy = "deploy the current one, and let owners move their assets to it with execute";
+    const expected = `that of this release's WalletBundles; ${remedy}`;
+    check(data && decodeFunctionResult({ ...method, data }) === VERSION, "address", expected);
   }
 
   /** Refuses an address without code, whose calls would succeed, and the contract of another network. */
   async #checkDeployment(rollups: Rollup[]): Promise<void> {
     const data = encodeFunctionData({ abi: walletBundlesAbi, functionName: "networkId" });
     for (const { name } of new Set(rollups)) {
-      const networkId = await this.#call(name, data).catch((error) => {
-        if (error instanceof RpcError && error.code === EXECUTION_REVERTED) return null;
-        throw error;
-      });
+      const networkId = await this.#callUnlessReverted(name, data);
       const expected = `that of this network's WalletBundles on ${name}; check it, or deploy the contract there`;
       check(networkId === this.client.genesis.networkId, "address", expected);
     }
+  }
+
+  #callUnlessReverted(rollup: string, data: Hex): Promise<Hex | null> {
+    return this.#call(rollup, data).catch((error) => {
+      if (error instanceof RpcError && error.code === EXECUTION_REVERTED) return null;
+      throw error;
+    });
   }
 
   #call(rollup: string, data: Hex): Promise<Hex> {

@@ -1,4 +1,4 @@
-"""A user who signs a payment again after a timeout pays once, even if a stranger then sends her first attempt."""
+"""A user who signs a payment again after a timeout pays once, and no stranger can send her first attempt."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import chdir
 import pytest
 import trio
 
-from sequencer.sdk import Account
+from sequencer.sdk import Account, LocalError
 from sequencer.sdk.evm import (
     Call,
     RevertedError,
@@ -62,7 +62,7 @@ def test_wallet_bundle_that_has_timed_out_is_replaced_by_its_retry(
 ) -> None:
     def sign() -> SignedWalletBundle:
         calls = [WalletCall(chain, PAYEE, value=5) for chain in CHAINS]
-        return evm.run(lambda _: bundles.sign(calls, key=OWNER))
+        return evm.run(lambda _: bundles.sign(calls, key=OWNER, relayer=get_address(RELAYER)))
 
     def relay(signed: SignedWalletBundle, key: bytes) -> None:
         evm.run(lambda _: bundles.relay(signed, key=key, payer=payer, seconds=SECONDS))
@@ -78,14 +78,14 @@ def test_wallet_bundle_that_has_timed_out_is_replaced_by_its_retry(
         retry = sign()
         relay(retry, RELAYER)
         with pytest.raises(RevertedError, match="replaced"):
-            relay(first, STRANGER)
+            relay(first, RELAYER)
         assert [evm.get_balance(chain, PAYEE) for chain in CHAINS] == [5, 5]
         assert evm.run(lambda _: bundles.get_status(first.bundle)) == "replaced"
         assert evm.run(lambda _: bundles.get_status(retry.bundle)) == "executed"
 
 
 @pytest.mark.parametrize("signs_again", [False, True])
-def test_loop_of_the_guide_pays_once_if_a_stranger_relays_the_aborted_wallet_bundle_first(
+def test_loop_of_the_guide_pays_once_and_a_stranger_cannot_relay_the_aborted_wallet_bundle(
     compiled: dict[str, bytes], devnet: Devnet, monkeypatch: pytest.MonkeyPatch, signs_again: bool
 ) -> None:
     def relay(signed: SignedWalletBundle, key: bytes) -> None:
@@ -93,13 +93,21 @@ def test_loop_of_the_guide_pays_once_if_a_stranger_relays_the_aborted_wallet_bun
 
     def attempt() -> None:
         if signs_again:
-            relay(evm.run(lambda _: bundles.sign(calls, key=OWNER, nonce=first.bundle.nonce)), RELAYER)
+            relay(
+                evm.run(
+                    lambda _: bundles.sign(calls, key=OWNER, relayer=get_address(RELAYER), nonce=first.bundle.nonce)
+                ),
+                RELAYER,
+            )
         else:
             relay(first, RELAYER)
 
     def relay_as_stranger() -> None:
         devnet.heal()
-        relay(first, STRANGER)
+        with pytest.raises(LocalError, match="relayer"):
+            relay(first, STRANGER)
+        with pytest.raises(RevertedError, match="another relayer"):
+            evm.send_bundle(bundles.make_calls(first, key=STRANGER))
 
     monkeypatch.setattr(wallet, "compile_contracts", lambda _: compiled)
     with devnet.client() as client, SyncEvmClient(devnet.list_urls()) as evm:
@@ -108,8 +116,7 @@ def test_loop_of_the_guide_pays_once_if_a_stranger_relays_the_aborted_wallet_bun
         account = evm.run(lambda _: bundles.get_account("east", get_address(OWNER)))
         evm.send_bundle([Call(chain, account, value=100, key=OWNER) for chain in CHAINS])
         calls = [WalletCall(chain, PAYEE, value=5) for chain in CHAINS]
-        first = evm.run(lambda _: bundles.sign(calls, key=OWNER))
+        first = evm.run(lambda _: bundles.sign(calls, key=OWNER, relayer=get_address(RELAYER)))
         devnet.drop("verdicts", sender="west-0")
-        with pytest.raises(RevertedError, match="simulation aborted"):
-            load_retry_loops(relay_as_stranger)["send_until_answered"](attempt)
+        load_retry_loops(relay_as_stranger)["send_until_answered"](attempt)
         assert [evm.get_balance(chain, PAYEE) for chain in CHAINS] == [5, 5]

@@ -8,9 +8,10 @@ from contextlib import chdir, suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pytest
+import trio
 from eth_account import Account as EthereumAccount
 from msgspec import structs
 
@@ -33,6 +34,7 @@ from sequencer.sdk.evm import (
     derive_key,
     get_address,
     keccak,
+    load_contract,
     sign_digest,
     wallet,
 )
@@ -40,6 +42,7 @@ from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages
 from sequencer.testing import Devnet
 from tests.support.devnet import SHORT_RETENTION, prune_first_blocks, run_json
 from tests.support.geth import needs_geth
+from tests.support.guides import read_blocks
 from tests.support.repository import ROOT
 from tests.support.tools import needs_node
 
@@ -47,8 +50,10 @@ pytestmark = [pytest.mark.release, needs_geth, needs_node]
 
 KINDS = {"embedded": "evm", "neighbour": "evm", "attested": "evm:executors=1", "geth": "geth:executors=1"}
 RELAYER_KEY = derive_key(1)
+RELAYER = get_address(RELAYER_KEY)
 SIGNER_KEY = derive_key(2)
 """The key that controls the contract wallet."""
+LAST_COMMIT_WITHOUT_RELAYER = "39d702e46"
 ADD = "add(uint256)"
 GAS = 900_000
 compile_once = cache(compile_contracts)
@@ -88,7 +93,7 @@ class Scenario:
         self, rollups: Sequence[str], amount: int = 1, method: str = ADD, nonce: bytes | None = None
     ) -> SignedWalletBundle:
         calls = [WalletCall(rollup, self.target, method, [amount]) for rollup in rollups]
-        return await self.bundles.sign(calls, key=self.key, nonce=nonce)
+        return await self.bundles.sign(calls, key=self.key, relayer=RELAYER, nonce=nonce)
 
     async def relay(self, signed: SignedWalletBundle) -> None:
         await self.bundles.relay(signed, key=RELAYER_KEY, payer=self.payer)
@@ -121,7 +126,7 @@ class Scenario:
             genesis=genesis,
             payer=self.payer.address,
             parts=[structs.replace(transaction, access_list=()) for transaction in item.transactions],
-            keys=[RELAYER_KEY] * len(legs),
+            keys=[leg.call.key or b"" for leg in legs],
             valid_until=item.valid_until,
             messages=[leg.messages for leg in legs],
         )
@@ -216,6 +221,7 @@ async def test_relayer_that_omits_swaps_changes_mixes_or_repeats_legs_has_no_eff
         "the second leg twice": [first, second, second],
         "too little gas for the first leg": [change_call(first, gas=80_000), second],
         "too little gas for the second leg": [first, change_call(second, gas=80_000)],
+        "another relayer": [leg._replace(call=replace(leg.call, key=SIGNER_KEY)) for leg in (first, second)],
         "another network": [change_call(leg, to=deployment.foreign_contract) for leg in (first, second)],
     }
     for name, legs in attacks.items():
@@ -245,7 +251,7 @@ async def test_relayer_cannot_starve_an_inner_call_whose_failure_the_target_igno
 
 
 @on_each_pair
-@pytest.mark.parametrize(("count", "total_bytes"), [(16, 8_000), (2, 60_000)])
+@pytest.mark.parametrize(("count", "total_bytes"), [(16, 7_500), (2, 60_000)])
 async def test_largest_bundle_that_the_client_signs_has_the_size_of_the_guide_and_commits(
     scenario: Scenario, rollups: Sequence[str], count: int, total_bytes: int
 ) -> None:
@@ -256,7 +262,7 @@ async def test_largest_bundle_that_the_client_signs_has_the_size_of_the_guide_an
             WalletCall(rollup, scenario.target, "callBack(address,bytes)", [scenario.target, data.ljust(size, b"\x01")])
             for rollup, size in zip(sorted([*rollups] * (count // 2)), sizes, strict=True)
         ]
-        return await scenario.bundles.sign(calls, key=scenario.key)
+        return await scenario.bundles.sign(calls, key=scenario.key, relayer=RELAYER)
 
     data = encode_call(ADD, 1)
     extra_bytes = 0
@@ -339,7 +345,7 @@ async def test_aborted_bundle_moves_nothing_and_can_run_once_its_account_has_eth
     scenario: Scenario, rollups: Sequence[str]
 ) -> None:
     calls = [WalletCall(rollup, scenario.target, ADD, [1], value=value) for value, rollup in enumerate(rollups)]
-    signed = await scenario.bundles.sign(calls, key=scenario.key)
+    signed = await scenario.bundles.sign(calls, key=scenario.key, relayer=RELAYER)
     with pytest.raises(RevertedError, match="too little ether"):
         await scenario.relay(signed)
     forced = [replace(call, gas=GAS) for call in scenario.bundles.make_calls(signed, key=RELAYER_KEY)]
@@ -397,7 +403,7 @@ async def test_contract_wallet_commits_only_with_signatures_that_it_accepts(
 ) -> None:
     rollups = ["attested", "geth"]
     calls = [WalletCall(rollup, scenario.target, ADD, [1]) for rollup in rollups]
-    bundle = await scenario.bundles.prepare(calls, owner=scenario.target)
+    bundle = await scenario.bundles.prepare(calls, owner=scenario.target, relayer=RELAYER)
     typed_data = scenario.bundles.make_typed_data(bundle)
     digest = bytes(EthereumAccount.sign_typed_data(SIGNER_KEY, full_message=typed_data).message_hash)
     digests = [keccak(digest + leg.chain_id.to_bytes(32)) if names_chain else digest for leg in bundle.legs]
@@ -422,9 +428,11 @@ async def test_key_still_signs_for_an_account_that_has_delegated(scenario: Scena
 async def test_expired_bundle_and_call_to_an_address_without_code_revert(scenario: Scenario) -> None:
     call = WalletCall("geth", scenario.target, ADD, [1])
     with pytest.raises(RevertedError, match="deadline has passed"):
-        await scenario.relay(await scenario.bundles.sign([call], key=scenario.key, deadline=1))
+        await scenario.relay(await scenario.bundles.sign([call], key=scenario.key, relayer=RELAYER, deadline=1))
     with pytest.raises(RevertedError, match="no code on this chain"):
-        await scenario.relay(await scenario.bundles.sign([call, replace(call, to=b"\x77" * 20)], key=scenario.key))
+        await scenario.relay(
+            await scenario.bundles.sign([call, replace(call, to=b"\x77" * 20)], key=scenario.key, relayer=RELAYER)
+        )
 
 
 async def test_client_refuses_a_wrong_contract_a_futile_cancellation_and_missing_signatures(
@@ -440,7 +448,7 @@ async def test_client_refuses_a_wrong_contract_a_futile_cancellation_and_missing
         await scenario.bundles.cancel("geth", signed.bundle, key=RELAYER_KEY)
     call = WalletCall("geth", scenario.target, ADD, [1])
     with pytest.raises(LocalError, match="nonce: must be 32 bytes"):
-        await scenario.bundles.sign([call], key=scenario.key, nonce="0x11")  # type: ignore[arg-type]
+        await scenario.bundles.sign([call], key=scenario.key, relayer=RELAYER, nonce="0x11")  # type: ignore[arg-type]
     with pytest.raises(DecodeError, match="each of the 2 legs"):
         SignedWalletBundle.from_json(signed.to_json() | {"signatures": []})
 
@@ -451,7 +459,9 @@ def test_signatures_and_used_nonces_on_a_registered_rollup_survive_an_upgrade(mo
 
     def sign(nonce: bytes | None = None) -> SignedWalletBundle:
         calls = [WalletCall(rollup, b"\x77" * 20) for rollup in rollups]
-        return evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=SIGNER_KEY, nonce=nonce))
+        return evm.run(
+            lambda client: WalletBundles(client, contract).sign(calls, key=SIGNER_KEY, relayer=RELAYER, nonce=nonce)
+        )
 
     monkeypatch.chdir(ROOT)
     monkeypatch.setattr(wallet, "compile_contracts", compile_once)
@@ -474,3 +484,39 @@ def test_signatures_and_used_nonces_on_a_registered_rollup_survive_an_upgrade(mo
             with pytest.raises(RevertedError, match="already run"):
                 relay(used)
             relay(sign())
+
+
+async def test_owner_moves_her_assets_from_the_contract_of_an_earlier_release(
+    scenario: Scenario, tmp_path: Path
+) -> None:
+    evm, rollup, owner = scenario.evm, "attested", get_address(scenario.key)
+    source = tmp_path / "WalletBundles.sol"
+    command = ["git", "show", f"{LAST_COMMIT_WITHOUT_RELAYER}:sequencer/sdk/evm/WalletBundles.sol"]
+    source.write_bytes((await trio.run_process(command, cwd=ROOT, capture_stdout=True)).stdout)
+    with chdir(ROOT):
+        initcode = compile_contracts(source)["WalletBundles"] + evm.client.genesis.network_id
+    old = WalletBundles(evm, await evm.deploy(rollup, initcode, key=RELAYER_KEY, salt=bytes(32)))
+    account = await old.get_account(rollup, owner)
+    arguments = encode_call("(string,string,address,uint256)", "T", "T", account, 100)
+    token = await evm.deploy(rollup, load_contract("Token").bytecode + arguments, key=RELAYER_KEY)
+    for address in (owner, account):
+        await scenario.fund(rollup, address)
+
+    with pytest.raises(LocalError) as refusal:
+        await old.sign([WalletCall(rollup, owner, value=1)], key=scenario.key, relayer=RELAYER)
+    assert refusal.value.check == "address.version"
+    names: dict[str, Any] = {}
+    for section in ("From Python", "Move assets from an earlier contract"):
+        exec("\n".join(read_blocks("wallets", section, "python")), names)
+    await names["move_to_new_account"](evm, old.address, scenario.bundles.address, rollup, token, scenario.key)
+    target = await scenario.bundles.get_account(rollup, owner)
+    await old.execute(WalletCall(rollup, target, value=10**17), key=scenario.key)
+
+    payee = secrets.token_bytes(20)
+    calls = [
+        WalletCall(rollup, token, "transfer(address,uint256)", [payee, 100]),
+        WalletCall(rollup, payee, value=10**17),
+    ]
+    await scenario.relay(await scenario.bundles.sign(calls, key=scenario.key, relayer=RELAYER))
+    assert await evm.read(rollup, token, "balanceOf(address)(uint256)", payee) == 100
+    assert await evm.get_balance(rollup, payee) == 10**17

@@ -26,34 +26,39 @@ pytestmark = needs_node
 
 BEFORE_GUIDE = """
 import { createWalletClient, http, publicActions } from "viem";
-const { CONTRACT, TOKEN, BOB, OWNER_KEY, RELAYER_KEY, EAST, FROM_PYTHON, FIRST_ATTEMPT } = process.env;
+const { CONTRACT, TOKEN, BOB, OWNER_KEY, RELAYER, RELAYER_KEY, EAST, FROM_PYTHON, FIRST_ATTEMPT } = process.env;
 const wallet = createWalletClient({ account: privateKeyToAccount(OWNER_KEY), transport: http(EAST) });
+const options = { relayer: RELAYER };
 """
 AFTER_GUIDE = """
 const { waitForTransactionReceipt } = wallet.extend(publicActions);
 const relay = (signed) => bundles.relay(signed, privateKeyToAccount(RELAYER_KEY));
 console.log(account.toLowerCase(), await bundles.getStatus(signed.bundle));
 console.log((await relay(JSON.parse(FROM_PYTHON))).status);
-const unwanted = await bundles.sign(wallet, [{ rollup: "east", to: BOB }]);
+const unwanted = await bundles.sign(wallet, [{ rollup: "east", to: BOB }], options);
 await waitForTransactionReceipt({ hash: await cancel(unwanted), pollingInterval: 200 });
 console.log(await bundles.getStatus(unwanted.bundle), await relay(unwanted).catch((error) => error.name));
 await waitForTransactionReceipt({ hash: await takeBack(TOKEN, 30n), pollingInterval: 200 });
+const byStranger = bundles.relay(unwanted, wallet.account);
+const refusedPath = await byStranger.catch((error) => error.path);
+console.log(refusedPath, await bundles.sign(wallet, calls).catch((error) => error.path));
 console.log(await new WalletBundles(client, TOKEN).getAccount("east", BOB).catch((error) => error.name));
 
 const attempt = JSON.parse(FIRST_ATTEMPT);
 console.log(await bundles.getStatus(attempt.bundle), await relay(attempt).catch((error) => error.name));
 const pair = [{ rollup: "west", to: BOB }, { rollup: "east", to: BOB }];
-await waitForTransactionReceipt({ hash: await cancel(await bundles.sign(wallet, pair)), pollingInterval: 200 });
-const next = await bundles.sign(wallet, pair);
-const independent = await bundles.sign(wallet, pair, { nonce: `0x${"ab".repeat(32)}` });
+const cancelled = await bundles.sign(wallet, pair, options);
+await waitForTransactionReceipt({ hash: await cancel(cancelled), pollingInterval: 200 });
+const next = await bundles.sign(wallet, pair, options);
+const independent = await bundles.sign(wallet, pair, { ...options, nonce: `0x${"ab".repeat(32)}` });
 console.log(next.bundle.nonce.slice(18) === attempt.bundle.nonce.slice(18) ? "same series" : "other series");
 console.log((await relay(independent)).status, (await relay(next)).status);
 
 const withData = (bytes) => [{ rollup: "east", to: TOKEN, data: `0x${"01".repeat(bytes)}` }];
 const withSixteenMessages = [...pair, ...pair, ...pair, ...pair, pair[0], pair[0]];
 const refusing = { account: wallet.account, signTypedData: () => Promise.reject({ path: "asked" }) };
-for (const calls of [withData(64_224), withData(64_225), withSixteenMessages, [...withSixteenMessages, pair[0]]]) {
-  console.log(await bundles.sign(refusing, calls).catch((error) => error.path));
+for (const calls of [withData(64_192), withData(64_193), withSixteenMessages, [...withSixteenMessages, pair[0]]]) {
+  console.log(await bundles.sign(refusing, calls, options).catch((error) => error.path));
 }
 """
 
@@ -220,6 +225,7 @@ def test_programs_of_the_guide_sign_relay_cancel_and_take_tokens_back(terminal: 
     contract = names["bundles"].address
     owner_key = derive_key(1)
     relayer_key = derive_key(2)
+    relayer = get_address(relayer_key)
     owner = get_address(owner_key)
     bob = b"\x77" * 20
     rollups = ("east", "west")
@@ -231,8 +237,10 @@ def test_programs_of_the_guide_sign_relay_cancel_and_take_tokens_back(terminal: 
         (token,) = {evm.deploy(rollup, initcode, key=relayer_key, salt=bytes(32)) for rollup in rollups}
         evm.run(names["pay_on_both"], contract, token, bob, owner_key, relayer_key)
         calls = [WalletCall(rollup, token, "transfer(address,uint256)", [bob, 1]) for rollup in rollups]
-        signed = evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=owner_key, nonce=bytes(32)))
-        attempt = evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=owner_key))
+        signed = evm.run(
+            lambda client: WalletBundles(client, contract).sign(calls, key=owner_key, relayer=relayer, nonce=bytes(32))
+        )
+        attempt = evm.run(lambda client: WalletBundles(client, contract).sign(calls, key=owner_key, relayer=relayer))
 
         package = compile_package(tmp_path)
         program = read_program("js", "Sign in the page", "Relay on your server", "Cancel, or take assets back")
@@ -244,6 +252,7 @@ def test_programs_of_the_guide_sign_relay_cancel_and_take_tokens_back(terminal: 
             TOKEN=to_hex(token),
             BOB=to_hex(bob),
             OWNER_KEY=to_hex(owner_key),
+            RELAYER=to_hex(relayer),
             RELAYER_KEY=to_hex(relayer_key),
             EAST=f"{url}/evm/east",
             FROM_PYTHON=json.dumps(signed.to_json()),
@@ -254,6 +263,7 @@ def test_programs_of_the_guide_sign_relay_cancel_and_take_tokens_back(terminal: 
             f"{to_hex(account)} executed",
             "committed",
             "cancelled SimulationError",
+            "account options.relayer",
             "MalformedError",
             "replaced SimulationError",
             "same series",

@@ -156,7 +156,8 @@ def test_wallet_bundles_use_ticks_like_any_others() -> None:
     async def pay(number: int, *targets: str) -> None:
         """Let a user sign payments on these chains and relay them herself."""
         key = derive_key(number)
-        signed = await bundles.sign([WalletCall(chain, payee, value=10**number) for chain in targets], key=key)
+        calls = [WalletCall(chain, payee, value=10**number) for chain in targets]
+        signed = await bundles.sign(calls, key=key, relayer=get_address(key))
         try:
             await bundles.relay(signed, key=key, payer=payer, seconds=MAX_SECONDS)
         except RevertedError as error:
