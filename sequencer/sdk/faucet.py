@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 
 import anyio
 
-from sequencer.api.errors import ErrorCode, explain_abort
+from sequencer.api.errors import NO_PAYER_REASON, ErrorCode, explain_abort
 from sequencer.api.results.state import AccountResponse
 from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
@@ -30,7 +31,10 @@ if TYPE_CHECKING:
 FAUCET_ACCOUNT = "faucet"
 FEE_AMOUNT = 1_000_000_000
 ASSET_AMOUNT = 1_000_000
+PAYER_AMOUNT = 100 * FEE_AMOUNT
+"""What the default payer of an Ethereum address gets. It covers the deposit of a bundle at raised prices too."""
 MAX_ATTEMPTS = 32
+_PAYER_TAG = b"sequencer devnet payer"
 _NONCE_ERRORS = ("nonce too low", "replacement transaction underpriced")
 _BUSY = "too many callers are using the faucet; try again later"
 
@@ -72,6 +76,33 @@ async def request_funds(
             await _send(client, faucet, builder, JournalEntry(journal, f"assets/{rollup.name}"))
             sent |= {f"{rollup.name}/{asset}": asset_amount for asset in assets}
     return sent
+
+
+async def fund_devnet_payer(client: Client, sender: bytes) -> Account:
+    """Return the devnet account that pays for the wrappers of an Ethereum address, after funding it if necessary.
+
+    Each address has its own, so that independent senders do not compete for sequence numbers.
+
+    Raises:
+        RejectedError: The network is not a devnet, so the sender has to name a payer. The reason is `NO_PAYER`.
+    """
+    await require_devnet_payer(client)
+    payer = Account(keccak(_PAYER_TAG + sender))
+    if int((await client.get_account(payer.address)).fee_balance) < PAYER_AMOUNT // 2:
+        await request_funds(client, payer.address, fee_amount=PAYER_AMOUNT, asset_amount=0)
+    return payer
+
+
+async def require_devnet_payer(client: Client) -> None:
+    """Raise like `fund_devnet_payer` unless the network has a faucet."""
+    try:
+        await _fetch_account(client)
+    except FaucetError:
+        message = (
+            "outside a devnet, a bundle with a leg on an external rollup needs a payer; "
+            "name a sequencer account with fee units (`payer` in the SDK, or --payer)"
+        )
+        raise RejectedError(ErrorCode.SERVER_ERROR, message, {"reason": NO_PAYER_REASON}) from None
 
 
 async def send_from_shared_key(client: EvmClient, call: Call, entry: JournalEntry) -> None:

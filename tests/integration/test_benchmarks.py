@@ -101,8 +101,8 @@ def test_scripts_of_the_guide_make_their_tables(terminal: Terminal) -> None:
 @pytest.mark.guide("benchmarking", "Routes, distance and failures")
 def test_bundle_benchmarks_of_the_guide_make_their_tables(terminal: Terminal) -> None:
     terminal.enter(f"export PYTHONPATH='{ROOT}'")
-    options = "--routes gossip gateway --delay-ms 20 --rates 10 --seconds 1 --validators 1"
-    assert "| 20 | gateway | 10 |" in terminal.run("benchmarks.routes", options).output
+    options = "--routes gossip --delay-ms 20 --rates 10 --seconds 1 --validators 1"
+    assert "| 20 | gossip | 10 |" in terminal.run("benchmarks.routes", options).output
     options = "--rate 10 --seconds 1 --warm-up-seconds 0 --accounts 30 --failure-chart failures.svg"
     assert "Mean fee" in terminal.run("benchmarks.many_rollups", options).output
     assert "50 ms one way" in Path("failures.svg").read_text()

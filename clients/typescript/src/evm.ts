@@ -72,7 +72,7 @@ export function checkLeg(leg: Partial<EvmLeg>, path: string, otherFields: string
 }
 
 /** A signed transaction with the id of its rollup. */
-export interface SignedLeg {
+interface SignedLeg {
   rollup: number;
   raw: Hex;
 }
@@ -169,7 +169,7 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, payerMa
 }
 
 /** Binds and signs the legs of a bundle that has only transactions, on any Ethereum rollups. */
-export async function signTransactions(genesis: Genesis, requests: EvmLeg[], body: EvmBody, payerMarker?: Hex) {
+async function signTransactions(genesis: Genesis, requests: EvmLeg[], body: EvmBody, payerMarker?: Hex) {
   const legs = requests.map((leg, i) => {
     const { id, evmChainId } = getEvmRollup(genesis, leg.rollup, `bundle.legs[${i}].rollup`, true);
     return { ...leg, namespace: id, chainId: evmChainId, from: leg.account.address, nonce: BigInt(leg.nonce) };

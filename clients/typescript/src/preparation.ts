@@ -20,17 +20,17 @@ export interface SendOptions {
   validUntil?: bigint;
   /** Only a bundle on embedded EVM rollups can have conditions. Its simulation ignores them. */
   conditions?: EvmCondition[];
-  /** The sequencer account that pays for the wrapper. A bundle on embedded EVM rollups has no wrapper. */
+  /** The sequencer account that pays for the wrapper, which a bundle on embedded EVM rollups lacks. A devnet has a default. */
   payer?: Account;
   /** The signers of the legs on other rollups, apart from the payer. */
   signers?: Account[];
-  /** Abort with CONTENDED instead of waiting behind another bundle. On an external rollup, this needs a `payer`. */
+  /** Abort with CONTENDED instead of waiting behind another bundle. */
   noWait?: boolean;
   timeoutMs?: number;
 }
 
-/** How a bundle reaches the log: as it is, in a gateway's wrapper, or in the wrapper of its own payer. */
-type Route = "embedded" | "gateway" | "payer";
+/** How a bundle reaches the log: as it is, or in a payer's wrapper. */
+type Route = "embedded" | "wrapper";
 
 export interface Connection {
   url: string;
@@ -67,12 +67,8 @@ export function chooseRoute(genesis: Genesis, legs: (TransactionRequest | LegReq
   }
   const remedy = "omitted unless all legs are on embedded EVM rollups; check them in a contract";
   check(conditions.length === 0, "options.conditions", remedy);
-  if (!isMixed && !payer) {
-    check(!options.noWait, "options.noWait", "given together with a payer, because a gateway's wrapper always waits");
-    return "gateway";
-  }
-  check(payer?.sign, "options.payer", "the account that pays for the wrapper, as seedToAccount returns it");
-  return "payer";
+  if (isMixed || payer) check(payer?.sign, "options.payer", "the account that pays for the wrapper, as seedToAccount returns it");
+  return "wrapper";
 }
 
 /** Fills in nonces, gas limits and fees, and the messages that a payer's wrapper declares. May throw a SimulationError. */
@@ -83,11 +79,11 @@ export async function completeLegs(node: Connection, requests: TransactionReques
   ]);
   // eth_estimateGas would run each leg alone, without the effects and messages of the earlier legs.
   const needsGas = requests.some(({ gas }) => gas === undefined);
-  const simulation = needsGas || route === "payer" ? await simulate(node, requests) : null;
+  const simulation = needsGas || route === "wrapper" ? await simulate(node, requests) : null;
   if (needsGas && simulation!.status !== "committed") throw new SimulationError(simulation!.reason, simulation!.legs);
   return requests.map((leg, i): WrappedLeg => {
     const gas = leg.gas ?? BigInt(simulation!.legs[i]!.gasEstimate);
-    const messages = route === "payer" ? readMessages(simulation!.legs[i]!.logs) : undefined;
+    const messages = route === "wrapper" ? readMessages(simulation!.legs[i]!.logs) : undefined;
     return { ...leg, ...fees[i], nonce: nonces[i]!, gas, messages };
   });
 }
@@ -116,7 +112,7 @@ async function chooseNonces(node: Connection, requests: TransactionRequest[]): P
 async function chooseFees(node: Connection, leg: TransactionRequest, route: Route) {
   if (leg.maxFeePerGas !== undefined) return {};
   // A payer pays for a raised price, so its transactions need no tip.
-  const suggestTip = () => (route === "payer" ? 0n : node.requestChain(leg.rollup, "eth_maxPriorityFeePerGas"));
+  const suggestTip = () => (route === "wrapper" ? 0n : node.requestChain(leg.rollup, "eth_maxPriorityFeePerGas"));
   const tip = BigInt(leg.maxPriorityFeePerGas ?? (await suggestTip()));
   const price = BigInt(await node.requestChain(leg.rollup, "eth_gasPrice"));
   return { maxFeePerGas: FEE_HEADROOM * price + tip, maxPriorityFeePerGas: tip };

@@ -42,12 +42,12 @@ interface Report {
 /**
  * Returns the report on a pending or committed version of a bundle, or else on one that has failed.
  *
- * The node asks only the executors of `chainIds`, and holds the call while the bundle is pending.
+ * The node asks no executors, and holds the call while the bundle is pending.
  */
-export async function findReport(poller: Poller, hashes: Hex[], chainIds: Hex[]): Promise<Report | null> {
+async function findReport(poller: Poller, hashes: Hex[]): Promise<Report | null> {
   let failed: Report | null = null;
   for (const hash of [bundleHash(hashes), ...hashes]) {
-    const report = await poller.callHeld<Report | null>("seq_getRawBundle", (waitMs) => [hash, chainIds, waitMs]);
+    const report = await poller.callHeld<Report | null>("seq_getRawBundle", (waitMs) => [hash, [], waitMs]);
     if (report?.status === "pending" || report?.status === "committed") return report;
     if (!failed || report?.status === "aborted") failed = report;
   }
@@ -57,7 +57,7 @@ export async function findReport(poller: Poller, hashes: Hex[], chainIds: Hex[])
 /** Returns the pending or decided version of a bundle on embedded rollups, if the node has one. */
 export async function findReplacement(poller: Poller, bundle: ItemIdentity): Promise<ItemIdentity | null> {
   const original = bundle.legs.map(({ digest }) => digest);
-  const report = await findReport(poller, original, []);
+  const report = await findReport(poller, original);
   if (!report || [...DROPPED_STATUSES, "unknown"].includes(report.status)) return null;
   const hashes = report.legs.map(({ hash }) => hash);
   const isVersion = hashes.length === original.length && hashes.some((hash, i) => hash === original[i]);

@@ -1,12 +1,15 @@
 /** Builds wrappers, the bundles that carry Ethereum transactions beside a payer and other legs (specs/extensions/ethereum/wrappers.md). */
-import { bytesToHex, decodeAbiParameters, parseAbiParameters, size, toEventSelector, zeroHash, type Hex } from "viem";
+import { bytesToHex, decodeAbiParameters, keccak256, parseAbiParameters, parseTransaction, size } from "viem";
+import { toEventSelector, zeroHash, type Hex } from "viem";
 import { buildBundle, operation, type BundleRequest, type LegRequest } from "./builder.js";
-import { legDigest, type Bundle } from "./bundle.js";
+import { bundleId, legDigest, storedBundle, type Bundle } from "./bundle.js";
 import * as c from "./codec.js";
 import { hash } from "./crypto.js";
 import { payerMarker } from "./encryption.js";
-import { checkLeg, evmBinding, getEvmRollup, signLegs, type EvmLeg } from "./evm.js";
+import { ensure } from "./errors.js";
+import { bundleHash, checkLeg, evmBinding, getEvmRollup, signLegs, type EvmLeg } from "./evm.js";
 import type { Genesis } from "./genesis.js";
+import { parseBytes } from "./transport.js";
 
 /** The default deadline of transactions with a payer marker, which the validity of their payer's bundle limits instead. */
 export const NO_DEADLINE = 2n ** 53n - 1n;
@@ -88,4 +91,17 @@ export async function buildWrapper(genesis: Genesis, request: WrapperRequest): P
     };
   }
   return bundle;
+}
+
+/** Returns the id of a wrapper, and throws a VerificationError unless it carries the bundle with this hash. */
+export function identifyWrapper(genesis: Genesis, encoded: Hex, hash: Hex): Hex {
+  const wrapper = c.deserialize(storedBundle, parseBytes(encoded, "wrapper"), "wrapper");
+  const raws = wrapper.legs.map(({ entries }) => entries[0] ?? "0x");
+  ensure(bundleHash(raws.map((raw) => keccak256(raw))) === hash.toLowerCase(), "the wrapper carries another bundle");
+  for (const [index, leg] of wrapper.legs.entries()) {
+    const chainId = genesis.rollups.find(({ id }) => id === leg.rollup)?.evmChainId;
+    const isOnItsChain = Number(chainId) === parseTransaction(raws[index]!).chainId;
+    ensure(isOnItsChain && leg.conditions.length > 0, "the wrapper's outcome is not that of its transactions");
+  }
+  return bundleId(wrapper);
 }

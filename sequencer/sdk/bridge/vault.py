@@ -32,6 +32,7 @@ from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ClientError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
+from sequencer.sdk.faucet import fund_devnet_payer, require_devnet_payer
 from sequencer.sdk.sending.journal import PaymentJournal, Signed
 
 LEG_GAS = 150_000
@@ -77,7 +78,7 @@ class _Transfer:
 
 
 class VaultClient:
-    """Sends the transfers of one rollup through a gateway, or in wrappers for which `payer` pays.
+    """Sends the transfers of one rollup in wrappers for which `payer` pays. A devnet has a default payer.
 
     The escrow chain accepts each id of a sender once. A transfer whose outcome is unknown is therefore signed again.
     """
@@ -106,8 +107,13 @@ class VaultClient:
             raise LocalError(f"rollup: {problem}; use one without --fund or --alloc", check="rollup.bridge")
         return cls(client, rollup, escrow, journal, payer)
 
-    async def check_executor(self) -> None:
-        """Raise `LocalError` if none of the client's nodes executes the rollup or relays to an executor."""
+    async def check_route(self) -> None:
+        """Raise `LocalError` if none of the client's nodes executes the rollup or relays to an executor.
+
+        Raise `RejectedError` if nobody would pay for the wrapper.
+        """
+        if self._payer is None:
+            await require_devnet_payer(self._client)
         try:
             await self._evm.get_balance(self.rollup.name, VAULT_ADDRESS)
         except ResponseError as error:
@@ -124,7 +130,7 @@ class VaultClient:
         return max(GAS_ALLOWANCE_GWEI, 3 * wei // (2 * WEI_PER_GWEI))
 
     async def _suggest_fees(self, rollup: Rollup) -> tuple[int, int]:
-        return await self._evm.suggest_fees(rollup.name, has_payer=self._payer is not None)
+        return await self._evm.suggest_fees(rollup.name, has_payer=True)
 
     async def deposit(self, key: bytes, recipient: bytes, gwei: int, entry_id: Digest) -> Height:
         """Pass on the ether that an inbox entry has credited on the escrow chain, and return a height after that."""
@@ -137,7 +143,7 @@ class VaultClient:
         if not earlier:
             if not gwei or not any(payee):
                 raise LocalError("a withdrawal needs a positive amount, and a payee other than the zero address")
-            await self.check_executor()
+            await self.check_route()
         transfer_id = earlier[0] if earlier else secrets.token_bytes(32)
         transfer = _Transfer(transfer_id, source=self.rollup, destination=self.escrow, recipient=payee, gwei=gwei)
         return await self._complete(transfer, key, action)
@@ -145,7 +151,7 @@ class VaultClient:
     async def _complete(self, transfer: _Transfer, key: bytes, action: str) -> Height:
         """Send bundles until the escrow chain proves the transfer.
 
-        The action stays in the journal after any failure, because anyone can resubmit a bundle that has aborted.
+        The action stays in the journal after any failure, because a bundle whose outcome is unknown can still run.
         """
         record_key = make_storage_key(VAULT_ADDRESS, compute_transfer_slot(get_address(key), transfer.id))
         deadline = anyio.current_time() + RETRY_SECONDS
@@ -181,14 +187,11 @@ class VaultClient:
                 remedy = "withdraw less"
             else:
                 remedy = "wait for lower fees, or deposit the difference there"
-            if self._payer is None and (lock_tip or release_tip):
-                remedy += ", or pay for the raised price in fee units with --payer"
             raise L1Error(f"{problem}; {remedy}", "insufficient_funds")
         lock = encode_call(LOCK_SIGNATURE, advance, destination.chain_id, transfer.recipient, transfer.id)
         release = encode_call(RELEASE_SIGNATURE, advance, source.chain_id, transfer.recipient, transfer.id)
-        # A payer's marker is added to the gas limit, and the advance must cover it too.
-        gas = LEG_GAS if self._payer is None else LEG_GAS - MARKER_GAS
-        call_vault = partial(Call, to=VAULT_ADDRESS, key=key, gas=gas)
+        # The payer's marker is added to the gas limit, and the advance must cover it too.
+        call_vault = partial(Call, to=VAULT_ADDRESS, key=key, gas=LEG_GAS - MARKER_GAS)
         calls = [
             call_vault(
                 source.name, data=lock, value=value, max_fee_per_gas=lock_fee, max_priority_fee_per_gas=lock_tip
@@ -197,6 +200,4 @@ class VaultClient:
                 destination.name, data=release, max_fee_per_gas=release_fee, max_priority_fee_per_gas=release_tip
             ),
         ]
-        if self._payer is None:
-            return await self._evm.sign_bundle(calls)
-        return await self._evm.sign_wrapper(calls, self._payer)
+        return await self._evm.sign_wrapper(calls, self._payer or await fund_devnet_payer(self._client, sender))

@@ -8,12 +8,12 @@ Example:
 Addresses are 20 bytes, keys are 32 bytes, and amounts are in wei. Whether a bundle committed is verified against the
 genesis. Call results, logs, gas and revert reasons are the node's report.
 
-Transactions for an external rollup travel in a *wrapper* (A36), for which a gateway pays unless the caller does. One of
-the nodes must execute that rollup or relay to its executors, as every node of a devnet does.
+Transactions for an external rollup travel in a *wrapper* (A36), for which a gateway pays only if the transaction
+is plain. One of the nodes must execute that rollup or relay to its executors, as every node of a devnet does.
 
 A browser wallet cannot sign the transactions of a bundle. Its *owner* signs a *wallet bundle* instead, which is one
-EIP-712 structure with all calls, and any *relayer* sends that. The calls come from the owner's *bundle account*, a
-contract that only she controls.
+EIP-712 structure with all calls, and names the *relayer* that sends them. The calls come from the owner's *bundle
+account*, a contract that only she controls.
 """
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, Contract, compute_create2_address, load_contract

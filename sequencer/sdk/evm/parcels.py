@@ -138,8 +138,9 @@ class EthereumParcel(Parcel):
 
 
 class GatewayParcel(EthereumParcel):
-    """A transaction or bundle that a gateway puts into a wrapper, whose receipt is the proof (A39).
+    """A transaction that a gateway puts into a wrapper, whose receipt is the proof (A39).
 
+    It can also be a bundle that somebody else has wrapped. No gateway takes one, but they all report on it.
     For a plain transaction, that proves only its publication, so its outcome is the one in the executor's receipt.
     """
 

@@ -303,8 +303,6 @@ def test_A26_no_wait_reaches_every_wrapper_of_a_payer_and_is_refused_for_a_gatew
                     assert item.wrapper is not None
                     assert item.wrapper.bundle.no_wait == no_wait
             with pytest.raises(LocalError, match=r"^no_wait:"):
-                await evm.send_bundle([call], no_wait=True)
-            with pytest.raises(LocalError, match=r"^no_wait:"):
                 await evm.transact(call, no_wait=True)
 
     with start_network(["east"]) as devnet:

@@ -18,7 +18,7 @@ from sequencer.cli.main import main
 from sequencer.sdk.builder import DEFAULT_VALID_SECONDS
 from sequencer.sdk.evm import derive_key
 from sequencer.sdk.sending.submission import Submission
-from sequencer.testing import Devnet
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call
 from tests.support.devnet import run_cli, run_json
 from tests.support.tools import needs_engine
@@ -133,7 +133,8 @@ def test_payment_that_has_expired_is_signed_again(devnet: Devnet, monkeypatch: p
     payment = Payment(devnet, "native")
     monkeypatch.setattr("sequencer.sdk.builder.DEFAULT_VALID_SECONDS", 1)
     interrupt(devnet, payment.words, "submit")
-    time.sleep(3)
+    expired_at = time.time() + 3
+    wait_until(lambda: time.time() > expired_at, 10, "the bundle to expire")
     monkeypatch.setattr("sequencer.sdk.builder.DEFAULT_VALID_SECONDS", DEFAULT_VALID_SECONDS)
     assert (run_json(devnet, *payment.words)["status"], payment.count()) == ("committed", 1)
 

@@ -10,7 +10,7 @@ from sequencer.api.ethereum import LegCall, LegCallResult, LogFields
 from sequencer.node.rpc.eth.sources.relay import GET_BUNDLE, RelaySource
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
-from sequencer.testing import Devnet, wait_until
+from sequencer.testing import Devnet
 from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
@@ -39,14 +39,12 @@ def test_A39g_outcome_from_an_unrelated_rollup_is_ignored(monkeypatch: pytest.Mo
             assert client.request("left", "seq_getRawBundle", bytes(32)) is None
 
 
-def test_A39e_gateway_survives_a_malformed_message_in_a_repeated_simulation(monkeypatch: pytest.MonkeyPatch) -> None:
-    destinations: list[int] = []
-
+def test_A39e_simulation_aborts_on_a_message_to_an_impossible_chain(monkeypatch: pytest.MonkeyPatch) -> None:
     async def simulate_legs(source: RelaySource, legs: list[LegCall]) -> LegCallResult:
         if len(legs) > 1:
             return LegCallResult()
         key = bytes([1]) * 32
-        data = bytes(64) + destinations.pop(0).to_bytes(32) + bytes(96)
+        data = bytes(64) + (2**64).to_bytes(32) + bytes(96)
         sent = LogFields(address=MAILBOX_ADDRESS, topics=(SENT_TOPIC, key), data=data)
         taken = LogFields(address=MAILBOX_ADDRESS, topics=(TAKEN_TOPIC, key), data=b"")
         return LegCallResult(logs=(sent, taken))
@@ -57,8 +55,4 @@ def test_A39e_gateway_survives_a_malformed_message_in_a_repeated_simulation(monk
         Devnet(1, "left:evm:executors=1,right:evm:executors=1", time="virtual", seed=1) as devnet,
         SyncEvmClient(devnet.get_url("left-0")) as client,
     ):
-        # The first message makes the wrapper abort, so that the gateway simulates it again outside any request.
-        destinations += [client.get_rollup("right").chain_id, 2**64]
-        client.submit(client.sign_bundle(calls))
-        wait_until(lambda: not destinations, 30, "the second simulation")
-        assert client.transact(calls[0]).is_committed
+        assert "UNTAKEN_MESSAGE" in client.simulate(calls).reason

@@ -8,10 +8,11 @@ import pytest
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
+from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.sdk import Account, Bundle, choose_valid_until, sign_bundle
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.evm import Call, SyncEvmClient, derive_key, get_address
+from sequencer.sdk.evm import Call, SignedItem, SyncEvmClient, derive_key, get_address
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
 from tests.support.geth import needs_geth
@@ -31,20 +32,29 @@ def read_gateway_account(home: Path) -> Account:
     return Account(read_key(home / "keys" / "gateway.pem"))
 
 
-def test_A39c_gateway_that_pays_for_no_bundles_keeps_its_funds_and_serves_wallets_and_payers() -> None:
-    options = ["--set", "executor.pays_for_bundles=false"]
-    with Devnet(1, "left:evm:executors=1", options=options, time="virtual", seed=1) as devnet:
-        with devnet.client() as client:
-            alice = Account(client.get_dev_accounts()[0].seed)
+def test_A39c_gateway_pays_for_plain_transactions_but_not_for_bundles() -> None:
+    with Devnet(1, "left:evm:executors=1", time="virtual", seed=1) as devnet:
         for node in ("left-0", "val0"):
             with SyncEvmClient(devnet.get_url(node)) as evm:
                 assert evm.transact(PAYMENT).is_committed
                 funds = devnet.get_metrics("left-0")["sequencer_gateway_balance"]
+                item = evm.sign_bundle([PAYMENT])
                 with pytest.raises(ResponseError, match="--payer") as refusal:
-                    evm.send_bundle([Call("left", PAYEE, key=KEY, gas=7_900_000)])
+                    evm.submit(SignedItem(item.transactions, item.valid_until))
                 assert refusal.value.data["reason"] == "NO_PAYER"
-                assert evm.send_bundle([PAYMENT], payer=alice).is_committed
+                assert evm.send_bundle([PAYMENT]).is_committed
                 assert devnet.get_metrics("left-0")["sequencer_gateway_balance"] == funds
+
+
+def test_bundle_without_a_payer_is_refused_where_no_faucet_is_public(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(NodeBackend, "get_dev_accounts", lambda backend: None)
+    with (
+        Devnet(1, "left:evm:executors=1", time="virtual", seed=1) as devnet,
+        SyncEvmClient(devnet.get_url("left-0")) as evm,
+        pytest.raises(ResponseError, match="--payer") as refusal,
+    ):
+        evm.send_bundle([PAYMENT])
+    assert refusal.value.data["reason"] == "NO_PAYER"
 
 
 @pytest.mark.parametrize(
@@ -124,9 +134,8 @@ def test_A39f_gateway_refuses_less_than_its_lowest_tip_and_suggests_enough() -> 
     ):
         for max_fee, tip in ((2 * TIP, TIP - 1), (TIP, TIP)):
             cheap = Call("left", PAYEE, key=KEY, max_fee_per_gas=max_fee, max_priority_fee_per_gas=tip)
-            for item in (evm.sign_transaction(cheap), evm.sign_bundle([cheap])):
-                with pytest.raises(ResponseError, match="underpriced"):
-                    evm.submit(item)
+            with pytest.raises(ResponseError, match="underpriced"):
+                evm.submit(evm.sign_transaction(cheap))
         assert evm.transact(PAYMENT).is_committed
         assert evm.get_balance("left", FEE_RECIPIENT) == 21_000 * TIP
         assert evm.send_bundle([PAYMENT]).is_committed

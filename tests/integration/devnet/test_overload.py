@@ -12,17 +12,12 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import AccessMode, Equals
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
-from sequencer.sdk.evm import bind_and_sign
 from sequencer.testing import Checker, Devnet, wait_until
-from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender
-from sequencer.testing.rpc import call_batch
 from tests.support.devnet import INIT_TIMING
-from tests.support.tools import needs_engine
 from tests.support.waiting import pass_virtual_time
 
 EXTERNAL = "left:executors=1,right:executors=1"
@@ -190,32 +185,6 @@ def test_O12_slow_executor_behind_four_full_nodes_loses_no_swap_beside_payments(
         devnet.cpu_cost("gamma-0", milliseconds=30)
         trio.run(send_everything, accounts[0], accounts[1:])
     assert outcomes == {"COMMIT": 115}
-
-
-@pytest.mark.release
-@needs_engine
-def test_O12_overload_through_a_gateway_times_out_no_bundle() -> None:
-    count = 100
-    rollups = "left:evm:executors=3,right:evm"
-    with Devnet(1, rollups, accounts=count, time="virtual", seed=1) as devnet:
-        with devnet.client() as client:
-            genesis = client.fetch_genesis()
-        drafts = [Transaction(chain_id=rollup.chain_id, gas=100_000, to=bytes(20)) for rollup in genesis.rollups]
-        bundles = []
-        for account in devnet.ready["ethereum"]["accounts"]:
-            sender = EthereumSender(bytes.fromhex(account["private_key"].removeprefix("0x")))
-            legs = [sender.complete(draft) for draft in drafts]
-            signed = bind_and_sign(genesis.network_id, legs, [sender.key, sender.key], NO_EXPIRY)
-            transactions = [to_hex(transaction.raw) for transaction in signed.transactions]
-            bundles.append({"bundle": {"txs": transactions, "validUntil": hex(NO_EXPIRY)}})
-        for executor in ("left-1", "left-2"):  # The gateway itself stays fast, or its simulations would pace the load.
-            devnet.cpu_cost(executor, milliseconds=40)
-        gateway = f"{devnet.get_url('left-0')}/evm/left"
-        replies = call_batch(gateway, "seq_sendRawBundle", bundles, MAX_SECONDS)
-        assert [reply for reply in replies if "error" in reply] == []
-        hashes = [{"hash": reply["result"]["bundleHash"]} for reply in replies]
-        found = call_batch(gateway, "seq_getRawBundle", hashes, MAX_SECONDS)
-        assert count_outcomes(devnet, [reply["result"]["wrapperId"] for reply in found]) == {"COMMIT": count}
 
 
 @pytest.mark.release

@@ -9,8 +9,10 @@ from typing import Any
 import pytest
 
 from sequencer import sdk
-from sequencer.sdk import client as client_module
+from sequencer.protocol.items.extensions.wrapper import make_legs
+from sequencer.sdk import builder as builder_module
 from sequencer.sdk.evm import Call, Outcome, RevertedError, SignedItem, SyncEvmClient, derive_key
+from sequencer.sdk.evm.wrappers import WrapperDraft
 from sequencer.testing import Devnet
 from tests.support.retry_loops import load_retry_loops
 from tests.support.tools import needs_engine
@@ -38,7 +40,7 @@ def test_loop_outlasts_a_timeout_and_a_suspension_and_pays_once(
                 with suppress(sdk.RejectedError):
                     client.send(attempt)
 
-    monkeypatch.setattr(client_module, "sign_bundle", sign_and_record)
+    monkeypatch.setattr(builder_module, "sign_bundle", sign_and_record)
     loops = load_retry_loops(between_attempts)
     with devnet.client() as client:
         alice = sdk.Account(client.get_dev_accounts()[0].seed)
@@ -70,7 +72,6 @@ class _WatchedClient:
     """A user's client, whose first attempt times out and is then known to a stranger."""
 
     def __init__(self, devnet: Devnet, evm: SyncEvmClient) -> None:
-        self.get_nonce = evm.get_nonce
         with devnet.client() as client:
             self.payer = sdk.Account(client.get_dev_accounts()[0].seed)
         self._devnet = devnet
@@ -89,11 +90,21 @@ class _WatchedClient:
         raise caught.value
 
     def resend_as_stranger(self) -> None:
-        """Give the aborted transactions to a gateway, and wait until it has committed them."""
-        assert self._aborted is not None
-        copy = SignedItem(self._aborted.transactions, self._aborted.valid_until)
-        self._evm.submit(copy)
-        self._evm.wait(copy).require_commit()
+        """Try to run the aborted transactions through a gateway, in their own wrapper, and in another."""
+        item = self._aborted
+        assert item is not None
+        with pytest.raises(sdk.RejectedError) as refusal:
+            self._evm.submit(SignedItem(item.transactions, item.valid_until))
+        assert refusal.value.reason == "NO_PAYER"
+        self._evm.submit(item)
+        assert not self._evm.wait(item).is_committed
+        with self._devnet.client() as client:
+            stranger = sdk.Account(client.get_dev_accounts()[1].seed)
+            legs = make_legs(item.transactions, {}, stranger.address, item.valid_until, client.genesis.item_rules)
+            wrapper = WrapperDraft(client.genesis, stranger.address, item, legs, ()).build(0, 0)
+            with pytest.raises(sdk.RejectedError) as refusal:
+                client.send(sdk.sign_bundle(wrapper, [stranger]))
+            assert refusal.value.reason == "BAD_BINDING"
 
     def list_payments(self) -> list[int]:
         return [self._evm.get_balance(chain, PAYEE) for chain in CHAINS]
@@ -110,35 +121,9 @@ CALLS = [Call(chain, PAYEE, value=5, key=derive_key(0)) for chain in CHAINS]
 
 
 @needs_engine
-def test_loop_commits_the_retry_of_a_bundle_that_has_timed_out_at_a_gateway(user: _WatchedClient) -> None:
-    loops = load_retry_loops(lambda: None)
-    assert loops["send_through_gateway"](user, CALLS).is_committed
-    with pytest.raises(sdk.ResponseError, match=r"(?i)nonce"):
-        user.resend_as_stranger()
-    assert user.list_payments() == [5, 5]
-
-
-@needs_engine
-def test_loop_with_nonces_pays_once_if_a_stranger_commits_the_aborted_attempt_first(user: _WatchedClient) -> None:
+@pytest.mark.parametrize("names_payer", [False, True])
+def test_A39e_nobody_can_send_the_legs_of_an_aborted_bundle_again(user: _WatchedClient, names_payer: bool) -> None:
     loops = load_retry_loops(user.resend_as_stranger)
-    with pytest.raises(sdk.ClientError, match=r"(?i)nonce"):
-        loops["send_through_gateway"](user, CALLS)
-    assert user.list_payments() == [5, 5]
-
-
-@needs_engine
-def test_loop_without_nonces_pays_twice_as_the_guide_warns(user: _WatchedClient) -> None:
-    loops = load_retry_loops(user.resend_as_stranger)
-    loops["send_until_answered"](lambda: user.send_bundle(CALLS))
-    assert user.list_payments() == [10, 10]
-
-
-@needs_engine
-def test_stranger_cannot_send_an_aborted_attempt_that_had_its_own_payer(user: _WatchedClient) -> None:
-    def fail_to_resend() -> None:
-        with pytest.raises(sdk.ResponseError, match="payer"):
-            user.resend_as_stranger()
-
-    loops = load_retry_loops(fail_to_resend)
-    loops["send_until_answered"](lambda: user.send_bundle(CALLS, payer=user.payer))
+    payer = user.payer if names_payer else None
+    assert loops["send_until_answered"](lambda: user.send_bundle(CALLS, payer=payer)).is_committed
     assert user.list_payments() == [5, 5]

@@ -91,7 +91,7 @@ def test_flood_for_a_silent_rollup_leaves_slots_and_connections_for_the_others()
         devnet.pause("right-0")
         with (
             flood(f"{url}/evm/right", "eth_getBalance", f"0x{RECIPIENT.hex()}", "latest") as reads,
-            flood(url, "seq_sendRawBundle", bundle) as bundles,  # These wait in the gateway of `left`.
+            flood(url, "seq_simulateRawBundle", bundle) as bundles,
         ):
             trio.run(use_other_rollups)
             for threads in (reads, bundles):

@@ -200,7 +200,7 @@ def test_A57_payer_deposits_and_withdraws_in_its_own_wrappers(
     assert count_wrappers() - earlier_wrappers == (2 if rollup in ROLLUPS else 1)
 
 
-async def test_A57_account_without_gas_deposits_and_withdraws_through_a_gateway_at_a_raised_price(
+async def test_A57_account_without_gas_deposits_and_withdraws_with_the_default_payer_at_a_raised_price(
     devnet: Devnet,
 ) -> None:
     key = secrets.token_bytes(32)

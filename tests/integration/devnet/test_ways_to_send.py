@@ -6,7 +6,6 @@ outcome, the cell continues the payment as the documents say, which for a comman
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -105,6 +104,10 @@ class Column:
         return sorted(running, key=lambda name: name == "val0")
 
 
+def wait_for_blocks(devnet: Devnet, count: int) -> None:
+    devnet.wait_for_height(["val0"], devnet.call("val0", "seq_status")["height"] + count)
+
+
 def dead_node(column: Column) -> Iterator[tuple[Way, list[str]]]:
     """The first node acknowledges the payment, and dies before any peer has it."""
     for way, cell in column.cells.items():
@@ -116,7 +119,6 @@ def dead_node(column: Column) -> Iterator[tuple[Way, list[str]]]:
                 column.devnet.partition([node])
             column.gate.forward()
             column.gate.release(is_lost=False)
-            time.sleep(0.1)
             column.devnet.kill(node)
         reports = column.continue_if_open(way, reports, column.list_nodes(), 4)
         column.devnet.heal()
@@ -124,7 +126,7 @@ def dead_node(column: Column) -> Iterator[tuple[Way, list[str]]]:
 
 
 def restart(column: Column) -> Iterator[tuple[Way, list[str]]]:
-    """The user's only node dies before it has answered, and returns two seconds later."""
+    """The user's only node dies before it has answered, and returns two blocks later."""
     for way, cell in column.cells.items():
         reports: list[str] = []
         cell.fund(way)
@@ -132,7 +134,7 @@ def restart(column: Column) -> Iterator[tuple[Way, list[str]]]:
             column.gate.forward()
             column.devnet.kill(node)
             column.gate.release(is_lost=True)
-            time.sleep(2)
+            wait_for_blocks(column.devnet, 2)
             column.devnet.heal()
         yield way, column.continue_if_open(way, reports, [node])
 
@@ -144,7 +146,7 @@ def lost_answer(column: Column) -> Iterator[tuple[Way, list[str]]]:
         cell.fund(way)
         with column.intercept(way, column.list_nodes(), reports):
             column.gate.forward()
-            time.sleep(0.5)
+            wait_for_blocks(column.devnet, 1)
             column.gate.release(is_lost=True)
         yield way, column.continue_if_open(way, reports, column.list_nodes())
 
@@ -204,7 +206,7 @@ def test_payment_happens_once_and_its_report_is_true(
         ways = [way for way in WAYS if way.is_real == is_real]
         cells = {way: Cell(devnet, gate, tmp_path / f"cell-{index}", package) for index, way in enumerate(ways)}
         told = dict(fault(Column(devnet, gate, cells, monkeypatch)))
-        time.sleep(5)  # A second copy would have run by now.
+        wait_for_blocks(devnet, 5)  # A second copy would have run by now.
         counts = {way: way.count_payments(cell) for way, cell in cells.items()}
     wrong = {}
     for way, reports in told.items():

@@ -66,8 +66,8 @@ async def test_A39e_token_bundle_commits_and_aborts_on_external_and_embedded_rol
     assert {log["transactionHash"] for log in await evm.request("right", "eth_getFilterChanges", logs)} == {
         "0x" + outcome.item.hashes[1].hex()
     }
-    with pytest.raises(RevertedError, match="no such message"):  # The gateway pays for no predictable abort.
-        await evm.send_bundle(bridge("right", RECIPIENT, 200_000))
+    with pytest.raises(RevertedError, match="no such message"):  # Without gas limits, the simulation stops it.
+        await evm.send_bundle(bridge("right", RECIPIENT))
     with pytest.raises(RevertedError) as aborted:
         await evm.send_bundle(bridge("right", RECIPIENT, 200_000), payer=alice, seconds=SECONDS)
     assert aborted.value.outcome is not None
@@ -116,12 +116,12 @@ async def test_A39c_plain_transactions_beyond_the_gas_budget_all_run_and_are_arc
 async def test_A36f_stolen_leg_in_a_plain_wrapper_gets_no_receipt_and_no_report(homes: Homes, evm: EvmClient) -> None:
     item = await evm.sign_bundle([Call(name, RECIPIENT, key=KEY, value=5) for name in ("left", "right")])
     stolen = item.transactions[0]
-    with pytest.raises(ResponseError, match="seq_sendRawBundle"):
+    with pytest.raises(ResponseError, match="bound to another payer"):
         await evm.request("left", "eth_sendRawTransaction", stolen.raw)
     thief = TrafficPayer(homes.accounts["alice"], 0, 0)
     wrapper = TrafficSigner(homes.genesis).wrap_plain(evm.get_rollup("left"), [stolen], thief)
     await evm.client.send(wrapper)
-    assert (await evm.client.wait_for_final(wrapper.id, SECONDS)).status is Status.COMMIT
+    assert (await evm.client.wait_for_final(wrapper.id, SECONDS)).status is Status.PUBLISHED
     async with homes.client("left-0") as executor:
         await executor.wait_for_final(wrapper.id, SECONDS)
     assert (await evm.request("left", "seq_getRawBundle", wrapper.id))["legs"] == []
@@ -154,8 +154,6 @@ async def test_A39f_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it
     underpriced = replace(call, max_fee_per_gas=10**10, max_priority_fee_per_gas=9 * 10**9)
     with pytest.raises(ResponseError, match="transaction underpriced: left is congested"):
         await evm.transact(underpriced)
-    with pytest.raises(ResponseError, match=r"right is congested.*--payer"):
-        await evm.send_bundle([call, replace(underpriced, rollup="right")])
     # viem takes its fees from the first method, and cast from the second.
     filled = await evm.request("left", "eth_fillTransaction", {"from": HOLDER, "to": RECIPIENT})
     history = await evm.request("left", "eth_feeHistory", "0xa", "latest", [20])
@@ -166,7 +164,7 @@ async def test_A39f_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it
     assert (await evm.send_bundle([call, replace(call, rollup="right")], seconds=SECONDS)).is_committed
 
 
-async def test_A39f_gateway_sends_bundles_while_the_prices_of_slots_and_keys_are_raised(
+async def test_A54_default_payer_sends_bundles_while_the_prices_of_slots_and_keys_are_raised(
     homes: Homes, evm: EvmClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def get_price(meters: Meters, namespace: RollupId, resource: Resource) -> int:

@@ -7,9 +7,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from examples.mixed import HOLDER, KEY
-from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.sdk.evm.signing import bind_and_sign
+from examples.mixed import HOLDER
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.virtual.world import World
 from tests.integration.eth.conftest import EthNode, start_node
@@ -88,11 +86,3 @@ async def test_simulated_bundle_with_a_leg_that_does_not_fit_aborts(
     for recipient, reason in ((BOB, ""), (NEWCOMER, "STATE_FULL")):
         calls = [{"chainId": each, "from": HOLDER, "to": recipient, "value": "0x1"} for each in chains]
         assert (await node.call("seq_simulateRawBundle", {"txs": calls}))["reason"] == reason
-    if homes.executor_names:  # A gateway would pay for the abort.
-        legs = [
-            Transaction(chain_id=each, sender=HOLDER, gas=30_000, max_fee_per_gas=10**11, to=NEWCOMER, value=1)
-            for each in chains
-        ]
-        signed = bind_and_sign(homes.genesis.network_id, legs, [KEY, KEY], 2**33).transactions
-        bundle = {"txs": [each.raw for each in signed], "validUntil": hex(2**33)}
-        assert (await node.fail("seq_sendRawBundle", bundle))[1].startswith("state full")

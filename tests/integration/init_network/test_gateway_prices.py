@@ -22,7 +22,7 @@ def test_A39f_suggested_tip_suffices_for_any_gas_limit_while_junk_keeps_the_pric
     rollup = network.genesis.get_rollup(1)
     attacker = network.keys["bob"]
     node = Mock(amended_genesis=network.genesis, get_executed_state=lambda: network.engine.state)
-    gateway = Payer(node, Mock(), network.keys["alice"], min_tips={})
+    gateway = Payer(node, Mock(), network.keys["alice"], rollup, min_tip_wei=0)
 
     def publish_junk(gas: int) -> None:
         leg = Leg(rollup.id, attacker.public_key, (), (Operation("transact", (gas,)),), None, (b"x",))
@@ -31,10 +31,10 @@ def test_A39f_suggested_tip_suffices_for_any_gas_limit_while_junk_keeps_the_pric
     while network.engine.admission.get_gas_price(rollup.id) < multiple * MIN_PRICE:
         publish_junk(rollup.gas_per_second // 2)
     for gas in (21_000, 150_000, MAX_WRAPPER_GAS):
-        tip = gateway.suggest_tip(rollup)
+        tip = gateway.suggest_tip()
         for _ in range(10):  # The price goes on rising while the user signs.
             publish_junk(rollup.gas_per_second // 2)
         offer = network.transaction(rollup.id, HONEST, gas=gas, max_fee_per_gas=MIN_BASE_FEE + tip)
-        gateway.check_price(rollup, replace(offer, max_priority_fee_per_gas=tip), MIN_BASE_FEE)
+        gateway.check_price(replace(offer, max_priority_fee_per_gas=tip), MIN_BASE_FEE)
     with pytest.raises(RpcError, match=r"team is congested.*--payer"):
-        gateway.check_price(rollup, offer, MIN_BASE_FEE)
+        gateway.check_price(offer, MIN_BASE_FEE)

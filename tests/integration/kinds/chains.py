@@ -83,7 +83,7 @@ class Chain:
         return bytes.fromhex(self.transact(to=b"", data=make_initcode(code))["contractAddress"][2:])
 
     def sign_bundle(self, client: SyncEvmClient, calls: Sequence[Call]) -> SignedItem:
-        """Sign a bundle that needs no gateway."""
+        """Sign a bundle, in a wrapper if the chain needs one."""
         item: SignedItem
         item = client.sign_bundle(calls) if self.kind == "embedded" else client.sign_wrapper(calls, self.payer)
         return item

@@ -69,8 +69,8 @@ DIFFERENCES = (
     Difference(
         "The pending nonce, while a bundle is undecided",
         "Counts the bundle",
-        "Counts it only at the gateway that took it. A transaction that loses the same nonce is `replaced`.",
-        "Counts it only at the gateway that took it. A transaction that loses the same nonce is `replaced`.",
+        "Does not count it. A transaction that loses the same nonce is `replaced`.",
+        "Does not count it. A transaction that loses the same nonce is `replaced`.",
         kinds=EXTERNAL,
         observe=observations.counts_a_waiting_bundle,
         observed=(True, False, False),

@@ -67,7 +67,7 @@ def count_nonces_of_an_abort(chain: Chain) -> int:
 
 
 def counts_a_waiting_bundle(chain: Chain) -> bool:
-    """Return whether the pending nonce counts a bundle that the validator has taken, and no gateway."""
+    """Return whether the pending nonce counts a bundle that the validator has taken."""
     nonce = chain.read_nonce()
     with chain.connect() as client, SyncClient(chain.node_url) as native:
         genesis = native.fetch_genesis()

@@ -227,7 +227,7 @@ async def test_O5_gateway_acknowledges_only_what_it_has_written_and_keeps_it_at_
         nursery.start_soon(send_unwritten)  # This one must not get "already known".
     await wait_for_failure(homes, "left-0")
 
-    monkeypatch.setattr(Payer, "get_surcharge", lambda payer, rollup: 10**18)
+    monkeypatch.setattr(Payer, "get_surcharge", lambda payer: 10**18)
     await homes.start("left-0")
     with trio.fail_after(20):
         while await call_gateway("eth_getTransactionByHash", written.hashes[0]) is None:

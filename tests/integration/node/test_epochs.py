@@ -78,7 +78,7 @@ async def test_E13_old_network_runs_but_a_new_node_needs_the_right_trusted_epoch
     async def restart_with(trust: TrustedEpoch) -> None:
         await homes.kill("full")
         path = homes.get_home("full") / "config.toml"
-        path.write_text(re.sub(r'(?m)^trust = ".*"', f'trust = "{trust}"', path.read_text()))
+        path.write_text(re.sub(r'(?m)^(# )?trust = ".*"', f'trust = "{trust}"', path.read_text()))
         await homes.start("full")
 
     async def wait_for_state(text: str) -> None:

@@ -162,15 +162,15 @@ def test_U4_network_with_every_role_and_an_l1_keeps_its_balances_through_new_par
     Path("a/relayer.key").write_text(derive_key(6).hex())
     change_setting(Path("a"), "l1.relayer_key_file", "relayer.key")
     change_setting(Path("a"), "l1.turn_seconds", "0")
-    change_setting(Path("far-0"), "executor.pays_for_bundles", "true")
     for name in "ab":
         change_setting(Path(name), "l1.poll_seconds", "0.5")
     network = Network(terminal, monkeypatch, *"ab", "far-0", "full", "archive")
     network.start_pruned()
 
     rpc = f"--rpc {network.urls['far-0']}"
-    for rollup in ("east", "west", "far"):
-        terminal.enter(f"sequencer bridge deposit {rollup} 5ether --to {OWNER} {l1} {rpc}")
+    payer = "--payer accounts/faucet.pem"
+    for target in ("east 5ether", "west 5ether", f"far 5ether {payer}"):
+        terminal.enter(f"sequencer bridge deposit {target} --to {OWNER} {l1} {rpc}")
     east, west = (int(network.call("a", f"/evm/{rollup}", "eth_chainId", []), 16) for rollup in ("east", "west"))
     send_bundle = f"sequencer bundle send --private-key {KEY} --rpc {network.urls['archive']}"
     create = f"--create BridgedToken Gold GLD {OWNER} 1000 '[{east},{west}]' --salt 0"
@@ -209,7 +209,7 @@ def test_U4_network_with_every_role_and_an_l1_keeps_its_balances_through_new_par
     assert read_balances() == balances
     bridge_tokens()
     assert read_token(b"totalSupply()") == [790, 210]
-    terminal.enter(f"sequencer bridge withdraw far 2ether --to {PAYEE} {l1} {rpc}")
+    terminal.enter(f"sequencer bridge withdraw far 2ether --to {PAYEE} {payer} {l1} {rpc}")
     request = json.dumps({"jsonrpc": "2.0", "id": 1, "method": "eth_getBalance", "params": [PAYEE, "latest"]})
     assert int(json.loads(send(l1_anvil.url, request, WAIT_SECONDS)[1])["result"], 16) == 2 * 10**18
 

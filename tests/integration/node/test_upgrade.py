@@ -14,6 +14,7 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
+from sequencer.api.keys import read_key
 from sequencer.api.mnemonic import derive_key
 from sequencer.api.transactions import RawTransaction
 from sequencer.node.extensions.upgrades.preparation import prepare_start
@@ -24,6 +25,7 @@ from sequencer.node.store.node_store import JOURNAL_FILE
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.version import PROTOCOL_VERSION
+from sequencer.sdk import Account
 from sequencer.sdk.bridge import Bridge, L1Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.testing.devnet.l1.anvil import Anvil
@@ -332,13 +334,12 @@ async def test_A57_ether_that_attested_rollups_received_before_an_upgrade_is_wit
     options = ("--rollups", rollups, "--param", "epoch_ms=2000", "--recovery-address", "0x" + owner.hex())
     await operators.run("init", "--home", net, *validators, *options, *paying)
 
-    for executor in executors.values():
-        change_setting(net / executor, "executor.pays_for_bundles", "true")
+    payer = Account(read_key(net / "accounts" / "faucet.pem"))
     change_setting(net / "a", "l1.poll_seconds", "0.2")
     await homes.start_in(net, *names)
     for rollup, executor in executors.items():
         async with homes.client(executor) as client, L1Client(l1_anvil.url) as endpoint:
-            await (await Bridge.connect(client, endpoint)).deposit(payer_key, rollup, owner, 5 * ETHER)
+            await (await Bridge.connect(client, endpoint)).deposit(payer_key, rollup, owner, 5 * ETHER, payer=payer)
     await operators.upgrade_all(names)
     await homes.kill(*names)
 
@@ -351,7 +352,7 @@ async def test_A57_ether_that_attested_rollups_received_before_an_upgrade_is_wit
     for rollup, executor in executors.items():
         async with homes.client(executor) as client, L1Client(l1_anvil.url) as endpoint:
             bridge = await Bridge.connect(client, endpoint)
-            height = await bridge.start_withdrawal(owner_key, rollup, owner, 3 * ETHER)
+            height = await bridge.start_withdrawal(owner_key, rollup, owner, 3 * ETHER, payer=payer)
             await bridge.wait_until_anchored(height, WAIT_SECONDS)
             assert await bridge.collect(payer_key, owner) == 3 * ETHER
             assert round((await client.get_bridge_status()).backings[rollup] / ETHER, 2) == 2

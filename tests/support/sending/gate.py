@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import math
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -14,8 +15,11 @@ from sequencer.api.stream import SUBMIT_PATH
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.chaos.relay import start_relays
 
-POLL_SECONDS = 0.02
 WAIT_SECONDS = 60
+
+
+async def _wait_for_other_thread(condition: Callable[[], bool]) -> None:
+    await trio.to_thread.run_sync(wait_until, condition, math.inf, "the test", abandon_on_cancel=True)
 
 
 class Gate:
@@ -29,6 +33,7 @@ class Gate:
         self.is_stopped = False
         self._triggers: tuple[str, ...] = ()
         self._stage = "idle"
+        self._is_holding = False
         self._node = ""
 
     def arm(self, triggers: tuple[str, ...] = SUBMITTING_METHODS) -> None:
@@ -49,11 +54,15 @@ class Gate:
     def release(self, *, is_lost: bool) -> None:
         """Deliver the answer, or break its connection."""
         self._stage = "lost" if is_lost else "idle"
+        wait_until(lambda: not self._is_holding, WAIT_SECONDS, "the relay")
 
     async def _hold(self, stage: str) -> None:
         self._stage = stage
-        while self._stage == stage:  # noqa: ASYNC110  # Another thread changes it.
-            await trio.sleep(POLL_SECONDS)
+        self._is_holding = True
+        try:
+            await _wait_for_other_thread(lambda: self._stage != stage or self.is_stopped)
+        finally:
+            self._is_holding = False
 
     async def _relay(self, name: str, client: trio.SocketStream, node: trio.SocketStream) -> None:
         is_held = False
@@ -94,8 +103,7 @@ class Gate:
         async with trio.open_nursery() as nursery:
             for name, url in urls.items():
                 (self.urls[name],) = await start_relays(nursery, [url], partial(self._relay, name))
-            while not self.is_stopped:  # noqa: ASYNC110
-                await trio.sleep(0.5)
+            await _wait_for_other_thread(lambda: self.is_stopped)
             nursery.cancel_scope.cancel()
 
 

@@ -271,7 +271,6 @@ def test_rollup_gets_its_fee_recipient_and_its_gateway_pays_for_no_bundles(tmp_p
     )
     home = read_home(tmp_path / "net/left-0")
     assert home.genesis.get_rollup_by_name("left").coinbase == b"\x88" * 20
-    assert not home.config.executor.pays_for_bundles
 
 
 @pytest.mark.parametrize("rollups", ["left:evm:fee_recipient=0x88", "alpha:fee_recipient=0x" + "88" * 20])

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import tomlkit
 from tomlkit.container import Container
-from tomlkit.items import Table
+from tomlkit.items import Comment, Null, Table
 
 from sequencer.node.home.config_file import parse_document
 
@@ -48,8 +48,27 @@ def _comment_out(table: Container, defaults: Mapping[str, Any]) -> None:
             table.body[index] = (None, comment)
 
 
+def _remove_paying_gateway(document: tomlkit.TOMLDocument) -> None:
+    """Delete `executor.pays_for_bundles`, with the comment lines that describe it."""
+    table = document.get("executor", {})
+    if "pays_for_bundles" not in table:
+        return
+    if isinstance(table, Table):
+        body = table.value.body
+        index = next(index for index, (key, _) in enumerate(body) if key is not None and key.key == "pays_for_bundles")
+        while index > 0 and isinstance(body[index - 1][1], Comment):
+            index -= 1
+            body[index] = (None, Null())
+    del table["pays_for_bundles"]
+
+
+def _change_settings_of_format_10(document: tomlkit.TOMLDocument) -> None:
+    _remove_paying_gateway(document)
+    _comment_out_defaults(document)
+
+
 STEPS: dict[int, Step] = {
-    10: Step(change_settings=_comment_out_defaults),
+    10: Step(change_settings=_change_settings_of_format_10),
 }
 """The steps by the format from which they start."""
 

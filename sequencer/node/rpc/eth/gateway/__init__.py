@@ -1,14 +1,13 @@
 """Carry users' transactions to external Ethereum rollups (A39).
 
-Every executor of such a rollup is a *gateway*: it puts transactions into wrappers (A36) and pays for those.
-It takes bundles only if its operator has enabled that, because an abort costs its sender nothing.
+Every executor of such a rollup is a *gateway*: it puts plain transactions into wrappers (A36) and pays for those.
+It only reports on bundles, whose senders pay for their own wrappers.
 
 service       accepts plain transactions, and runs the parts below
 payer         signs wrappers, and passes their price on to the senders
 allowance     limits the gas of plain wrappers, so that they do not raise its price
 balance       reports the payer's fee balance to the operator
 transactions  the pool of plain transactions, which packs them into wrappers
-bundles       accepts bundles, and wraps them again if their messages have changed
 index         finds the decided wrapper of a transaction, whoever paid for it
 ids           lets other methods use the index
 reports       describes a wrapper for `seq_getRawBundle`

@@ -69,7 +69,6 @@ async def simulate(
                 message = Message.from_log(log)
                 if message.chain_id > U64_MAX:  # No chain can take it, whatever an executor's logs say.
                     return _abort(simulation, source, index, ("UNTAKEN_MESSAGE", UNTAKEN_ERROR))
-                simulation.messages.setdefault(index, []).append(message)
                 destinations[sent[0]] = message.chain_id
     for index, _ in mailbox.open.values():
         source = find_source(legs[index].chain_id, "$")

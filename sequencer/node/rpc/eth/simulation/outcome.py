@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 
 from sequencer.api import ethereum as api
 from sequencer.node.rpc.eth.submission import describe_leg
-from sequencer.protocol.ethereum.mailbox import Message
 from sequencer.protocol.ethereum.transaction import (
     Transaction,
 )
@@ -25,8 +24,6 @@ class BundleSimulation:
     failure: LegFailure | None = None
     reason: str = ""
     """The abort reason, or empty if the bundle commits."""
-    messages: dict[int, list[Message]] = field(default_factory=dict)
-    """What a wrapper must declare for each leg, by its index."""
     quota_error: str | None = None
     """Explains why the embedded legs of a wrapper have no room, if they have none."""
 
