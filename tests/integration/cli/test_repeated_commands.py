@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -133,8 +132,8 @@ def test_payment_that_has_expired_is_signed_again(devnet: Devnet, monkeypatch: p
     payment = Payment(devnet, "native")
     monkeypatch.setattr("sequencer.sdk.builder.DEFAULT_VALID_SECONDS", 1)
     interrupt(devnet, payment.words, "submit")
-    expired_at = time.time() + 3
-    wait_until(lambda: time.time() > expired_at, 10, "the bundle to expire")
+    expired_ms = devnet.call("val0", "seq_getBlock")["time_ms"] + 3_000
+    wait_until(lambda: devnet.call("val0", "seq_getBlock")["time_ms"] > expired_ms, 10, "the bundle to expire")
     monkeypatch.setattr("sequencer.sdk.builder.DEFAULT_VALID_SECONDS", DEFAULT_VALID_SECONDS)
     assert (run_json(devnet, *payment.words)["status"], payment.count()) == ("committed", 1)
 

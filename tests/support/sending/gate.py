@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
+from typing import Any
 
 import trio
 
@@ -19,7 +20,8 @@ WAIT_SECONDS = 60
 
 
 async def _wait_for_other_thread(condition: Callable[[], bool]) -> None:
-    await trio.to_thread.run_sync(wait_until, condition, math.inf, "the test", abandon_on_cancel=True)
+    options: dict[str, Any] = {"abandon_on_cancel": True}  # libp2p installs outdated trio stubs.
+    await trio.to_thread.run_sync(wait_until, condition, math.inf, "the test", **options)
 
 
 class Gate:
