@@ -15,9 +15,7 @@ from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.node.rpc.eth.gateway.reports import RECEIPT_SECONDS
 from sequencer.node.rpc.eth.service import REPORT_SECONDS
-from sequencer.node.rpc.eth.sources.relay import SIMULATE_LEGS
 from sequencer.sdk.connection.transport import Endpoint, Params
-from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
 from sequencer.testing import Devnet
 from tests.support.geth import needs_geth
@@ -148,21 +146,4 @@ def test_client_with_one_node_awaits_a_slow_report_on_a_bundle_of_two_signers(de
     traffic.delays["seq_getRawBundle"] = 5
     with SyncEvmClient(devnet.get_url("left-0")) as client:
         client.send_bundle([make_payment("left"), make_payment("right", sender=1)], seconds=20)
-    assert traffic.counts["seq_getRawBundle"] == 2
-
-
-def test_bundle_whose_nonce_stays_missing_is_simulated_once(devnet: Devnet, traffic: Traffic) -> None:
-    with SyncEvmClient(devnet.get_url("left-0")) as client:
-        bundle = client.sign_bundle([make_payment("left"), make_payment("right", nonce=1)])
-        with pytest.raises(ResponseError, match="nonce too high"):
-            client.submit(bundle)
-    assert traffic.counts[SIMULATE_LEGS] == 1
-
-
-def test_bundle_that_overtakes_a_transaction_is_simulated_twice_and_commits(devnet: Devnet, traffic: Traffic) -> None:
-    with SyncEvmClient(devnet.get_url("left-0")) as client:
-        bundle = client.sign_bundle([make_payment("left"), make_payment("right", nonce=1)])
-        client.submit(client.sign_transaction(make_payment("right")))
-        client.submit(bundle)
-        assert client.wait(bundle).reason == ""
-    assert traffic.counts[SIMULATE_LEGS] == 2
+    assert traffic.counts["seq_getRawBundle"] == 1

@@ -10,10 +10,11 @@ import pytest
 from sequencer import sdk
 from sequencer.api.encoding import to_hex
 from sequencer.api.min_height import BEHIND_REASON
+from sequencer.node.monitoring.lag import Lag, LagTracker
 from sequencer.node.rpc.methods import HANDLERS
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call_batch, send
-from tests.support.devnet import run_json
+from tests.support.devnet import run_cli, run_json
 
 PAYEE = bytes([7]) * 32
 PAYMENTS = 22
@@ -172,3 +173,24 @@ def test_new_client_gets_the_registered_rollups_and_a_proof_from_a_node_without_
         assert client.wait_for_final(receipt.bundle_id).height == receipt.height
     url = devnet.get_url("full0") + "/?allow_stale=true"
     assert run_json(devnet, "account", "balance", to_hex(PAYEE), "--rpc", url)["address"] == to_hex(PAYEE)
+
+
+@pytest.mark.release
+@pytest.mark.devnet(4, "alpha,gamma:transfer:executors=1", full_nodes=1, time="virtual", seed=1)
+@pytest.mark.parametrize(("delay_ms", "cpu_ms"), [(0, 10), (300, 2)])
+def test_distant_or_overloaded_node_is_never_behind(
+    devnet: Devnet, monkeypatch: pytest.MonkeyPatch, delay_ms: int, cpu_ms: int
+) -> None:
+    lags = []
+    find_lag = LagTracker.find_lag
+
+    def record(tracker: LagTracker) -> Lag | None:
+        lags.append(find_lag(tracker))
+        return lags[-1]
+
+    for node in devnet.nodes:
+        devnet.delay(node, delay_ms)
+        devnet.cpu_cost(node, cpu_ms)
+    monkeypatch.setattr(LagTracker, "find_lag", record)
+    run_cli(devnet, "load", "--rate", "150", "--seconds", "30")
+    assert set(lags) == {None}
