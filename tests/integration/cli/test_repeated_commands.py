@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import json
+import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
+import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.cli.main import main
 from sequencer.sdk.builder import DEFAULT_VALID_SECONDS
 from sequencer.sdk.evm import derive_key
+from sequencer.sdk.sending.journal import PaymentJournal
 from sequencer.sdk.sending.submission import Submission
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call
@@ -94,6 +98,33 @@ def test_interrupted_command_continues_once_and_then_pays_again(devnet: Devnet, 
     assert (json.loads(repeated.stdout)["id"], payment.count()) == (item_id, 1)
     assert run_json(devnet, *payment.words)["id"] != item_id
     assert payment.count() == 2
+
+
+def test_ctrl_c_after_the_outcome_leaves_the_exit_code(devnet: Devnet, monkeypatch: pytest.MonkeyPatch) -> None:
+    clear = PaymentJournal.clear
+
+    def clear_and_interrupt(journal: PaymentJournal) -> None:
+        clear(journal)
+        signal.raise_signal(signal.SIGINT)
+
+    monkeypatch.setattr(PaymentJournal, "clear", clear_and_interrupt)
+    earlier = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        assert run_json(devnet, *Payment(devnet, "native").words)["status"] == "committed"
+    finally:
+        assert signal.signal(signal.SIGINT, earlier) is signal.default_int_handler
+
+
+@pytest.mark.parametrize("cause", [KeyboardInterrupt(), ZeroDivisionError()], ids=["Ctrl-C", "bug"])
+def test_crash_leaves_a_payment_incomplete(devnet: Devnet, cause: BaseException) -> None:
+    payment = Payment(devnet, "native")
+    crash = trio.TrioInternalError()
+    crash.__cause__ = BaseExceptionGroup("", [cause])
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Submission, "finish", AsyncMock(side_effect=crash))
+        command = run_cli(devnet, *payment.words)
+    assert (command.returncode, "Traceback" in command.stderr) == (3, isinstance(cause, Exception))
+    assert (run_json(devnet, *payment.words)["status"], payment.count()) == ("committed", 1)
 
 
 @pytest.mark.parametrize("kind", KINDS)
