@@ -178,11 +178,11 @@ async def test_send_and_wait_ends_when_the_transaction_expires(homes: Homes, cli
 async def test_timeout_reports_the_id(
     client: Client, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sequencer.cli.commands.bundle.WAIT_SECONDS", 0)
-    assert await run(client, "account send --from alice --to bob --amount 1 --sequence 5") == 2
+    monkeypatch.setattr("sequencer.cli.sending.bundles.DEFAULT_WAIT_SECONDS", 2)
+    assert await run(client, "account send --from alice --to bob --amount 1 --sequence 5") == 3
     error = json.loads(capsys.readouterr().out)
-    assert error["error"] == "not_final"
-    assert (await client.get_receipt(bytes.fromhex(error["id"][2:]))).status == "pending"
+    assert error["cause"] == "not_final"
+    assert (await client.get_receipt(bytes.fromhex(error["transactions"][0][2:]))).status == "pending"
 
 
 async def test_one_node_cannot_end_a_wait_with_a_false_status(
