@@ -7,7 +7,6 @@ nonce key and signs again if another caller took its sequence number.
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING
 
 import anyio
 
@@ -25,9 +24,6 @@ from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import ClientError, DroppedError, RejectedError, ResponseError
 from sequencer.sdk.sending.journal import JournalEntry, PaymentJournal
 
-if TYPE_CHECKING:
-    from sequencer.sdk.evm import Call, EvmClient
-
 FAUCET_ACCOUNT = "faucet"
 FEE_AMOUNT = 1_000_000_000
 ASSET_AMOUNT = 1_000_000
@@ -35,8 +31,7 @@ PAYER_AMOUNT = 100 * FEE_AMOUNT
 """What the default payer of an Ethereum address gets. It covers the deposit of a bundle at raised prices too."""
 MAX_ATTEMPTS = 32
 _PAYER_TAG = b"sequencer devnet payer"
-_NONCE_ERRORS = ("nonce too low", "replacement transaction underpriced")
-_BUSY = "too many callers are using the faucet; try again later"
+BUSY_MESSAGE = "too many callers are using the faucet; try again later"
 
 
 class FaucetError(ClientError):
@@ -105,24 +100,6 @@ async def require_devnet_payer(client: Client) -> None:
         raise RejectedError(ErrorCode.SERVER_ERROR, message, {"reason": NO_PAYER_REASON}) from None
 
 
-async def send_from_shared_key(client: EvmClient, call: Call, entry: JournalEntry) -> None:
-    """Send an Ethereum transaction and wait for it, signing again whenever another caller takes its nonce."""
-    backoff = Backoff()
-    for _ in range(MAX_ATTEMPTS):
-        try:
-            outcome = await client.resume(entry) or await client.transact(await client.make_unique(call), entry=entry)
-            outcome.require_commit()
-            return
-        except DroppedError as error:
-            if error.reason != "replaced":
-                raise
-        except ResponseError as error:
-            if not error.message.startswith(_NONCE_ERRORS):
-                raise
-        await anyio.sleep(backoff.next_delay())
-    raise FaucetError(_BUSY)
-
-
 async def _fetch_account(client: Client) -> Account:
     try:
         for account in await client.get_dev_accounts():
@@ -163,4 +140,4 @@ async def _send(client: Client, faucet: Account, builder: BundleBuilder, entry: 
                 f"the faucet's transfer 0x{receipt.bundle_id.hex()} aborted: {explain_abort(receipt.reason)}"
             )
         return
-    raise FaucetError(_BUSY)
+    raise FaucetError(BUSY_MESSAGE)
