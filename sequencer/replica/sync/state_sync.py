@@ -174,7 +174,7 @@ class StateSync:
         self.has_requested = False
         """Whether offers have been requested since startup."""
         self.replay_height: Height = 0
-        """The height that this executor must execute before its own state can complete a snapshot (A49)."""
+        """The height that the node must execute before another snapshot is worth requesting (A49, A49d)."""
         self.counters = StateSyncCounters()
 
     def is_busy(self, need: SnapshotNeed) -> bool:
@@ -332,7 +332,7 @@ class StateSync:
         self._end_round(now.mono_ms + self._pause_ms)
 
     def on_replay_needed(self, height: Height, now: Instant) -> None:
-        """End the round because this executor's rollup has changed in the blocks up to `height`, which peers have."""
+        """End the round because this node must not skip the blocks up to `height`, which peers have."""
         self.replay_height = height
         self._fail(None, now)
 

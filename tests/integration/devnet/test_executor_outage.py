@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from typing import Literal
 
@@ -11,9 +10,7 @@ import pytest
 from sequencer import sdk
 from sequencer.api.mnemonic import derive_key
 from sequencer.api.results.state import AccountResponse
-from sequencer.node.home.home import get_peer_address, read_home
 from sequencer.node.store.node_store import MIN_RETAIN_BYTES
-from sequencer.node.store.retention import WARNING_SHARE
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.protocol.items.client_item import SignedBundle
@@ -209,43 +206,3 @@ def test_A49_executor_that_is_far_behind_skips_the_blocks_after_the_last_change(
 
         wait_until_working(devnet, user, ["paid"])
         assert devnet.get_metrics("paid-0")['sequencer_events_total{event="sync_snapshots_installed"}'] >= 1
-
-
-@pytest.mark.release
-def test_A49d_node_warns_before_retain_bytes_prunes_needed_blocks_and_late_executors_learn_what_they_lack() -> None:
-    rollups = "alpha,feed:data,quiet:transfer:executors=1,paid:transfer:executors=3"
-    options = (*OPTIONS, "--set", f"storage.retain_bytes={MIN_RETAIN_BYTES}")
-    with Devnet(1, rollups, full_nodes=1, options=options, time="virtual", seed=1) as devnet:
-        devnet.change_setting("full0", "storage.archive", True)
-        devnet.restart("full0")
-        user = User(devnet)
-        assert user.pay_on("quiet") == "COMMIT"
-        kill_executors(devnet)
-        assert user.send_gold_to("paid") == "COMMIT"
-        changed_height = devnet.get_height("val0")
-        assert get_warnings(devnet) == []
-
-        user.post_data_until(lambda: get_warnings(devnet))
-        assert get_warnings(devnet) == ["needed_blocks_filling:paid", "needed_blocks_filling:quiet"]
-        assert WARNING_SHARE <= devnet.get_metrics("val0")['sequencer_needed_blocks_ratio{rollup="paid"}'] < 0.75
-
-        user.post_data_until(lambda: get_oldest_height(devnet) > changed_height + RETAINED_HEIGHTS)
-        assert get_warnings(devnet) == ["needed_blocks_pruned:paid", "needed_blocks_pruned:quiet"]
-        assert devnet.call("full0", "seq_status")["warnings"] == {}
-
-        for name in devnet.executors:
-            devnet.restart(name)
-        wait_until_working(devnet, user, ["quiet"])
-        advice = rf"blocks {devnet.get_height('paid-0') + 1} to \d+.*no node.*p2p\.peers"
-
-        def has_advice() -> bool:
-            return bool(re.search(advice, devnet.call("paid-0", "seq_status")["sync_state"] or ""))
-
-        wait_until(has_advice, MAX_SECONDS, "the advice")
-
-        peers = [get_peer_address(read_home(devnet.get_home(name))) for name in ("val0", "full0")]
-        for name in ("paid-0", "paid-1"):
-            devnet.change_setting(name, "p2p.peers", peers)
-            devnet.restart(name)
-        wait_until_working(devnet, user, ["paid"])
-        wait_until(lambda: not get_warnings(devnet), MAX_SECONDS, "the end of the warnings")

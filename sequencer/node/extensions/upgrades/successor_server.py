@@ -91,11 +91,12 @@ class SuccessorServer:
         if certificate is None:
             return None
         chain = self._store.earlier_chains[genesis_hash]
+        oldest, newest = chain.get_stored_heights()
         notice = SuccessorChunk(
             genesis_hash=successor.hash,
             size=len(self._encode(successor)),
             certificate=certificate,
-            oldest=chain.get_stored_heights()[0],
+            oldest=oldest if newest == successor.header.height else 0,  # Only these blocks lead a peer to the halt.
             changes=(),
             chunk=b"",
         )

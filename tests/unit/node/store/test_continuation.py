@@ -16,6 +16,7 @@ from sequencer.execution.atomicity.decision_records import DecidedHeight
 from sequencer.execution.engine.capture import capture_snapshot
 from sequencer.execution.engine.startup import start_engine
 from sequencer.node.store.archive import Archive
+from sequencer.node.store.block_store import INDEX_FILE
 from sequencer.node.store.claims import open_claims
 from sequencer.node.store.continuation import continue_store, get_previous_store_directory
 from sequencer.node.store.disk import Disk, Durability
@@ -386,3 +387,29 @@ def test_D1_only_a_recovery_makes_the_log_of_another_validator_usable(
     proceed(home, genesis)
     with closing(NodeStore(home, DISK, options=OPTIONS, owner=make_digest(1))) as store:
         assert (store.load().observer_reason is None) == (is_own or genesis is RECOVERY)
+
+
+@pytest.mark.parametrize("has_export", [True, False], ids=["export", "state sync"])
+def test_A49d_node_that_missed_the_halt_still_serves_its_earlier_blocks_but_no_results(
+    tmp_path: Path, has_export: bool
+) -> None:
+    home = make_home(tmp_path, DISK)
+    with closing(NodeStore(home, DISK)) as store:
+        for block in CHAIN.blocks[:4]:
+            add_block(store, block)
+    if has_export:
+        proceed(home, UPGRADE, options=StoreOptions())
+    else:
+        continue_store(home, DISK, UPGRADE, None, is_validator=True, options=StoreOptions())
+        later = ChainBuilder()
+        later.grow(9)
+        with closing(NodeStore(home, DISK)) as store:
+            store.save_snapshot(make_snapshot(later.blocks[-1]))
+
+    for _ in ("with the index", "after it was rebuilt"):
+        with closing(NodeStore(home, DISK)) as store:
+            store.load()
+            assert store.earlier_chains[NETWORK_ID].get_stored_heights() == (1, 4)
+            assert store.earlier_chains[NETWORK_ID].load_blocks(SyncRequest(1, 10)).blocks == tuple(CHAIN.blocks[:3])
+            assert store.reader.get_oldest_executed_height() is None
+        (home / INDEX_FILE).unlink()
