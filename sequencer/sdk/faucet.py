@@ -94,7 +94,7 @@ async def require_devnet_payer(client: Client) -> None:
         await _fetch_account(client)
     except FaucetError:
         message = (
-            "outside a devnet, a bundle with a leg on an external rollup needs a payer; "
+            "a bundle with a leg on an external rollup needs a payer, and only a devnet's own nodes offer a default; "
             "name a sequencer account with fee units (`payer` in the SDK, or --payer)"
         )
         raise RejectedError(ErrorCode.SERVER_ERROR, message, {"reason": NO_PAYER_REASON}) from None

@@ -33,7 +33,7 @@ async function fetchFaucet(client: Client): Promise<Account> {
   });
   const faucet = accounts.find(({ name }) => name === "faucet");
   if (faucet) return seedToAccount(faucet.seed);
-  const problem = "outside a devnet, a bundle with a leg on an external rollup needs a payer";
+  const problem = "a bundle with a leg on an external rollup needs a payer, and only a devnet's own nodes offer a default";
   throw new RpcError(SERVER_ERROR, `${problem}; pass a sequencer account with fee units as \`payer\``, { reason: "NO_PAYER" });
 }
 

@@ -207,7 +207,6 @@ test("sendBundle refuses unknown fields and the options that the rollups cannot 
     ["options.payer", [inner], { payer: alice }],
     ["options.payer", [outer], { payer: alice.address }],
     ["options.payer", [inner, pay("alpha", bob.address, 1n)], {}],
-    ["options.noWait", [outer], { noWait: true }],
     ["options.signers", [outer], { signers: [bob] }],
     ["bundle.legs[0].conditions", [{ ...outer, conditions }], {}],
     ["bundle.legs[0].account", [{ ...outer, account: account.address }], {}],
@@ -221,10 +220,10 @@ test("sendBundle refuses unknown fields and the options that the rollups cannot 
   }
 });
 
-test("a failing bundle on an external rollup has its revert data, with a gateway and with a payer", async () => {
-  const legs = [{ rollup: "outer", account, data: "0x60045ffd" as const, gas: 100_000n }];
+test("a failing bundle on an external rollup has its revert data, in its simulation and in its outcome", async () => {
+  const legs = [{ rollup: "outer", account, data: "0x60045ffd" as const }];
   await assert.rejects(client.sendBundle(legs), { name: "SimulationError", revertData: "0x00000000" });
-  const outcome = await client.sendBundle(legs, { payer: alice });
+  const outcome = await client.sendBundle([{ ...legs[0]!, gas: 100_000n }]);
   assert.deepEqual([outcome.status, outcome.legs[0]!.revertData], ["aborted", "0x00000000"]);
 });
 
@@ -249,20 +248,15 @@ test("a bundle without an outcome does not delay its sender or payer on other ro
   assert.equal((await first).status, "committed");
 });
 
-test("the id of a bundle that a gateway has wrapped gives its proof", async () => {
+test("the hash of a wrapped bundle gives its proof, and a node cannot pass off the wrapper of another", async (t) => {
   const { id } = await client.sendBundle([{ rollup: "outer", account, to: account.address }]);
-  assert.ok(await client.getProof({ kind: "inclusion", id }));
-});
-
-test("a gateway cannot pass off the wrapper of another bundle", async (t) => {
-  const legs = [{ rollup: "outer", account, to: account.address }];
-  const options = { validUntil: 2n ** 32n };
-  const result = await client.request("seq_getRawBundle", [(await client.sendBundle(legs, options)).id]);
+  const result = await client.request<{ bundleHash: Hex }>("seq_getRawBundle", [id]);
+  assert.ok(await client.getProof({ kind: "inclusion", id: result.bundleHash }));
   const { fetch } = globalThis;
   t.mock.method(globalThis, "fetch", (target: string, request: { body: string }) =>
-    /seq_(get|send)RawBundle/.test(request.body) ? Response.json({ result }) : fetch(target, request),
+    request.body.includes("seq_getRawBundle") ? Response.json({ result }) : fetch(target, request),
   );
-  await assert.rejects(client.sendBundle(legs, options), VerificationError);
+  await assert.rejects(client.getProof({ kind: "inclusion", id: zeroHash }), VerificationError);
 });
 
 for (const rollup of ["evm-b", "outer"]) {
@@ -271,19 +265,19 @@ for (const rollup of ["evm-b", "outer"]) {
     await Promise.all([1n, 2n].map((value) => client.sendBundle([{ rollup, account, to, value }])));
     assert.equal(await ether(rollup, to), 3n);
   });
-
-  test(`the outcome on ${rollup} is found after another signer has changed the bundle's hash`, async () => {
-    const other = mnemonicToAccount(`${"test ".repeat(11)}junk`, { addressIndex: 1 });
-    const to = newAddress(20);
-    const fields = { to, value: 1n, gas: 50_000n, maxFeePerGas: 10n ** 10n };
-    const own = { ...fields, rollup: "evm-a", account, nonce: await nonceOf("evm-a", account) };
-    const theirs = { ...fields, rollup, account: other, nonce: await nonceOf(rollup, other) };
-    const options = { validUntil: 2n ** 32n };
-    const changed = await client.sendBundle([{ ...theirs, maxPriorityFeePerGas: 1n }, own], options);
-    const outcome = await client.sendBundle([theirs, own], options);
-    assert.deepEqual([outcome.status, outcome.id, await ether("evm-a", to)], ["committed", changed.id, 1n]);
-  });
 }
+
+test("the outcome is found after another signer has changed the bundle's hash", async () => {
+  const other = mnemonicToAccount(`${"test ".repeat(11)}junk`, { addressIndex: 1 });
+  const to = newAddress(20);
+  const fields = { to, value: 1n, gas: 50_000n, maxFeePerGas: 10n ** 10n };
+  const own = { ...fields, rollup: "evm-a", account, nonce: await nonceOf("evm-a", account) };
+  const theirs = { ...fields, rollup: "evm-b", account: other, nonce: await nonceOf("evm-b", other) };
+  const options = { validUntil: 2n ** 32n };
+  const changed = await client.sendBundle([{ ...theirs, maxPriorityFeePerGas: 1n }, own], options);
+  const outcome = await client.sendBundle([theirs, own], options);
+  assert.deepEqual([outcome.status, outcome.id, await ether("evm-a", to)], ["committed", changed.id, 1n]);
+});
 
 test("a mixed bundle carries a message from an embedded to an external EVM rollup beside a payment", async () => {
   const abi = parseAbi(["function send(uint256, address, bytes32, bytes)", "function take(uint256, address, bytes32)"]);

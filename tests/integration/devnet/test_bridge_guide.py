@@ -43,7 +43,7 @@ def test_B10_commands_deposit_withdraw_force_and_exit_from_a_home_and_a_proof_fi
     assert cli("bridge", "withdraw")["status"] == "nothing_due"
     assert terminal.follow("Force a transaction")["status"].startswith("committed")
     stale = terminal.enter("cast mktx $BOB --nonce 0 --gas-limit 21000 --private-key $KEY --rpc-url $RPC/evm/evm-a")
-    assert cli("bridge", "force", stale.output.strip(), code=2)["error"] == "outcome_unknown"
+    assert cli("bridge", "force", stale.output.strip(), code=3)["cause"] == "outcome_unknown"
     assert cli("bridge", "exit", code=2)["error"] == "NotFrozen"
     assert cli("bridge", "freeze", code=2)["error"] == "FreezeTooEarly"
 
