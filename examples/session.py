@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -100,9 +100,9 @@ class ExampleSession:
     def make_builder(self) -> BundleBuilder:
         return BundleBuilder(self.client.genesis)
 
-    def make_evm_client(self) -> EvmClient:
-        """Return a client for the EVM rollups on the same nodes. Use it with `async with`."""
-        return EvmClient([endpoint.url for endpoint in self.client.endpoints], self.client.genesis)
+    def make_evm_client(self) -> AbstractAsyncContextManager[EvmClient]:
+        """Return a client for the EVM rollups, which shares the session's connections. Use it with `async with`."""
+        return nullcontext(EvmClient(self.client))
 
     def find_rollup(self, operation: str, kind: RollupKind | None = None, exclude: Collection[str] = ()) -> str:
         """Return a rollup that supports the operation, preferring embedded ones, or raise `LocalError`."""

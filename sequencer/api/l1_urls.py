@@ -65,6 +65,15 @@ def redact_urls(text: str) -> str:
     return _URL.sub(r"\1\2", text)
 
 
+def hide_secrets(url: str) -> str:
+    """Return one URL for a message. Unlike `redact_urls`, this keeps the short parts of its path, which name a node."""
+    base, question_mark, _ = url.partition("?")
+    parts = re.fullmatch(r"([^/]*//)?(?:[^/]*@)?([^/]*)(.*)", base, re.DOTALL)
+    assert parts is not None
+    path = re.sub(rf"[^/]{{{MIN_SECRET_LENGTH},}}", "...", parts[3])
+    return f"{parts[1] or ''}{parts[2]}{path}{question_mark and '?...'}"
+
+
 def remove_secrets(text: str, url: str) -> str:
     """Like `redact_urls`, but also remove the secret parts of `url` where a server has quoted them on their own."""
     parts = urlsplit(url)

@@ -10,6 +10,8 @@ from contextlib import closing, suppress
 from typing import Any
 from urllib.parse import urlsplit, urlunsplit
 
+from sequencer.api.l1_urls import hide_secrets
+
 MAX_RESPONSE_BYTES = 64 << 20
 CALL_SECONDS = 3.0
 
@@ -64,7 +66,7 @@ def call_batch(url: str, method: str, parameters: Sequence[object], max_seconds:
     try:
         responses = json.loads(send(url, json.dumps(calls[0] if len(calls) == 1 else calls), max_seconds)[1])
     except (OSError, ValueError) as error:
-        raise CallError(f"{method} at {url}: {error}") from error
+        raise CallError(f"{method} at {hide_secrets(url)}: {error}") from error
     if isinstance(responses, list):
         return sorted(responses, key=lambda response: response["id"] or 0)
     return [responses]
@@ -74,5 +76,5 @@ def call(url: str, method: str, *positional: object, max_seconds: float = CALL_S
     """Return the result of one call, or raise `CallError`."""
     (response,) = call_batch(url, method, [named or positional], max_seconds)
     if "error" in response:
-        raise CallError(f"{method} at {url}: {response['error']}")
+        raise CallError(f"{method} at {hide_secrets(url)}: {response['error']}")
     return response["result"]

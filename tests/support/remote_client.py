@@ -60,6 +60,12 @@ class Executor:
         return result
 
     async def get_error(self, call: api.ExecutionCall | None) -> str:
+        """Return the reason that the node logs for a call that must fail."""
+        await self.get_public_error(call)
+        return self.client.failure
+
+    async def get_public_error(self, call: api.ExecutionCall | None) -> str:
+        """Return the reason that the node's status gives for a call that must fail."""
         result = await self.perform(call)
         assert isinstance(result, api.ExecutionCallError), result
         return result.message

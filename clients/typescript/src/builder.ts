@@ -83,7 +83,8 @@ export function chooseValidUntil(blockTimeMs = 0n): bigint {
 /**
  * Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field.
  *
- * A misspelt key would read as zero, so a key that a built-in VM can never hold is invalid.
+ * A misspelt key would read as zero, so a key that a built-in VM can never hold is invalid. So is an operation that
+ * would put funds where nobody can get them back.
  */
 export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
   checkFields(request, "bundle", [...HEADER_FIELDS, "legs", "noWait", "noVerdict", "maxPrice"]);
@@ -134,7 +135,8 @@ function resolveKeys(genesis: Genesis, rollup: Rollup | undefined, leg: LegReque
   const resolvedConditions = conditions.map((condition, i) =>
     "key" in condition ? { ...condition, key: resolve(condition.key, `conditions[${i}].key`) } : condition,
   );
-  const resolvedOperations = operations.map((entry, i) => {
+  const checkedOperations = operations.map((entry, i) => checkOperation(genesis, rollup, entry, `${path}.operations[${i}]`));
+  const resolvedOperations = checkedOperations.map((entry, i) => {
     const [first, ...others] = entry.arguments;
     const isText = typeof first === "string" ? !isBytes(first) : typeof first === "object" && "text" in first;
     if (!isText) return entry;
@@ -143,13 +145,35 @@ function resolveKeys(genesis: Genesis, rollup: Rollup | undefined, leg: LegReque
     return entry.name === "read" ? operation("read", { text: resolve(asText(first), field) }, ...others) : entry;
   });
   // A leg must declare what it writes, even if the rollup does not keep it.
-  const used = isBuiltIn(rollup) ? impliedAccess(leg.signer, [], operations) : [];
+  const used = isBuiltIn(rollup) ? impliedAccess(leg.signer, [], checkedOperations) : [];
   const written = used.filter(({ mode }) => mode === "write");
   const declared = access?.map((entry, i) =>
     written.some(({ key }) => key === entry.key) ? entry : { ...entry, key: resolve(entry.key, `access[${i}].key`) },
   );
   return { conditions: resolvedConditions, operations: resolvedOperations, declared };
 }
+
+/**
+ * Refuses an operation that would put funds where nobody can get them back, and gives `donate_liquidity` its name on the nodes.
+ *
+ * A built-in pool issues no shares. Ether on a rollup without a recovery address may have no payee after a freeze (S2).
+ */
+function checkOperation(genesis: Genesis, rollup: Rollup | undefined, entry: Operation, path: string): Operation {
+  if (!hasBalances(rollup)) return entry;
+  const { name, arguments: args } = entry;
+  if (isBuiltIn(rollup) && name === "donate_liquidity") return { ...entry, name: "add_liquidity" };
+  const locksFunds = isBuiltIn(rollup) && name === "add_liquidity" && !genesis.isDevelopment;
+  check(!locksFunds, `${path}.name`, '"donate_liquidity", because nothing can take funds out of a pool again');
+  let destination: Rollup | undefined;
+  if (name === "mint" && asText(args[0]) === "eth") destination = rollup;
+  if (name === "send" && asText(args[1]) === "eth") destination = genesis.rollups.find(({ id }) => id === Number(args[0]));
+  const lacksPayee = genesis.l1 && destination && hasBalances(destination) && /^0x0*$/.test(destination.recoveryAddress);
+  check(!lacksPayee, path, "for a rollup with a recovery address, or nobody might be able to collect its ether after a freeze");
+  return entry;
+}
+
+const hasBalances = (rollup: Rollup | undefined) =>
+  rollup?.plugin ? rollup.plugin.hasTransfers : ["transfer", "amm"].includes(rollup?.vm ?? "");
 
 const asText = (value: Argument | undefined) =>
   typeof value === "object" && "text" in value ? value.text : String(value);

@@ -100,19 +100,52 @@ async function seal(
   return { signed: await signBundle(bundle, accounts), plaintext };
 }
 
+type RollupReports = { rollups: { name: string; is_suspended?: boolean; awaits_first_roots?: boolean }[] };
+
+/**
+ * Refuses a plaintext that would be revealed and then abort at once, because it needs a suspended rollup (A13b, A53).
+ *
+ * The requests are the same for every plaintext, so that they tell the node nothing about it.
+ */
+export async function checkNotSuspended(genesis: Genesis, bundle: Bundle, ask: (method: string) => Promise<RollupReports>) {
+  if (!genesis.rollups.some(({ kind }) => kind === "external")) return;
+  const [status, directory] = await Promise.all([ask("seq_status"), ask("seq_getDirectory")]);
+  bundle.legs.forEach((leg, i) => {
+    const sends = leg.operations.filter(({ name }) => name === "send").map((send) => Number(send.arguments[0]));
+    for (const { id, name } of genesis.rollups.filter(({ id }) => id === leg.rollup || sends.includes(id))) {
+      const needsVerdict = id === leg.rollup && !bundle.noVerdict;
+      const isUnresponsive = needsVerdict && status.rollups.some((rollup) => rollup.name === name && rollup.is_suspended);
+      const isNew = directory.rollups.some((rollup) => rollup.name === name && rollup.awaits_first_roots);
+      c.check(!isUnresponsive && !isNew, `bundle.legs[${i}]`, `sent once the executors of ${name} are back, or it is revealed without running`);
+    }
+  });
+}
+
 /** Signs a bundle and encrypts it for verified committees. `accounts` are those of `signBundle`. */
 export async function encryptBundle(genesis: Genesis, bundle: Bundle, accounts: Account[], committees: Committee[]) {
   const external = genesis.rollups.filter(({ kind }) => kind === "external").map(({ id }) => id);
   const touchesExternal = bundle.legs.some(({ rollup }) => external.includes(rollup));
-  bundle.legs.forEach(({ rollup }, i) => {
+  bundle.legs.forEach(({ rollup, access }, i) => {
     // The network would charge for the encrypted bundle before it could find this fault.
     const target = genesis.rollups.find(({ id }) => id === rollup);
     const runsLate = target?.evmChainId && target.kind === "embedded" && (touchesExternal || !bundle.noWait);
     c.check(target && !runsLate, `bundle.legs[${i}].rollup`, "neither system nor an embedded EVM rollup if it can wait");
+    // A leg with unknown keys cannot wait, so a busy key would reveal the bundle without running it (A26).
+    const hasUnknownKeys = target.plugin && target.kind === "embedded" && !access;
+    c.check(!hasUnknownKeys || bundle.noWait, `bundle.legs[${i}].access`, "given for an encrypted plug-in leg without noWait");
   });
+  const deadlines = bundle.legs
+    .flatMap((leg) => leg.conditions)
+    .flatMap((condition) => (condition.kind === "timeWindow" ? [(condition.highMs - 999n) / 1000n] : []));
   const operations = bundle.legs.flatMap((leg) => (leg.entries.length > 0 ? leg.operations : []));
   const gas = operations.reduce((sum, each) => sum + (each.arguments[0] as bigint), 0n);
-  return seal(genesis.networkId, await signBundle(bundle, accounts), bundle, roundGas(genesis, gas), accounts, committees);
+  const fields = limitValidity(bundle, deadlines);
+  return seal(genesis.networkId, await signBundle(bundle, accounts), fields, roundGas(genesis, gas), accounts, committees);
+}
+
+/** Lets an encrypted bundle expire in secret before its plaintext does. A node could otherwise hold it back to reveal that. */
+function limitValidity(fields: PublicFields, deadlines: bigint[]): PublicFields {
+  return { ...fields, validUntil: deadlines.reduce((a, b) => (a < b ? a : b), fields.validUntil) };
 }
 
 /** Returns the access list key that binds an Ethereum transaction to a payer's sequence number (H5). */
@@ -136,5 +169,5 @@ export async function encryptEvmBundle(
 ) {
   const signed = await signEvmBundle(genesis, bundle, payerMarker(genesis, fields));
   const needed = bundle.legs.reduce((sum, { gas }) => sum + gas, 0n);
-  return seal(genesis.networkId, signed, fields, roundGas(genesis, needed), [payer], committees);
+  return seal(genesis.networkId, signed, limitValidity(fields, [bundle.validUntil]), roundGas(genesis, needed), [payer], committees);
 }

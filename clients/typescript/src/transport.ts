@@ -73,16 +73,22 @@ function describeFailure(error: unknown): string {
   return failure ? `: ${failure}` : "";
 }
 
+/** Returns a URL for a message, without its credentials, its query and the long parts of its path, which may be keys. */
+function hideSecrets(url: string): string {
+  const [, scheme = "", host, path = ""] = /^([^/?]*\/\/)?(?:[^/?]*@)?([^/?]*)([^?]*)/.exec(url)!;
+  return `${scheme}${host}${path.replace(/[^/]{6,}/g, "...")}`;
+}
+
 export async function post<T>(url: string, method: string, params: object, timeoutMs = Infinity) {
   const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
   let response: { result?: T; error?: { code: number; message: string; data?: unknown } } | null;
   try {
     response = JSON.parse(await exchange(url, body, timeoutMs));
   } catch (cause) {
-    throw new TransportError(`${method} got no response from ${url}${describeFailure(cause)}`, { cause });
+    throw new TransportError(`${method} got no response from ${hideSecrets(url)}${describeFailure(cause)}`, { cause });
   }
   if (response?.error) throw new RpcError(response.error.code, response.error.message, response.error.data);
-  if (response?.result === undefined) throw new TransportError(`${method} got no JSON-RPC response from ${url}`);
+  if (response?.result === undefined) throw new TransportError(`${method} got no JSON-RPC response from ${hideSecrets(url)}`);
   return response.result;
 }
 

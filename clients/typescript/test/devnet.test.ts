@@ -329,6 +329,27 @@ test("a payer's wrapper has noWait only on request", async (t) => {
   }
 });
 
+test("an encrypted bundle expires no later than its plaintext", async () => {
+  const validUntil = BigInt(Math.floor(Date.now() / 1000)) + 60n;
+  const conditions = [{ kind: "timeWindow" as const, lowMs: 0n, highMs: 1000n * validUntil + 999n }];
+  const native = await client.encryptBundle({ payer: alice.address, legs: [{ rollup: "alpha", conditions }] }, [alice]);
+  const legs = [{ rollup: "evm-a", account, to: newAddress(20), gas: 100_000n, nonce: 0 }];
+  for (const { signed } of [native, await client.encryptEvmBundle({ legs, validUntil }, alice)]) {
+    // MessagePack writes such a timestamp as 0xce and four bytes.
+    assert.ok(signed.item.slice(0, 250).includes(`ce${validUntil.toString(16)}`));
+  }
+});
+
+test("a bundle for a suspended rollup is not encrypted", async (t) => {
+  const request = client.request.bind(client);
+  const rollups = [{ name: "gamma", is_suspended: true }];
+  t.mock.method(client, "request", (method: string, params?: object) =>
+    method === "seq_status" ? Promise.resolve({ rollups }) : request(method, params),
+  );
+  await assert.rejects(client.encryptBundle({ payer: alice.address, legs: [{ rollup: "gamma" }] }, [alice]), /legs\[0\]: .*gamma/);
+  await client.encryptBundle({ payer: alice.address, legs: [{ rollup: "alpha" }] }, [alice]);
+});
+
 test("an encrypted wrapper with a prepared header commits", async () => {
   const { networkId, ...header } = await client.prepareBundle({ payer: alice.address, legs: [{ rollup: "outer" }] });
   const nonce = Number(await client.requestChain("outer", "eth_getTransactionCount", account.address, "pending"));

@@ -1,9 +1,12 @@
 /** Checks the keys that a user types. The Python tests write their own cases and two geneses to keys.json. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { hexToBytes, type Hex } from "viem";
-import { buildBundle, decodeGenesis, operation, type Condition, type LegRequest } from "sequencer-client";
+import { buildBundle, Client, decodeGenesis, encryptBundle, operation, type Condition, type LegRequest } from "sequencer-client";
 
 interface KeyCase {
   rollup: string;
@@ -61,4 +64,35 @@ test("a mistake in a condition is refused with what would be valid", () => {
   assert.throws(build({ kind: "atMost", key: "kv/a", high: 1n }), /kind: must be one of equals, atLeast, inRange/);
   assert.throws(build({ kind: "atLeast", key: "kv/a", low: 0n, high: 1n }), /high: .* the fields are kind, key, low$/);
   assert.throws(build({ kind: "equals", key: "kv/a", value: 0n }), /value: must be null/);
+});
+
+test("liquidity goes into a pool outside a devnet only as a donation", () => {
+  const devnet = { ...withoutL1, isDevelopment: true };
+  const [added, donated] = ["add", "donate"].map((verb) => [operation(`${verb}_liquidity`, "gold", "silver", 1n, 1n)]);
+  assert.throws(() => buildLeg("attested", { operations: added }), /operations\[0\]\.name: .*donate_liquidity/);
+  assert.deepEqual(buildLeg("attested", { operations: donated }), buildLeg("attested", { operations: added }, devnet));
+});
+
+test("ether goes only to a rollup with a recovery address", () => {
+  const recoveryAddress: Hex = `0x${"cd".repeat(20)}`;
+  const covered = { ...withL1, rollups: withL1.rollups.map((rollup) => ({ ...rollup, recoveryAddress })) };
+  const market = BigInt(withL1.rollups.find(({ name }) => name === "market")!.id);
+  for (const entry of [operation("send", market, "eth", payer, 1n), operation("mint", "eth", payer, 1n)]) {
+    assert.throws(() => buildLeg("ledger", { operations: [entry] }, withL1), /operations\[0\]: .*recovery address/);
+    assert.equal(buildLeg("ledger", { operations: [entry] }, covered).operations.length, 1);
+  }
+});
+
+test("a plug-in's leg is not encrypted if a busy key would reveal it", async () => {
+  const bundle = buildBundle(withoutL1, { payer, sequence: 0n, validFrom: 0n, legs: [{ rollup: "custom" }] });
+  await assert.rejects(encryptBundle(withoutL1, bundle, [], []), /legs\[0\]\.access: /);
+});
+
+test("an error names the node without the key in its URL", async () => {
+  const node = createServer((_, response) => response.end("no JSON")).listen(0, "127.0.0.1");
+  await once(node, "listening");
+  const origin = `http://127.0.0.1:${(node.address() as AddressInfo).port}`;
+  const request = new Client(`${origin}/v3/SECRET1?key=SECRET2`, withoutL1).request("seq_status");
+  await assert.rejects(request, ({ message }: Error) => message.includes(`${origin}/v3/...`) && !message.includes("SECRET"));
+  node.close();
 });

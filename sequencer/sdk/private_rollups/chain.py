@@ -128,7 +128,7 @@ class PrivateChain:
 
 @contextmanager
 def _hide_errors() -> Iterator[None]:
-    """Keep a chain's errors in its own output, because the executor would show them in its public status."""
+    """Keep a chain's errors in its own output, because the executor would write them to its node's log."""
     try:
         yield
     except Exception:  # noqa: BLE001 # The chain is the user's code.

@@ -17,6 +17,7 @@ from sequencer.sdk import Account, BundleBuilder, Client, LocalError, operation
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, derive_key, get_address, load_contract
 from sequencer.sdk.evm.client import DEFAULT_VALID_SECONDS
+from sequencer.sdk.sending.parcels import Parcel
 from sequencer.testing import Devnet
 from tests.support.devnet import INIT_TIMING, run_cli
 from tests.support.tools import needs_engine
@@ -254,13 +255,17 @@ def test_H11_slippage_limit_bounds_the_loss_to_a_hostile_rollup_and_no_wait_prev
 
 @needs_engine
 @at_each_delay
-def test_H5_encrypted_mixed_bundle_commits_on_free_keys_and_never_waits(delay_ms: int) -> None:
+def test_H5_encrypted_mixed_bundle_needs_no_wait_and_then_commits_only_on_free_keys(delay_ms: int) -> None:
     async def run() -> None:
         async with connect(devnet) as traders:
             trade = [traders.make_write(VICTIM, rollup) for rollup in ("inner", "alpha")]
             attack = traders.make_write(ATTACKER, "alpha")
-            assert await traders.send(VICTIM, trade, encrypt=True) == "committed"
-            assert await traders.send_behind_attacker(devnet, attack=attack, trade=trade) == "CONTENDED"
+            with pytest.raises(LocalError) as refusal:
+                await traders.send(VICTIM, trade, encrypt=True)
+            assert refusal.value.check == "encrypt.no_wait"
+            assert (await traders.evm.client.get_account(traders.accounts[VICTIM].address)).pending_sequences[0] == 0
+            assert await traders.send(VICTIM, trade, encrypt=True, no_wait=True) == "committed"
+            assert await traders.send_behind_attacker(devnet, attack=attack, trade=trade, no_wait=True) == "CONTENDED"
 
     with start_network(["inner", "alpha", "hostile"], delay_ms=delay_ms) as devnet:
         trio.run(run)
@@ -283,10 +288,44 @@ def test_H11_encrypted_wrapper_commits_after_plain_calls_would_have_expired(roll
             with pytest.raises(LocalError, match=r"^valid_until:"):
                 await traders.send(VICTIM, parts, encrypt=True, valid_until=5)
             with patch.object(Client, "encrypt", encrypt_slowly):
-                assert await traders.send(VICTIM, parts, encrypt=True) == "committed"
+                assert await traders.send(VICTIM, parts, encrypt=True, no_wait=True) == "committed"
 
     with start_network(rollups) as devnet:
         trio.run(run)
+
+
+@needs_engine
+@pytest.mark.parametrize("rollup", ["inner", "east"])
+def test_H11_encrypted_bundle_expires_no_later_than_its_calls(rollup: str) -> None:
+    async def run() -> None:
+        async with connect(devnet) as traders:
+            deadline = await traders.evm.get_timestamp([rollup]) + 60
+            with patch.object(Parcel, "for_item", side_effect=Parcel.for_item) as packed:
+                call = traders.make_write(VICTIM, rollup)
+                assert await traders.send(VICTIM, [call], encrypt=True, valid_until=deadline) == "committed"
+            assert packed.call_args_list[0].args[1].signed.bundle.valid_until == deadline
+
+    with start_network([rollup]) as devnet:
+        trio.run(run)
+
+
+def test_H11_bundle_for_a_suspended_rollup_is_not_encrypted(tmp_path: Path) -> None:
+    async def run() -> None:
+        async with connect(devnet) as traders:
+            trade = [traders.make_write(VICTIM, "hostile")]
+            assert await traders.send(VICTIM, trade) == "TIMEOUT:hostile"
+            with pytest.raises(LocalError) as refusal:
+                await traders.send(VICTIM, trade, encrypt=True)
+            assert refusal.value.check == "encrypt.suspended"
+            assert await traders.send(VICTIM, [traders.make_write(VICTIM, "alpha")], encrypt=True) == "committed"
+
+    with start_network(["alpha", "hostile"]) as devnet:
+        devnet.kill("hostile-0")
+        trio.run(run)
+        leg = {"rollup": "hostile", "signer": "alice", "operations": [{"name": "set", "arguments": ["kv/a", 1]}]}
+        (tmp_path / "bundle.json").write_text(json.dumps({"payer": "alice", "legs": [leg]}))
+        result = run_cli(devnet, "bundle", "send", str(tmp_path / "bundle.json"), "--encrypt")
+        assert (result.returncode, "suspended" in result.stderr) == (2, True)
 
 
 @needs_engine

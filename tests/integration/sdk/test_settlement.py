@@ -189,8 +189,13 @@ async def test_init_deploys_a_contract_for_its_committee_unless_an_option_is_inv
         l1_anvil.url,
     ]
     command += ["--l1-key", KEY.hex(), "--recovery-address", "0x" + SENDER.hex()]
+    command += ["--rollups", "alpha,gamma:transfer:executors=1"]
     balance = await l1.get_balance(SENDER)
-    for invalid in (["--freeze-delay", "3600"], ["--alloc", "0x" + SENDER.hex()]):
+    for invalid in (
+        ["--freeze-delay", "3600"],
+        ["--alloc", "0x" + SENDER.hex()],
+        ["--recovery-address", "0x" + "0" * 40],
+    ):
         assert await trio.to_thread.run_sync(main, command + invalid) == 2
     assert (await l1.get_balance(SENDER), directory.exists()) == (balance, False)
 
@@ -201,6 +206,7 @@ async def test_init_deploys_a_contract_for_its_committee_unless_an_option_is_inv
     assert await contract.read("committeeHash()(bytes32)") == compute_l1_committee_hash(validators)
     assert (await contract.read("freezeDelay()(uint64)"), home.config.l1.url) == (86_400, l1_anvil.url)
     assert {rollup.recovery_address for rollup in home.genesis.rollups} == {SENDER}
+    assert l1_anvil.url not in (directory / "gamma-0/config.toml").read_text()
 
 
 async def test_member_refuses_a_contract_that_the_coordinator_did_not_create_for_the_genesis(

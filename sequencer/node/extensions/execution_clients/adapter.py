@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, Protocol
 
+from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.execution_api import ClientBlock, Trial
 from sequencer.protocol.primitives import Digest
 
@@ -32,6 +33,10 @@ class CommittedBlock(NamedTuple):
     """Everything that another client needs to replay the block."""
     failed: Digest | None
     """The id of the first bundle that has failed in it."""
+
+
+class QuotedClientError(LocalError):
+    """A failure whose message quotes the client. It may hold the rollup's data, so only the node's log shows it."""
 
 
 class Adapter(Protocol):

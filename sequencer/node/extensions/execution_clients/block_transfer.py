@@ -9,6 +9,7 @@ from typing import TypeAlias
 
 import trio
 
+from sequencer.api.l1_urls import hide_secrets
 from sequencer.node.extensions.execution_clients.adapter import Adapter
 from sequencer.node.extensions.execution_clients.block_store import MAX_PAGE_BLOCKS, RollupBlockStore, StoredRollupBlock
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -66,7 +67,9 @@ async def download_blocks(
         number -= len(blocks)
     if number >= first:
         remedy = "list the RPC URL of an executor that has it in executor.peers"
-        causes = "".join(f"; {name}: {str(problem)[:100] or 'timed out'}" for name, problem in problems.items())
+        causes = "".join(
+            f"; {hide_secrets(name)}: {str(problem)[:100] or 'timed out'}" for name, problem in problems.items()
+        )
         raise LocalError(f"this executor lacks the certified block {number}; {remedy}{causes}")
     if await trio.to_thread.run_sync(store.list_hashes, number, number) != [block_hash]:
         raise LocalError(f"this executor's block {number} is not the certified one; start again with an empty home")

@@ -96,7 +96,7 @@ class ClientProcess(ABC):
             with trio.move_on_after(SILENT_START_SECONDS):
                 chunk = await stdout.receive_some()
             if not chunk:
-                raise self._make_start_error(output)
+                raise self._make_start_error()
             self._log(chunk)
             output = output[-_KEPT_OUTPUT_BYTES:] + chunk
 
@@ -107,6 +107,6 @@ class ClientProcess(ABC):
             if file.tell() > MAX_LOG_BYTES:
                 path.replace(path.with_suffix(".old"))
 
-    def _make_start_error(self, output: bytes) -> LocalError:
-        last_line = (output.decode(errors="replace").strip().splitlines() or ["no output"])[-1][:200]
-        return LocalError(f"{last_line}; {self.remedy}")
+    def _make_start_error(self) -> LocalError:
+        """Return an error for the public status, which must not quote the client's output."""
+        return LocalError(f"read {self.directory.name}/{LOG_FILE} in the home, and {self.remedy}")

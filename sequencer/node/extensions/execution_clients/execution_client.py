@@ -18,10 +18,10 @@ from dataclasses import dataclass
 import trio
 from structlog.typing import FilteringBoundLogger
 
-from sequencer.node.extensions.execution_clients.adapter import Adapter, clean_message
+from sequencer.node.extensions.execution_clients.adapter import Adapter, QuotedClientError, clean_message
 from sequencer.node.extensions.execution_clients.block_store import BLOCKS_FILE, RollupBlockStore, StoredRollupBlock
 from sequencer.node.extensions.execution_clients.block_transfer import PageSource, download_blocks
-from sequencer.protocol.errors import LocalError, SequencerError, StoreError
+from sequencer.protocol.errors import DecodeError, LocalError, SequencerError, StoreError
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import (
     RECENT_HASHES,
@@ -36,6 +36,7 @@ from sequencer.protocol.host.execution_api import (
     TryBlock,
 )
 from sequencer.protocol.primitives import Digest
+from sequencer.sdk.errors import ResponseError
 
 PROBE_SECONDS = 1.0
 """An idle client is checked this often, so that it is rebuilt before the next bundle needs it."""
@@ -73,6 +74,8 @@ class ExecutionClient:
         """The last block that the client has committed. It is None until the client has been opened or restored."""
         self.has_failed = False
         """Whether the latest call or check has failed."""
+        self.failure = ""
+        """The full reason for the latest failure. Unlike the `ExecutionCallError`, it may quote the client."""
         self.commit_seconds = 0.0
         """The duration of the latest commit."""
         self._commit_delay: tuple[trio.CancelScope, Callable[[], Awaitable[None]]] | None = None
@@ -126,9 +129,9 @@ class ExecutionClient:
             result = await self.perform(call)
             if isinstance(result, ExecutionCallError):
                 delay = min(max(2 * delay, MIN_RETRY_SECONDS), MAX_RETRY_SECONDS)
-                if result.message != reported:
-                    self._log.warning("execution_client_failed", reason=result.message)
-                reported = result.message
+                if self.failure != reported:
+                    self._log.warning("execution_client_failed", reason=self.failure)
+                reported = self.failure
             elif not isinstance(call, OpenClient):  # That call succeeds between the attempts at a block.
                 delay = 0.0
                 reported = ""
@@ -181,15 +184,20 @@ class ExecutionClient:
                     return None
         except StoreError:
             raise
+        except (QuotedClientError, ResponseError, DecodeError) as error:
+            return self._fail(call, str(error), "the client has sent an error or a wrong answer; see events.jsonl")
         except (SequencerError, OSError) as error:
-            reason = str(error)
-            if isinstance(error, SequencerError) and error.check == "timeout":  # The client may only be slow.
-                return ExecutionCallError(clean_message(reason))
+            may_be_slow = isinstance(error, SequencerError) and error.check == "timeout"
+            return self._fail(None if may_be_slow else call, str(error), str(error))
         except (LookupError, TypeError, ValueError, AttributeError, OverflowError) as error:
-            reason = f"the client sent an unexpected response: {error!r}"
-        if isinstance(call, OpenClient):
-            reason = f"{START_FAILURE}: {reason}"
-        return ExecutionCallError(clean_message(reason))
+            problem = "the client sent an unexpected response"
+            return self._fail(call, f"{problem}: {error!r}", f"{problem}; see events.jsonl")
+
+    def _fail(self, call: ExecutionCall | None, reason: str, public_reason: str) -> ExecutionCallError:
+        """Keep the reason for the log, and return the error that every caller of the node can read in its status."""
+        prefix = f"{START_FAILURE}: " if isinstance(call, OpenClient) else ""
+        self.failure = clean_message(prefix + reason)
+        return ExecutionCallError(clean_message(prefix + public_reason))
 
     async def _commit(self, block: ClientBlock) -> ClientHead:
         """Commit the store's unfinished block, and store its result."""

@@ -11,6 +11,7 @@ from typing import Any, Protocol, TypeVar
 import trio
 
 from sequencer.api import methods
+from sequencer.api.l1_urls import hide_secrets
 from sequencer.api.validity_proofs import ProvenBalancesParams, UnprovenStepsParams
 from sequencer.node.extensions.validity_proofs.folding import (
     Circuits,
@@ -198,7 +199,7 @@ class ProverService:
                     async with Endpoint(url) as executor:
                         return make_ledger(rollup, unproven, await _fetch_balances(executor, rollup, unproven))
                 except (ClientError, DecodeError, VerificationError) as error:
-                    problems[url] = f"{url}: {error}"
+                    problems[url] = f"{hide_secrets(url)}: {error}"
             if (await self._fetch_unproven_steps(rollup)).first_segment != unproven.first_segment:
                 return None
             await trio.sleep(POLL_SECONDS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tomllib
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
@@ -62,7 +63,17 @@ def _remove_paying_gateway(document: tomlkit.TOMLDocument) -> None:
     del table["pays_for_bundles"]
 
 
+def _remove_key_from_executor(document: tomlkit.TOMLDocument) -> None:
+    """Clear an executor's `l1.url` if it can hold a provider's key, which `init` has copied there without need."""
+    l1 = document.get("l1", {})
+    if not document.get("executor", {}).get("rollup") or l1.get("relayer_key_file"):
+        return
+    if re.search(r"://[^/\s,]*(@|\?|/[^\s,])", str(l1.get("url", ""))):
+        l1["url"] = ""
+
+
 def _change_settings_of_format_10(document: tomlkit.TOMLDocument) -> None:
+    _remove_key_from_executor(document)
     _remove_paying_gateway(document)
     _comment_out_defaults(document)
 

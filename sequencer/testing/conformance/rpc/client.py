@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
+from sequencer.api.l1_urls import hide_secrets
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.conformance.results import CaseFailed, CaseSkipped, require_equal
 from sequencer.testing.conformance.vectors import Json
@@ -51,7 +52,7 @@ class CheckingClient:
         try:
             send(self._url + "/live", "", timeout_seconds, method="GET")
         except OSError as error:
-            raise LocalError(f"--rpc: cannot reach {url}: {error}") from None
+            raise LocalError(f"--rpc: cannot reach {hide_secrets(url)}: {error}") from None
 
     def send(
         self, body: str, path: str = "/", headers: Mapping[str, str] | None = None, method: str = "POST"

@@ -8,7 +8,7 @@ from typing import Any
 import trio
 
 from sequencer.api.encoding import read_hex, to_hex
-from sequencer.node.extensions.execution_clients.adapter import BlockHashes, CommittedBlock
+from sequencer.node.extensions.execution_clients.adapter import BlockHashes, CommittedBlock, QuotedClientError
 from sequencer.node.extensions.execution_clients.geth import checks
 from sequencer.node.extensions.execution_clients.geth.connection import ZERO_HASH, Geth, read_result
 from sequencer.node.extensions.execution_clients.geth.contents import find_failed_bundle
@@ -191,7 +191,7 @@ class GethAdapter:
             status = await self._set_head(block["blockHash"])
         if status["status"] != "VALID":
             problem = f"{status['status']} {status.get('validationError') or ''}".strip()
-            raise UnreachableError(f"geth did not import block {payload.number}: {problem}")
+            raise QuotedClientError(f"geth did not import block {payload.number}: {problem}")
         self._advance(await self._open_above(read_hex(block["blockHash"], "hash")))
 
     def _check_payload(self, payload: Payload, block: ClientBlock, block_hash: str) -> None:

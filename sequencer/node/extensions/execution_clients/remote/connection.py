@@ -13,6 +13,7 @@ import trio
 from sequencer.api import execution
 from sequencer.api.encoding import from_json
 from sequencer.api.execution import ExecutionBlock, ExecutionFailure, ExecutionHead
+from sequencer.node.extensions.execution_clients.adapter import QuotedClientError
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.sdk.connection.transport import Endpoint, Params, RpcCaller
 from sequencer.sdk.errors import ResponseError, UnreachableError
@@ -77,7 +78,7 @@ class RemoteClient(RpcCaller):
                 self._commit_seconds = min(2 * seconds, MAX_COMMIT_SECONDS)
             raise UnreachableError(f"{method} got no answer within {seconds} s", check="timeout") from None
         except ResponseError as error:
-            raise LocalError(f"{method} failed: {error.message}") from None
+            raise QuotedClientError(f"{method} failed: {error.message}") from None
         except UnreachableError as error:
             if error.check != "http.401":
                 raise

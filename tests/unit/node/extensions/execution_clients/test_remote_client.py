@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import psutil
 import pytest
@@ -30,6 +31,8 @@ from tests.support.remote_client import Executor, LocalClient, make_bundle
 from tests.support.waiting import wait_until
 
 OVERDRAFT = ledger.INITIAL_BALANCE + 1
+
+RECORD = "balance of carol = 987654"
 
 
 @pytest.fixture
@@ -229,11 +232,26 @@ async def test_A60_client_that_hangs_is_reported_and_replaced_and_a_wrong_secret
         assert "executor.jwt_secret_file" in await executor.get_error(None)
 
 
-async def test_A60_client_that_exits_at_its_start_is_reported_with_its_last_line(
+async def test_A60_client_that_exits_at_its_start_has_its_output_in_a_file_and_not_in_the_status(
     tmp_path: Path, nursery: trio.Nursery
 ) -> None:
     client = RemoteClient()
     process = RemoteProcess(nursery, tmp_path / "client", "echo no such genesis", client)
     with closing(Executor(tmp_path / "blocks", client, process)) as executor:
         for _ in range(2):
-            assert "failed to start: no such genesis" in await executor.get_error(api.OpenClient())
+            error = await executor.get_public_error(api.OpenClient())
+            assert ("failed to start: read client/output.log" in error, "genesis" in error) == (True, False)
+    assert "no such genesis" in (tmp_path / "client/output.log").read_text()
+
+
+@pytest.mark.parametrize("answer", [{"error": {"code": -32000, "message": RECORD}}, {"result": {RECORD: 1}}])
+async def test_A60_words_of_a_client_are_logged_but_not_public(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, answer: dict[str, object]
+) -> None:
+    monkeypatch.setattr(Endpoint, "_exchange", AsyncMock(return_value=(200, json.dumps({"id": 1, **answer}).encode())))
+    async with RemoteClient() as client:
+        await client.connect("http://127.0.0.1:1", lambda: bytes(32))
+        with closing(Executor(tmp_path / "blocks", client)) as executor:
+            error = await executor.get_public_error(None)
+    assert ("events.jsonl" in error, RECORD in error) == (True, False)
+    assert RECORD in executor.client.failure or "result" in answer
