@@ -3,7 +3,8 @@
 The production node and the simulator drive the same `replica.Replica`. It passes each event to a component, and
 `step_loop` then runs the components until none has anything left to do. `services` holds the components that are built
 once, and `epoch_components` those that are rebuilt for each committee. `recovery` restores the stored state, and
-`pipeline` executes finalized blocks.
+`pipeline` executes finalized blocks. `needed_blocks` finds the blocks that executors still need, which neither pruning
+nor state sync may discard.
 
 `signing_guard` decides whether a validator may sign. An *observer* is a validator that has lost the record of its votes
 and therefore does not. A node also stops signing when it raises the *alarm*, having detected a safety violation.

@@ -15,8 +15,8 @@ from prometheus_client.registry import Collector
 from sequencer.execution.extensions.secured_rollups.retention import compute_watcher_retention_ms
 from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.primitives import Height
+from sequencer.replica.needed_blocks import NeededBlocks
 from sequencer.replica.replica import Replica
-from sequencer.replica.sync.needed_blocks import NeededBlocks
 
 WARNING_SHARE = 0.5
 """A node warns once the needed blocks of a rollup fill this share of `storage.retain_bytes`."""

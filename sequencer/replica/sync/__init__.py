@@ -6,6 +6,5 @@
 * `state_sync` selects a snapshot when blocks are pruned or too many, and `snapshot_download` fetches it.
 * `tree_download` fetches the large states that a snapshot omits, and `rollup_recovery` an executor's own rollup.
 * `epoch_sync` downloads the proofs of epoch changes, and `chain_head` verifies how far the chain has got.
-* `needed_blocks` finds the blocks that executors still need, which neither pruning nor state sync may discard.
 * `servers` responds to peers' requests for blocks, batches and snapshots.
 """
