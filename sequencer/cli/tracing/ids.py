@@ -54,12 +54,14 @@ def find_wrapper_id(client: SyncClient, item_id: str) -> str | None:
     from sequencer.api.encoding import read_hex, to_hex
     from sequencer.api.errors import ErrorCode
     from sequencer.api.ethereum import BundleQueryParams
+    from sequencer.api.min_height import ALLOW_STALE_QUERY
     from sequencer.sdk.errors import ResponseError
     from sequencer.sdk.evm.wrappers import identify_wrapper
 
     digest = read_hex(item_id, "id", 32, 32)
     try:
-        report = client.request(methods.GET_RAW_BUNDLE, BundleQueryParams(digest))
+        # A node that is behind still proves final outcomes, and refuses the caller's next request for any other.
+        report = client.request(methods.GET_RAW_BUNDLE, BundleQueryParams(digest), ALLOW_STALE_QUERY)
     except ResponseError as error:
         if error.code != ErrorCode.METHOD_NOT_FOUND:  # A node need not serve Ethereum rollups.
             raise

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -161,7 +162,9 @@ def test_last_nodes_of_a_devnet_stay_readable_if_they_have_seen_the_validators_s
 
 
 @pytest.mark.devnet(1, "alpha", full_nodes=1, options=["--epoch-seconds", "2"], time="virtual", seed=1)
-def test_new_client_gets_the_registered_rollups_and_a_proof_from_a_node_without_validators(devnet: Devnet) -> None:
+def test_new_client_gets_the_registered_rollups_and_a_proof_from_a_node_without_validators(
+    devnet: Devnet, tmp_path: Path
+) -> None:
     """An exit begins in the same way."""
     run_json(devnet, "rollup", "register", "notes", "--vm", "key_value", "--key", "alice", "--wait")
     receipt = pay(devnet, "full0")
@@ -171,6 +174,8 @@ def test_new_client_gets_the_registered_rollups_and_a_proof_from_a_node_without_
     with sdk.SyncClient(devnet.get_url("full0")) as client:
         assert "notes" in [rollup.name for rollup in client.fetch_genesis().rollups]
         assert client.wait_for_final(receipt.bundle_id).height == receipt.height
+    source = ("--rpc", devnet.get_url("full0"), "--out", str(tmp_path / "proof"))
+    assert run_json(devnet, "proof", "receipt", to_hex(receipt.bundle_id), *source)["status"] == "committed"
     url = devnet.get_url("full0") + "/?allow_stale=true"
     assert run_json(devnet, "account", "balance", to_hex(PAYEE), "--rpc", url)["address"] == to_hex(PAYEE)
 
