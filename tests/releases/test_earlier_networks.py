@@ -140,7 +140,7 @@ def test_U8_never_run_nodes_follow_a_plan_and_then_commit_the_bundle_that_was_pe
                 "-m", "sequencer", "bundle", "trace", bundle, "--rpc", network.url
             )
             again = new.run("bundle", "send", SWAP, *keys, "--rpc", network.url, codes=[1])
-            assert (again["status"], again["reason"]) == ("aborted", "NO:gamma:NOT_EQUAL@legs[1].conditions[0]")
+            assert (again["status"], again["reason"]) == ("aborted", "NO:gamma:WRONG_NONCE@legs[1].conditions[0]")
 
 
 @pytest.mark.release

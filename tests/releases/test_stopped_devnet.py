@@ -90,7 +90,7 @@ def test_saved_bundle_files_run_on_the_earlier_state(sample: Sample) -> None:
     expected = sample.facts["bundle_files"]
     results = {name: sample.run("bundle", "send", f"bundles/{name}.json", codes=[0, 1]) for name in expected}
     assert {name: result["status"] for name, result in results.items()} == expected
-    assert "NOT_EQUAL" in results["swap"]["reason"], "the executor has lost the key that the first swap set"
+    assert "@legs[1].conditions[0]" in results["swap"]["reason"], "the executor has lost the first swap's writes"
 
 
 @pytest.mark.usefixtures("network")

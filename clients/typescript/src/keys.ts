@@ -64,7 +64,8 @@ export function resolveKey(genesis: Genesis, rollup: Rollup | undefined, key: st
   const resolved = prefix && resolveForm(genesis, prefix, key.slice(prefix.length), path);
   if (resolved) return resolved;
   const forms = [...prefixes.map((candidate) => candidate + FORMS[candidate]), "those of its genesis"];
-  const guess = prefixes.includes("kv/") && /^\w+$/.test(key) ? ` (did you mean 'kv/${key}'?)` : "";
+  const warning = "anybody can change such a key, so use the condition nonceIs to sell something once";
+  const guess = prefixes.includes("kv/") && /^\w+$/.test(key) ? ` (did you mean 'kv/${key}'?); ${warning}` : "";
   const remedy = prefix ? `write ${prefix}${FORMS[prefix]}` : `its keys are ${forms.join(", ")}${guess}`;
   throw new MalformedError(path, `${rollup.name} can never have the key '${key}'; ${remedy}`);
 }

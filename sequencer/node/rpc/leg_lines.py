@@ -2,8 +2,8 @@
 
 A leg has a line for each condition, operation and entry. A line that explains a failure follows the part that failed:
 
-    condition 0: kv/sold is absent
-    failed: not equal; expected null, got 1
+    condition 0: the nonce of bob is 0
+    failed: wrong nonce; expected 0, got 1
     operation 0: transfer("silver", alice, 9)
 """
 

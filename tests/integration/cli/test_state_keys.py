@@ -44,7 +44,7 @@ async def test_condition_in_the_guide_aborts_because_bob_is_rich(shell: Shell) -
         (
             {"conditions": [{"kind": "equals", "key": "sold", "value": None}]},
             "conditions[0].key: alpha can never have the key 'sold'; its keys are kv/NAME, nonce/ACCOUNT, "
-            "balance/ASSET/ACCOUNT, those of its genesis (did you mean 'kv/sold'?)",
+            "balance/ASSET/ACCOUNT, those of its genesis (did you mean 'kv/sold'?); anybody can change such a key",
         ),
         (
             {"conditions": [{"kind": "equals", "key": "balance/gold/bbo", "value": None}]},

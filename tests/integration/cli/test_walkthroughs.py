@@ -30,14 +30,13 @@ def test_quick_start_works_while_one_validator_is_dead_or_paused(terminal: Termi
     sale = json.loads(Path(SWAP).read_text())
     validator = "val0"  # This is the hardest case, because it is also the devnet's default RPC node.
     for sales, fault in enumerate([devnet.kill, devnet.pause], start=1):
-        # Bob sells once per key, so each round needs a key of its own.
-        key = f"kv/{validator}-{fault.__name__}"
-        Path("sale.json").write_text(json.dumps(sale).replace("kv/sold", key))
+        sale["legs"][1]["conditions"][0]["nonce"] = sales - 1  # Bob sells once per nonce.
+        Path("sale.json").write_text(json.dumps(sale))
         fault(validator)
         terminal.pending = list_steps("README", "Quick start")[1:]
         terminal.run("swap.json", replace={SWAP: "sale.json"})
         terminal.run("swap.json", replace={SWAP: "sale.json"})
-        terminal.run("bundle trace", replace={"kv/sold": key})
+        terminal.run("bundle trace", replace={"is 0": f"is {sales - 1}", "0, got 1": f"{sales - 1}, got {sales}"})
         terminal.run("account balance", replace={"999993": 10**6 - 7 * sales, "1000009": 10**6 + 9 * sales})
         assert terminal.enter("sequencer bundle send sale.json", code=1)["status"] == "aborted"
         devnet.heal()

@@ -215,7 +215,7 @@ def test_quick_start_can_be_followed_from_a_shortened_id_to_the_balances(network
     details = page.locator("#details")
     page.goto(network.ready["dashboard"])
     search(page, aborted[:10])
-    lines = ['transfer("gold", bob, 7)', "kv/sold is absent", "expected null, got 1", "transfer(", 'set("kv/sold", 1)']
+    lines = ['transfer("gold", bob, 7)', "nonce of bob is 0", "expected 0, got 1", "transfer(", 'set("kv/sold", 1)']
     expect(details.locator(".lines li")).to_contain_text(lines)
     details.get_by_role("link", name=balances["address"]).click()
     expect(details.locator("h2")).to_have_text("Account")
