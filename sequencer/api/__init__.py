@@ -4,6 +4,7 @@ methods, results     each method's name, parameters and result
 ethereum, erc7796    the same for the Ethereum methods, and their conditional options
 transactions         the two JSON forms of a transaction
 stream, websocket    the binary messages of the WebSocket routes, and their transport
+http_messages        the parser of HTTP requests and responses, with its limits
 min_height           the query parameter that keeps a client's reads from going back in time
 errors, encoding     error codes, and strict conversion between JSON and structs
 openrpc, schemas     the OpenRPC document, which is generated from these types

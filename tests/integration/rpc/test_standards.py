@@ -20,6 +20,7 @@ CALL = {"jsonrpc": "2.0", "method": "seq_status"}
 HOST = " HTTP/1.1\nHost: localhost\n"
 POST = f"POST /{HOST}Content-Type: application/json\n"
 BODY = f"Content-Length: {len(STATUS)}\n\n{STATUS.decode()}"
+CHUNKS = f"2e\n{STATUS.decode()}\n0\n"
 
 
 async def exchange(server: RunningServer, request: str) -> str:
@@ -56,6 +57,31 @@ async def exchange(server: RunningServer, request: str) -> str:
         (f"GET http://evil.example/live{HOST}\n", 403, "rpc.allowed_hosts"),
         (f"GET /blocks{HOST}\n", 426, "upgrade: websocket"),
         ("GET /live HTTP/1.1\n\n", 400, "Host"),
+        (f"GET /live{HOST}Host: localhost\n\n", 400, "Host"),
+        (f"FETCH /live{HOST}\n", 400, "method"),
+        (f"CONNECT localhost:80{HOST}\n", 404, "unknown route"),
+        ("GET /live HTTP/2.0\nHost: localhost\n\n", 505, "HTTP/1.1"),
+        (f"{POST}Content-Length: 1\n{BODY}", 400, "Content-Length"),
+        (f"{POST}Content-Length: 46\nTransfer-Encoding: chunked\n\n{CHUNKS}\n", 400, "Content-Length"),
+        (f"{POST}Transfer-Encoding:\n{BODY}", 400, "Transfer-Encoding"),
+        (f"{POST}Transfer-Encoding: gzip, chunked\n\n{CHUNKS}\n", 501, "chunked"),
+        (f"{POST}Connection: Upgrade\nUpgrade: h2c\nTransfer-Encoding: chunked\n\n{CHUNKS}\n", 200, '"result"'),
+        (f"{POST}Connection: Upgrade\nUpgrade: h2c\n{BODY}GET /live{HOST}\n", 200, '"live"'),
+        (f"{POST}Connection: close\n{BODY}", 200, "connection: close"),
+        (f"{POST}Transfer-Encoding: chunked\n\n{CHUNKS}Origin: http://evil.example\n\n", 200, '"result"'),
+        pytest.param(f"{POST}Content-Length: {'0' * 5_000}46\n\n", 400, "Content-Length", id="long length"),
+        pytest.param(
+            f"{POST}Transfer-Encoding: chunked\n\n{CHUNKS}X: {'x' * 20_000}\n\n",
+            431,
+            "rpc.limits.max_header_bytes",
+            id="large trailer",
+        ),
+        pytest.param(
+            f"{POST}Transfer-Encoding: chunked\n\n100001\n{' ' * 0x100001}\n0\n\n",
+            413,
+            "rpc.limits.max_body_bytes",
+            id="large chunk",
+        ),
     ],
 )
 async def test_http_request_gets_the_standard_response(
