@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import partial
 from typing import TypeAlias
+
+from sequencer.protocol.display import escape
 
 Log: TypeAlias = Callable[[str], object]
 """A function that shows a line to the user."""
@@ -16,7 +17,8 @@ def make_log(is_json: bool) -> Log:
     """Return a function that prints each line at once, or with `is_json` one that prints nothing."""
     if is_json:
         return lambda line: None
-    return partial(print, flush=True)
+    # A line may quote a node or a contract, whose control characters must not reach the terminal.
+    return lambda text: print("\n".join(map(escape, text.split("\n"))), flush=True)
 
 
 def report_result(result: Mapping[str, object], is_json: bool) -> int:

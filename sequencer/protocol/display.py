@@ -42,6 +42,8 @@ def readable(*first: str, hidden: Sequence[str] = ()) -> Callable[[_Class], _Cla
 
 def escape(text: str) -> str:
     """Make text safe to print. A contract chooses its strings, which could contain terminal escape sequences."""
+    if text.isprintable():
+        return text
     return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 

@@ -1,22 +1,28 @@
 """Refuse what would put funds where nobody can get them back. Nodes accept all of it, so only a client can object.
 
 Ether on a rollup is due to that rollup's recovery address after a freeze, unless its account has a payee of its own
-(S2). No upgrade can add a recovery address (U3). The pools of the built-in `amm` VM issue no shares.
+(S2). No upgrade can add a recovery address (U3). The pools of the built-in `amm` VM issue no shares. An address that is
+not a public key cannot sign.
 """
 
 from __future__ import annotations
 
 from msgspec import structs
 
+from sequencer.api.typed_addresses import ACCOUNT_ADDRESS_BYTES, require_owner
 from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import ETHER
-from sequencer.protocol.items.bundle import Leg, Operation
+from sequencer.protocol.items.bundle import PAY, TRANSFER_SEAT, Leg, Operation
+from sequencer.vm.builtin.transfer import ADDRESS_POSITIONS
 from sequencer.vm.registry import has_balances, is_builtin
 
 DONATE_LIQUIDITY = "donate_liquidity"
 """The name under which a user asks for `add_liquidity`, knowing that nothing returns the funds."""
+RECIPIENT_POSITIONS = {name: position for name, position in ADDRESS_POSITIONS.items() if name != "read_balance"}
+"""The index of the argument that names the recipient, for each operation of a rollup that has one."""
+SYSTEM_RECIPIENT_POSITIONS = {PAY: 0, TRANSFER_SEAT: 2}
 
 
 def lacks_recovery_address(genesis: Genesis, rollup: Rollup | RollupRequest) -> bool:
@@ -29,8 +35,8 @@ def check_operations(genesis: Genesis, leg: Leg, field: str) -> Leg:
     """Return a leg with `add_liquidity` in place of `DONATE_LIQUIDITY`.
 
     Raises:
-        LocalError: An operation would lock funds in a pool outside a devnet, or bring ether to a rollup that has no
-            recovery address.
+        LocalError: An operation would pay an address that nobody can own, lock funds in a pool outside a devnet, or
+            bring ether to a rollup that has no recovery address.
     """
     rollups = {rollup.id: rollup for rollup in genesis.rollups}
     rollup = rollups.get(leg.rollup)
@@ -39,6 +45,7 @@ def check_operations(genesis: Genesis, leg: Leg, field: str) -> Leg:
     operations = []
     for index, operation in enumerate(leg.operations):
         path = f"{field}.operations[{index}]"
+        _check_recipient(operation, RECIPIENT_POSITIONS.get(operation.name), path)
         match operation:
             case Operation("add_liquidity", _) if is_builtin(rollup) and not genesis.is_development:
                 remedy = f"to give them away for good, name the operation {DONATE_LIQUIDITY!r}"
@@ -50,6 +57,19 @@ def check_operations(genesis: Genesis, leg: Leg, field: str) -> Leg:
         is_donation = operation.name == DONATE_LIQUIDITY and is_builtin(rollup)
         operations.append(Operation("add_liquidity", operation.arguments) if is_donation else operation)
     return structs.replace(leg, operations=tuple(operations))
+
+
+def check_system_operation(operation: Operation, path: str) -> None:
+    """Raise `LocalError` if a system operation gives fee units or a seat to an address that nobody can own."""
+    _check_recipient(operation, SYSTEM_RECIPIENT_POSITIONS.get(operation.name), path)
+
+
+def _check_recipient(operation: Operation, position: int | None, path: str) -> None:
+    """Check an operation's recipient. One that is missing or malformed makes the operation fail, which is harmless."""
+    if position is not None and position < len(operation.arguments):
+        recipient = operation.arguments[position]
+        if isinstance(recipient, bytes) and len(recipient) == ACCOUNT_ADDRESS_BYTES:
+            require_owner(recipient, f"{path}.arguments[{position}]")
 
 
 def _check_destination(genesis: Genesis, rollup: Rollup, path: str) -> None:

@@ -10,7 +10,7 @@ from typing import Annotated
 from typer import Argument
 
 from sequencer.cli.common import CommandError, JsonFlag
-from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.cli.output import print_json, print_line, print_lines, print_result
 
 TEMPLATE = Path(__file__).parents[1] / "template"
 SOURCES = Path(__file__).parents[2] / "api/contracts/src"
@@ -42,10 +42,10 @@ def new(
         print_json({"directory": str(directory), "files": sorted(files)})
         return
     print_line(f"Created {directory}. It needs Foundry and Node.js.", "bold")
-    print_line("\nStart the chains in another terminal, and leave them running", "bold cyan")
+    print_lines(["", "Start the chains in another terminal, and leave them running"], "bold cyan")
     print_line(f"  cd {shlex.quote(str(directory))}")  # The dashboard reads the ABIs in the devnet's directory.
     print_line("  sequencer devnet --evm --validators 1")
-    print_line("\nThen run", "bold cyan")
+    print_lines(["", "Then run"], "bold cyan")
     steps = {
         f"cd {shlex.quote(str(directory))}": "Enter the project",
         "forge test": "Run cross-chain calls and bundles on forks of both chains",
@@ -55,4 +55,5 @@ def new(
         "sequencer bundle trace ID": "Show why it aborted; the script prints this command with the id",
     }
     print_result(steps, indent="  ")
-    print_line("\nIf the devnet prints an RPC URL other than http://127.0.0.1:8600, export it as SEQUENCER_RPC first.")
+    print_line()
+    print_line("If the devnet prints an RPC URL other than http://127.0.0.1:8600, export it as SEQUENCER_RPC first.")

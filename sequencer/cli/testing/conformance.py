@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Annotated, BinaryIO
 from typer import Exit, Option
 
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options, resolve_node
-from sequencer.cli.output import print_diagnostic, print_json, print_line
+from sequencer.cli.output import print_diagnostic, print_json, print_lines
 from sequencer.protocol.errors import MissingEngineError
 
 if TYPE_CHECKING:
@@ -352,6 +352,6 @@ def conformance(
     else:
         # Under a filter, the lines of the scopes would only list what the user has left out.
         is_filtered = bool(handler or rule or case)
-        print_line("\n".join(report.format_text(outcomes, {} if is_filtered else scopes)))
+        print_lines("\n".join(report.format_text(outcomes, {} if is_filtered else scopes)).split("\n"))
     if not report.is_success(outcomes):
         raise Exit(ExitCode.CHECK_FAILED)

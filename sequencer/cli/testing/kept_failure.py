@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import shlex
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from sequencer.cli.output import print_diagnostic
+from sequencer.cli.output import print_diagnostic, print_lines
 from sequencer.testing.interrupts import describe_error
 from sequencer.testing.reports.storage import make_failure_directory, write_report
 from sequencer.testing.simulation.failures.explanation import explain_seed
@@ -84,7 +85,7 @@ class KeptFailure:
         report.notes.append(
             f"Repeat it with: sequencer simulate --replay {shlex.quote(str(self._directory / replay_name))}"
         )
-        print_diagnostic(write_report(report, self._directory / page_name))
+        print_lines(write_report(report, self._directory / page_name).splitlines(), stream=sys.stderr)
 
 
 @contextmanager

@@ -7,6 +7,7 @@ nodes and accounts.
 from __future__ import annotations
 
 import os
+import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
@@ -14,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from sequencer import __version__
-from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
+from sequencer.cli.output import AddressText, print_diagnostic, print_json, print_line, print_lines, print_result
 from sequencer.node.genesis.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.testing.devnet.fault_types import describe_fault
@@ -76,28 +77,31 @@ class TextReporter:
         print_line(f"sequencer {__version__} devnet ({self.key_source}), ready in {seconds:.1f} s", "bold")
         for title, fields in _make_banner_sections(ready):
             if fields:
-                print_line(f"\n{title}", "bold cyan")
+                print_lines(["", title], "bold cyan")
                 print_result(fields, indent="  ")
         for warning in dict.fromkeys(self.warnings):
-            print_diagnostic(f"\nwarning: {warning}", "yellow")
+            _print_warning(warning)
         for rollup in ready["rollups"]:
             if "pin" in rollup and rollup["pin"]["chain_id"] == rollup["chain_id"]:
                 problem = f"what you sign for {rollup['name']} is also valid on the real chain {rollup['chain_id']}"
                 remedy = f"use no real key, or put {rollup['name']}:evm:chain_id=N in --rollups"
-                print_diagnostic(f"\nwarning: {problem}; {remedy}", "yellow")
+                _print_warning(f"{problem}; {remedy}")
         if ready["is_exposed"]:
-            print_diagnostic("\nwarning: anyone who can reach the RPC ports controls this devnet", "yellow")
-        print_line("\nPress Ctrl-C to stop.\n")
+            _print_warning("anyone who can reach the RPC ports controls this devnet")
+        print_lines(["", "Press Ctrl-C to stop.", ""])
 
     def on_block(self, summary: BlockSummary) -> None:
         if lines := self._log.on_block(summary, time.monotonic(), time.strftime("%H:%M:%S")):
-            print_line("\n".join(lines), "yellow" if summary.aborted else None)
+            print_lines(lines, "yellow" if summary.aborted else None)
 
     def on_call(self, report: CallReport) -> None:
-        print_line("\n    ".join((f" {time.strftime('%H:%M:%S')}  {report.rollup}  {report.method}", *report.lines)))
+        heading = f" {time.strftime('%H:%M:%S')}  {report.rollup}  {report.method}"
+        print_lines([heading, *(f"    {line}" for line in report.lines)])
 
     def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
-        print_line(f" {time.strftime('%H:%M:%S')}  {name} {message}", "yellow" if has_quorum else "red")
+        first, *others = message.split("\n")
+        lines = [f" {time.strftime('%H:%M:%S')}  {name} {first}", *(f"    {line}" for line in others)]
+        print_lines(lines, "yellow" if has_quorum else "red")
 
     def on_fault(self, fault: Mapping[str, Any]) -> None:
         print_line(f" {time.strftime('%H:%M:%S')}  fault: {describe_fault(fault)}", "magenta")
@@ -108,6 +112,10 @@ class TextReporter:
 
     def on_stopped(self, totals: Totals) -> None:
         print_line(f"Stopped at height {totals.height}: {totals.committed} committed, {totals.aborted} aborted")
+
+
+def _print_warning(warning: str) -> None:
+    print_lines(["", f"warning: {warning}"], "yellow", sys.stderr)
 
 
 def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mapping[str, str]]]:
@@ -153,7 +161,11 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     yield f"Validators ({tolerance})", validators
     yield "Executors (a bundle sent to one reaches the validators by gossip)", _describe_nodes(ready["executors"])
     yield "Full nodes", _describe_nodes(ready["full_nodes"])
-    users = {account["name"]: account["address"] for account in ready["accounts"] if account["name"] in USER_ACCOUNTS}
+    users = {
+        account["name"]: AddressText(account["address"])
+        for account in ready["accounts"]
+        if account["name"] in USER_ACCOUNTS
+    }
     yield f"Accounts ({USER_BALANCE:,} of each asset; never use these keys for real funds)", users
     yield "Try in another terminal", dict(suggest_commands(ready))
 

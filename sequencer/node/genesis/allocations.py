@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from sequencer.api.typed_addresses import is_address, parse_address, parse_ethereum_address
 from sequencer.node.genesis.accounts import ASSETS, USER_BALANCE, USER_FEE_BALANCE
 from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE
 from sequencer.protocol.chain.genesis import Genesis, Rollup
@@ -28,16 +29,16 @@ _WEI = re.compile(r"(?P<rollup>[^/]+)/wei=(?P<amount>[1-9][0-9]{0,47})")
 
 
 def allocate(genesis: Genesis, entries: Sequence[str]) -> Genesis:
-    """Add the entries' amounts to the genesis. Raise `LocalError` for an invalid amount or an excessive supply."""
+    """Add the entries' amounts to the genesis. Raise `LocalError` for an invalid entry or an excessive supply."""
     ledgers = [rollup.name for rollup in genesis.rollups if has_balances(rollup)]
     fees = Counter(dict(genesis.fee_balances))
     credits: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for entry in entries:
         account, *amounts = entry.split(",")
-        address = bytes.fromhex(account.removeprefix("0x"))
-        if len(address) == ADDRESS_BYTES:
-            genesis = _allocate_ether(genesis, address, amounts)
+        if is_address(account, ADDRESS_BYTES):
+            genesis = _allocate_ether(genesis, parse_ethereum_address(account, "--alloc"), amounts)
             continue
+        address = parse_address(account, "--alloc")
         for text in amounts or _list_defaults(ledgers):
             match = _AMOUNT.fullmatch(text)
             if match is None:

@@ -18,6 +18,7 @@ account*, a contract that only she controls.
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, Contract, compute_create2_address, load_contract
 from sequencer.api.mnemonic import derive_key
+from sequencer.api.typed_addresses import parse_ethereum_address
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import recover_address, sign_digest
@@ -56,6 +57,7 @@ __all__ = [
     "get_address",
     "keccak",
     "load_contract",
+    "parse_ethereum_address",
     "recover_address",
     "sign_digest",
     "verify_proof",

@@ -58,9 +58,9 @@ class Call:
     """Signed EIP-7702 authorizations. A leg of a bundle cannot have any."""
 
     def __post_init__(self) -> None:
-        for name in ("to", "data"):
+        for name, conversion in (("to", "parse_ethereum_address(text)"), ("data", "bytes.fromhex(text[2:])")):
             if isinstance(getattr(self, name), str):
-                raise LocalError(f"{name}: expected bytes, got text; convert hex with bytes.fromhex(text[2:])")
+                raise LocalError(f"{name}: expected bytes, got text; convert it with {conversion}")
 
     @property
     def sender(self) -> bytes:

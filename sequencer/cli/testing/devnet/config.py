@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from sequencer.api.typed_addresses import is_ethereum_address
 from sequencer.cli.common import reject_options
-from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.testing.devnet.options import DevnetOptions
 from sequencer.node.genesis.rollups import EVM_ROLLUPS, parse_rollups
 from sequencer.testing.devnet.accounts import FundedAccounts

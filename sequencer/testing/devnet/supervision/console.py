@@ -9,6 +9,7 @@ from functools import cache
 from itertools import product
 from typing import NamedTuple
 
+from sequencer.api.typed_addresses import format_address
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.ethereum.hashing import keccak
@@ -17,7 +18,6 @@ MAX_ARGUMENTS = 4
 MAX_UNKNOWN_BYTES = 68
 """How much is shown of a call that cannot be decoded."""
 _SPECIFIER = re.compile(r"%([%sdiox]|[0-9]{0,2}e)")
-_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 class _Argument(NamedTuple):
@@ -26,16 +26,16 @@ class _Argument(NamedTuple):
 
 
 def format_console(genesis: Genesis, chain_id: int, output: ConsoleOutput) -> Iterator[str]:
-    """Yield an indented entry for each call. One from another chain than `chain_id` starts with that chain's name."""
+    """Yield the indented lines of each call. Those from another chain than `chain_id` start with that chain's name."""
     prefixes = {rollup.chain_id: f"[{rollup.name}] " for rollup in genesis.rollups if rollup.chain_id != chain_id}
     for source, data in output.calls:
-        yield f"  {prefixes.get(source, '')}{format_call(data)}"
+        yield from (f"  {prefixes.get(source, '')}{line}" for line in format_call(data).split("\n"))
     if output.omitted:
         yield f"  +{output.omitted} calls of console.log"
 
 
 def format_call(data: bytes) -> str:
-    """Return the text of a call. Control characters are escaped, so that a contract cannot operate the terminal."""
+    """Return the text of a call, which may have any characters."""
     try:
         kinds = _map_selectors()[data[:4]]
         arguments = deque(_Argument(kind, _decode(kind, data[4:], 32 * index)) for index, kind in enumerate(kinds))
@@ -54,8 +54,7 @@ def format_call(data: bytes) -> str:
         start = [_SPECIFIER.sub(substitute, arguments.popleft().text)]
     else:
         start = []
-    text = " ".join([*start, *(argument.text for argument in arguments)])
-    return _CONTROL_CHARACTER.sub(lambda match: f"\\x{ord(match[0]):02x}", text)
+    return " ".join([*start, *(argument.text for argument in arguments)])
 
 
 @cache
@@ -86,9 +85,7 @@ def _decode(kind: str, data: bytes, position: int) -> str:
         case "bool":
             return "true" if any(word) else "false"
         case "address":
-            digits = word[12:].hex()
-            pairs = zip(digits, keccak(digits.encode()).hex(), strict=False)
-            return "0x" + "".join(digit.upper() if check >= "8" else digit for digit, check in pairs)  # EIP-55
+            return format_address(word[12:])
         case "string" | "bytes":
             offset = int.from_bytes(word)
             content = _read(data, offset + 32, int.from_bytes(_read(data, offset)))
