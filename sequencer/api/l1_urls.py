@@ -11,6 +11,7 @@ import re
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from sequencer.api.user_files import read_text
 from sequencer.protocol.errors import LocalError
 
 MAX_ENDPOINTS = 16
@@ -97,7 +98,6 @@ def _read_reference(entry: str, directory: Path) -> str:
     if kind == "env":
         return os.environ.get(name, "")
     try:
-        with (directory / name).open(errors="replace") as file:
-            return file.read(MAX_FILE_BYTES)
+        return read_text(directory / name, MAX_FILE_BYTES)
     except OSError as error:
         raise LocalError(f"cannot read {entry}: {error.strerror}") from None

@@ -24,6 +24,7 @@ from sequencer.api.execution import (
     ExecutionLeg,
     FailureCode,
 )
+from sequencer.api.user_files import read_hex_secret
 from sequencer.protocol.errors import LocalError
 
 __all__ = [
@@ -81,7 +82,7 @@ def serve(chain: Chain, queries: Mapping[str, Callable[..., object]] | None = No
     for name in public_methods:
         if not name.startswith(execution.QUERY_PREFIX):
             raise LocalError(f"queries: {name} must start with {execution.QUERY_PREFIX}, which makes it public")
-    secret = bytes.fromhex(_read_path(execution.SECRET_FILE_VARIABLE).read_text().strip().removeprefix("0x"))
+    secret = read_hex_secret(_read_path(execution.SECRET_FILE_VARIABLE))
     lock = threading.Lock()
     query_slots = threading.Semaphore(_MAX_RUNNING_QUERIES)
     methods: dict[str, Callable[..., object]] = {

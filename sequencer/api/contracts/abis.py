@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from sequencer.api.contracts import list_contracts, load_contract
+from sequencer.api.user_files import FileError, read_json
 from sequencer.protocol.ethereum.hashing import keccak
 
 PROJECT_DIRECTORIES = (Path("out"), Path("artifacts"))
@@ -30,7 +31,7 @@ class AbiMember(NamedTuple):
 
 def list_project_signatures() -> list[AbiMember]:
     """Return the signatures that the project in the working directory has compiled so far."""
-    return [signature for path in PROJECT_DIRECTORIES for signature in read_signatures(path)]
+    return [signature for path in PROJECT_DIRECTORIES if path.is_dir() for signature in read_signatures(path)]
 
 
 @cache
@@ -40,15 +41,22 @@ def list_included_signatures() -> Sequence[AbiMember]:
 
 
 def read_signatures(path: Path) -> list[AbiMember]:
-    """Return the signatures in an ABI file, an artifact, or a directory of those. Other files are ignored."""
+    """Return the signatures in an ABI file, an artifact, or a directory of those, whose other files are ignored.
+
+    Raises:
+        FileError: `path` is a file that does not hold JSON.
+    """
     if path.is_dir():
-        files = (file for file in sorted(path.rglob("*.json")) if file.is_file() and file.parent.name != "build-info")
-        return [signature for file in files for signature in read_signatures(file)]
+        signatures = []
+        for file in sorted(path.rglob("*.json")):
+            if file.is_file() and file.parent.name != "build-info":
+                with suppress(FileError):
+                    signatures += read_signatures(file)
+        return signatures
     try:
-        with path.open("rb") as stream:
-            content = json.loads(stream.read(MAX_ARTIFACT_BYTES))
+        content: Any = read_json(path, MAX_ARTIFACT_BYTES)
         return list(parse_abi(content if isinstance(content, list) else content["abi"]))
-    except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except (OSError, ValueError, LookupError, TypeError, AttributeError):
         return []
 
 

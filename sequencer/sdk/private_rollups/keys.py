@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives import hpke
 from cryptography.hazmat.primitives.asymmetric.mlkem import MLKEM768PrivateKey, MLKEM768PublicKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 
+from sequencer.api.user_files import FileError, read_hex_secret
 from sequencer.protocol.errors import LocalError
 
 # Ciphertexts stay public for ever, so they must also resist a future quantum computer.
@@ -85,10 +86,12 @@ def read_secrets(directory: Path) -> dict[int, Secret]:
     """Return the secrets in a directory by their first blocks, or raise `LocalError`."""
     secrets = {}
     for path in directory.glob("*.secret"):
-        digits = path.read_text(errors="replace").strip()
-        if not re.fullmatch("0|[1-9][0-9]*", path.stem) or not re.fullmatch("[0-9a-fA-F]{64}", digits):
-            raise LocalError(f"secrets: {path} must be named FIRST_BLOCK.secret and hold 64 hex digits; copy it again")
-        secrets[int(path.stem)] = Secret(bytes.fromhex(digits))
+        if not re.fullmatch("0|[1-9][0-9]*", path.stem):
+            raise LocalError(f"secrets: {path} must be named FIRST_BLOCK.secret; copy it again")
+        try:
+            secrets[int(path.stem)] = Secret(read_hex_secret(path))
+        except FileError as error:
+            raise LocalError(f"secrets: {error}; copy it again") from None
     if 0 not in secrets:
         remedy = "copy all secrets from another executor, or call create_secret for a new rollup"
         raise LocalError(f"secrets: {directory.absolute() / '0.secret'} is missing; {remedy}")

@@ -14,6 +14,7 @@ import trio
 from structlog.typing import FilteringBoundLogger
 
 from sequencer.api.methods import GET_CLIENT_BLOCKS, ClientBlocksParams
+from sequencer.api.user_files import FileError, read_hex_secret
 from sequencer.node.extensions.execution_clients.adapter import Adapter
 from sequencer.node.extensions.execution_clients.block_store import BLOCKS_FILE, MAX_PAGE_BYTES, RollupBlockStore
 from sequencer.node.extensions.execution_clients.block_transfer import PAGE_TIMEOUT_SECONDS
@@ -93,13 +94,10 @@ def _check_settings(settings: ExecutorSettings, rollup: Rollup | None) -> None:
 def _read_secret(home: Home) -> bytes:
     path = home.path / home.config.executor.jwt_secret_file
     try:
-        if len(secret := bytes.fromhex(path.read_text().strip().removeprefix("0x"))) == 32:
-            return secret
-    except (OSError, ValueError):
-        pass
-    raise ConfigError(
-        "executor.jwt_secret_file", f"{path} is missing or does not hold 64 hex digits; name the client's JWT secret"
-    )
+        return read_hex_secret(path)
+    except (OSError, FileError):
+        problem = f"{path} is missing or does not hold 64 hex digits; name the client's JWT secret"
+        raise ConfigError("executor.jwt_secret_file", problem) from None
 
 
 async def _request_page(url: str, capacity: int, first: int, last: int) -> Sequence[bytes]:

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Annotated
 
 from msgspec import Meta, Struct
 
 from sequencer.api.encoding import Hex, from_json
+from sequencer.api.user_files import FileError, read_json
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.extensions.client_legs import make_binding
 from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS
 
+MAX_FILE_BYTES = 16 << 20
 BINDING = make_binding(bytes(32))
 """The memo of the samples, which is `sequencer:` and 64 zeros."""
 
@@ -39,7 +40,8 @@ class Samples(Struct, frozen=True, forbid_unknown_fields=True):
 def read_samples(path: Path) -> Samples:
     """Read a JSON file, or raise `LocalError`."""
     try:
-        return from_json(json.loads(path.read_bytes()), Samples, "samples")
-    except (OSError, ValueError, DecodeError) as error:
+        return from_json(read_json(path, MAX_FILE_BYTES), Samples, "samples")
+    except (OSError, FileError, DecodeError) as error:
+        problem = f"{path}: {error}" if isinstance(error, DecodeError) else error
         fields = ", ".join(Samples.__struct_fields__)
-        raise LocalError(f"--samples: {error}; name a JSON file with the fields {fields}") from None
+        raise LocalError(f"--samples: {problem}; name a JSON file with the fields {fields}") from None

@@ -11,6 +11,7 @@ from typing import Literal
 import msgspec
 from msgspec.structs import replace
 
+from sequencer.api.user_files import read_json
 from sequencer.protocol.errors import LocalError, MissingEngineError, SequencerError
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.simulator import SeedResult, Simulation
@@ -49,13 +50,12 @@ def write_replay(replay: RecordedRun, path: Path) -> None:
 
 def read_replay(path: Path) -> RecordedRun:
     """Read a replay file. Raise `LocalError`, naming the field, if it is invalid."""
-    if path.stat().st_size > MAX_BYTES:
-        raise LocalError(f"{path}: is larger than {MAX_BYTES} bytes")
+    fields = read_json(path, MAX_BYTES)
     try:
-        replay = msgspec.json.decode(path.read_bytes(), type=RecordedRun)
+        replay = msgspec.convert(fields, RecordedRun, str_keys=True)
         Simulation(replay.seed, replay.options)  # Only the seed's network shows which nodes a fault may name.
     except MissingEngineError:
         raise
-    except (msgspec.DecodeError, UnicodeDecodeError, SequencerError) as error:
+    except (msgspec.ValidationError, SequencerError) as error:
         raise LocalError(f"{path}: {error}") from error
     return replay
