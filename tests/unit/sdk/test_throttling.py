@@ -8,7 +8,6 @@ from contextlib import aclosing
 from dataclasses import dataclass, field
 from email.utils import formatdate
 
-import httpcore
 import pytest
 import trio
 from starlette.requests import Request
@@ -24,6 +23,7 @@ from sequencer.sdk.bridge.l1 import (
 )
 from sequencer.sdk.errors import ClientError
 from sequencer.testing.devnet.l1.provider import L1Provider
+from tests.support.scripted_http import script_servers
 
 FIRST, SECOND = "127.0.0.1", "127.0.0.2"
 NOW = 1_800_000_000
@@ -39,23 +39,21 @@ class Servers:
     calls: list[tuple[str, float]] = field(default_factory=list)
     """The host of each call other than for the chain id, and its time."""
 
-    async def answer(self, request: httpcore.Request) -> httpcore.Response:
-        call = json.loads(await anext(aiter(request.stream)))  # type: ignore[arg-type]  # The stream is asynchronous.
-        host = request.url.host.decode()
+    def answer(self, host: str, request: bytes) -> bytes:
+        call = json.loads(request.partition(b"\r\n\r\n")[2])
         if call["method"] != "eth_chainId":
             self.calls.append((host, round(trio.current_time(), 3)))
             if host == FIRST and self.refusals:
                 self.refusals -= 1
-                headers = {} if self.retry_after is None else {b"Retry-After": self.retry_after.encode()}
-                return httpcore.Response(429, headers=list(headers.items()), content=self.body)
-        return httpcore.Response(200, content=json.dumps({"id": call["id"], "result": "0x1"}).encode())
+                header = "" if self.retry_after is None else f"Retry-After: {self.retry_after}\r\n"
+                return f"HTTP/1.0 429 Too Many Requests\r\n{header}\r\n".encode() + self.body
+        return b"HTTP/1.0 200 OK\r\n\r\n" + json.dumps({"id": call["id"], "result": "0x1"}).encode()
 
 
 @pytest.fixture
 def servers(monkeypatch: pytest.MonkeyPatch) -> Servers:
     fake = Servers()
-    monkeypatch.setattr(httpcore.AsyncHTTPConnection, "handle_async_request", fake.answer)
-    monkeypatch.setattr(httpcore.AsyncHTTPConnection, "is_available", lambda _: False)
+    script_servers(monkeypatch, fake.answer)
     return fake
 
 
