@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, BinaryIO
 
 from typer import Exit, Option
 
+from sequencer.api.user_files import iterate_standard_input
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options, resolve_node
 from sequencer.cli.output import print_diagnostic, print_json, print_lines
 from sequencer.protocol.errors import MissingEngineError
@@ -281,7 +282,7 @@ def conformance(
         reject_options("cannot be used with --serve", fail_fast=fail_fast or None)
         output = sys.stdout
         with redirect_stdout(sys.stderr):
-            adapter.serve(sys.stdin.buffer, output)
+            adapter.serve(iterate_standard_input(adapter.MAX_REQUEST_BYTES), output)
         return
     outcomes: list[Result] = []
     suite: list[Check] = []  # Only the vectors can show that the core or an extension is complete.
