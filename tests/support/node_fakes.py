@@ -53,6 +53,8 @@ from sequencer.protocol.primitives import Height, Instant, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.sync.recent_chain import RecentChain
 
+MAX_SUBMISSIONS = 512
+
 
 class ScriptedCore:
     """A replica that returns `first` at startup and `script(event)` for each event, and records the events."""
@@ -230,4 +232,5 @@ def make_driver(
         find_execution_wait=lambda: None,
         get_newest_block_time_ms=lambda: None,
         has_writer_thread=True,
+        max_submissions=MAX_SUBMISSIONS,
     )

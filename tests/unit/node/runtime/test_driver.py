@@ -12,7 +12,7 @@ import trio.testing
 
 from sequencer.node.http.cpu_budget import CURRENT_METER
 from sequencer.node.peers.event_queue import MAX_ENTRIES_PER_EVENT
-from sequencer.node.runtime.driver import MAX_PENDING_SUBMISSIONS, TooManyRequests
+from sequencer.node.runtime.driver import TooManyRequests
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import (
@@ -45,7 +45,7 @@ from sequencer.protocol.host.peer_messages import SyncRequest
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.items.outcome import Reason, Rejection
-from tests.support.node_fakes import GatedStore, RecordingSink, ScriptedCore, make_driver, make_send
+from tests.support.node_fakes import MAX_SUBMISSIONS, GatedStore, RecordingSink, ScriptedCore, make_driver, make_send
 from tests.support.store import ChainBuilder, make_commitment_certificate
 from tests.support.waiting import wait_until
 from tests.unit.node.store.test_snapshots import STATE, make_peer_manifest
@@ -285,9 +285,9 @@ async def test_large_submission_reaches_the_replica_in_parts_and_gets_one_result
 async def test_submission_above_the_pending_limit_is_rejected(nursery: trio.Nursery) -> None:
     driver = make_driver(ScriptedCore(), GatedStore(), RecordingSink())
     nursery.start_soon(driver.run)
-    for _ in range(MAX_PENDING_SUBMISSIONS):
+    for _ in range(MAX_SUBMISSIONS):
         nursery.start_soon(driver.submit, [b"waits"])
-    await wait_until(lambda: len(driver._pending) == MAX_PENDING_SUBMISSIONS)
+    await wait_until(lambda: len(driver._pending) == MAX_SUBMISSIONS)
     with pytest.raises(TooManyRequests):
         await driver.submit([b"too many"])
 
