@@ -9,6 +9,8 @@ min_height           the query parameter that keeps a client's reads from going 
 errors, encoding     error codes, and strict conversion between JSON and structs
 openrpc, schemas     the OpenRPC document, which is generated from these types
 contracts            the Solidity contracts
+key_spelling         the stored spelling of the state keys that users type
+user_files           the one reader of users' files and standard input
 genesis_file, keys   the files that hold a genesis and private keys
 l1_urls              lists of L1 endpoints, and how to keep their secrets out of messages
 """
