@@ -1,0 +1,30 @@
+"""A node takes and serves as much as the documents say."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from sequencer.node.http.limits import RpcLimits
+from sequencer.sdk import SyncClient
+from sequencer.testing import Devnet
+from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS
+from sequencer.testing.rpc import call_batch
+
+
+def test_public_node_serves_a_genesis_above_its_response_limit(tmp_path: Path) -> None:
+    entries = {f"kv/{number}": "0x" + "ab" * 1_000 for number in range(RpcLimits().max_response_bytes // 1_000)}
+    (tmp_path / "state.json").write_text(json.dumps(entries))
+    options = ["--genesis-state", f"alpha={tmp_path / 'state.json'}"]
+    with (
+        Devnet(1, "alpha", options=options, time="virtual", seed=1, strict=False) as devnet,
+        SyncClient(devnet.get_url("val0")) as client,
+    ):
+        assert client.fetch_genesis().to_bytes() == Path(devnet.ready["genesis"]).read_bytes()
+
+
+def test_development_node_takes_its_largest_batch() -> None:
+    size = DEVELOPMENT_LIMITS.max_batch_calls
+    with Devnet(1, "alpha", profile="development", time="virtual", seed=1, strict=False) as devnet:
+        responses = call_batch(devnet.get_url("val0"), "seq_getAccount", [{"address": "0x" + "77" * 32}] * size, 300)
+    assert sum("result" in response for response in responses) == size
