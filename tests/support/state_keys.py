@@ -7,17 +7,22 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from sequencer.api.typed_addresses import format_address
 from sequencer.protocol.chain.genesis import Genesis, Plugin
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from tests.support.addresses import make_address
 
 ROLLUPS = (
     "notes:key_value,ledger:transfer,market:amm,blobs:data,custom:transfer,"
     "attested:amm:executors=1,secured:transfer:executors=1:security=optimistic,"
     "proven:transfer:executors=1:security=validity"
 )
-ACCOUNT = "ab" * 32
+ACCOUNT = make_address(0).hex()
 PAYEE = "cd" * 20
+PRINTED_ACCOUNT = format_address(bytes.fromhex(ACCOUNT))
+PRINTED_PAYEE = format_address(bytes.fromhex(PAYEE))
+KEYLESS_ACCOUNT = "00" * 32
 
 
 class KeyCase(NamedTuple):
@@ -52,6 +57,14 @@ CASES = [
     KeyCase("notes", f"nonce/0x{ACCOUNT}", stored=f"nonce/{ACCOUNT}"),
     KeyCase("market", "pool/silver-gold/gold", stored="pool/gold-silver/gold"),
     KeyCase("ledger", f"withdrawn/0x{PAYEE.upper()}", stored=f"withdrawn/{PAYEE}", has_l1=True),
+    KeyCase("ledger", f"balance/gold/{PRINTED_ACCOUNT}", stored=f"balance/gold/{ACCOUNT}"),
+    KeyCase("custom", f"balance/gold/{PRINTED_ACCOUNT}", stored=f"balance/gold/{ACCOUNT}"),
+    KeyCase("ledger", f"withdrawn/{PRINTED_PAYEE}", stored=f"withdrawn/{PAYEE}", has_l1=True),
+    _unchanged("custom", f"balance/gold/{KEYLESS_ACCOUNT}"),  # A plug-in may keep funds there.
+    KeyCase("ledger", f"balance/gold/{KEYLESS_ACCOUNT}", error="nobody can own"),
+    KeyCase("notes", f"nonce/{PRINTED_ACCOUNT[2:].swapcase()}", error="checksum"),
+    KeyCase("custom", f"balance/gold/{PRINTED_ACCOUNT[2:].swapcase()}", error="checksum"),
+    KeyCase("ledger", f"withdrawn/{PRINTED_PAYEE[2:].swapcase()}", error="checksum", has_l1=True),
     KeyCase("notes", "sold", error="did you mean 'kv/sold'"),
     KeyCase("ledger", "motto", error="did you mean 'kv/motto'"),
     KeyCase("notes", "kv/", error="write kv/NAME"),

@@ -1,7 +1,9 @@
 /** Builds bundles from rollup names, checks their keys, and fills in the access sets. */
 import type { Hex } from "viem";
+import { ACCOUNT_ADDRESS_BYTES, isAddress, parseAddress, verifyChecksum } from "./addresses.js";
 import {
   bundleCodec,
+  checkTimes,
   isBytes,
   leg as legCodec,
   type Access,
@@ -16,6 +18,9 @@ import { accountNonceKey, balanceKey, checkAsset, isBuiltIn, reserveKey, resolve
 
 const DEFAULT_VALID_SECONDS = 600n;
 const HEADER_FIELDS = ["payer", "nonceKey", "sequence", "validFrom", "validUntil", "deps"];
+/** The index of the argument that names the recipient, for each operation that has one. */
+const RECIPIENT_POSITIONS = new Map(Object.entries({ transfer: 1, mint: 1, send: 2 }));
+const SYSTEM_RECIPIENT_POSITIONS = new Map(Object.entries({ pay: 0, transfer_seat: 2 }));
 
 export interface LegRequest {
   /** A rollup's name, or `system` for a system item (A27). */
@@ -84,12 +89,13 @@ export function chooseValidUntil(blockTimeMs = 0n): bigint {
  * Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field.
  *
  * A misspelt key would read as zero, so a key that a built-in VM can never hold is invalid. So is an operation that
- * would put funds where nobody can get them back.
+ * would put funds where nobody can get them back, an address with a wrong checksum, and a time in the wrong unit.
  */
 export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
   checkFields(request, "bundle", [...HEADER_FIELDS, "legs", "noWait", "noVerdict", "maxPrice"]);
   const { payer, sequence, validFrom, nonceKey = 0, deps = [] } = request;
   const { noWait = false, noVerdict = false, maxPrice = DEFAULT_MAX_PRICE } = request;
+  verifyChecksum(payer, "bundle.payer");
   const rollups = request.legs.map((leg) => genesis.rollups.find(({ name }) => name === leg.rollup));
   const touchesExternal = rollups.some((rollup) => rollup?.kind === "external");
   const legs = request.legs.map((leg, i) => {
@@ -117,7 +123,9 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
     noVerdict,
     maxPrice,
   };
-  return bundleCodec.read(bundleCodec.write(bundle, "bundle"), "bundle");
+  const checked = bundleCodec.read(bundleCodec.write(bundle, "bundle"), "bundle");
+  checkTimes(checked);
+  return checked;
 }
 
 /**
@@ -130,6 +138,7 @@ function resolveKeys(genesis: Genesis, rollup: Rollup | undefined, leg: LegReque
   const fields = { rollup: 0, signer: leg.signer, access: null, entries: [] };
   const { conditions = [], operations = [], access } = leg;
   legCodec.write({ ...fields, conditions, operations }, path);
+  checkAddresses(rollup, leg, path);
 
   const resolve = (key: string, field: string) => resolveKey(genesis, rollup, key, `${path}.${field}`);
   const resolvedConditions = conditions.map((condition, i) =>
@@ -151,6 +160,24 @@ function resolveKeys(genesis: Genesis, rollup: Rollup | undefined, leg: LegReque
     written.some(({ key }) => key === entry.key) ? entry : { ...entry, key: resolve(entry.key, `access[${i}].key`) },
   );
   return { conditions: resolvedConditions, operations: resolvedOperations, declared };
+}
+
+/** Refuses a leg with a wrong checksum in an address, or with a recipient that nobody can own. */
+function checkAddresses(rollup: Rollup | undefined, leg: LegRequest, path: string): void {
+  verifyChecksum(leg.signer, `${path}.signer`);
+  leg.conditions?.forEach((condition, i) => {
+    if (condition.kind === "nonceIs") verifyChecksum(condition.account, `${path}.conditions[${i}].account`);
+    if (condition.kind === "equals") verifyChecksum(condition.value, `${path}.conditions[${i}].value`);
+  });
+  const positions = leg.rollup === "system" ? SYSTEM_RECIPIENT_POSITIONS : hasBalances(rollup) ? RECIPIENT_POSITIONS : null;
+  for (const [i, entry] of (leg.operations ?? []).entries()) {
+    for (const [position, value] of entry.arguments.entries()) {
+      const field = `${path}.operations[${i}].arguments[${position}]`;
+      const isRecipient = positions?.get(entry.name) === position && isBytes(value);
+      if (isRecipient && isAddress(value, ACCOUNT_ADDRESS_BYTES)) parseAddress(value, field);
+      else verifyChecksum(value, field);
+    }
+  }
 }
 
 /**

@@ -4,6 +4,7 @@ import * as c from "./codec.js";
 import { clientSigningBytes, hash, type Account } from "./crypto.js";
 import { MAX_U64 } from "./encoding.js";
 import { encodeItem, ItemKind, type SignedBundle } from "./item.js";
+import { checkMilliseconds, checkSeconds } from "./times.js";
 
 const counter = c.bigUint(0n, MAX_U64 - 1n);
 
@@ -138,9 +139,22 @@ export const requiredSigners = ({ payer, legs }: Bundle): Hex[] => [
   ...new Set([payer, ...legs.map(({ signer }) => signer)].map((address) => address.toLowerCase() as Hex)),
 ];
 
+/** Throws a MalformedError if a bundle's deadline or one of its time windows has the wrong unit. */
+export function checkTimes({ validUntil, legs }: Bundle): void {
+  checkSeconds(validUntil, "bundle.validUntil");
+  for (const [index, { conditions }] of legs.entries()) {
+    for (const [i, entry] of conditions.entries()) {
+      if (entry.kind !== "timeWindow") continue;
+      checkMilliseconds(entry.lowMs, `bundle.legs[${index}].conditions[${i}].lowMs`);
+      checkMilliseconds(entry.highMs, `bundle.legs[${index}].conditions[${i}].highMs`);
+    }
+  }
+}
+
 /** Signs a bundle. `accounts` has to include the payer and the signer of every leg, in any order. */
 export async function signBundle(bundle: Bundle, accounts: Account[]): Promise<SignedBundle> {
   const body = bundleCodec.write(bundle, "bundle");
+  checkTimes(bundle);
   const id = bundleId(bundle);
   const signatures = [];
   for (const address of requiredSigners(bundle)) {

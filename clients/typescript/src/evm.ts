@@ -1,10 +1,12 @@
 /** Binds and signs bundles of Ethereum transactions (specs/extensions/ethereum/evm.md). */
 import { concat, encodeAbiParameters, keccak256, pad, parseAbiParameters, toHex, zeroAddress, zeroHash } from "viem";
 import { parseTransaction, type Address, type Hex, type LocalAccount } from "viem";
+import { verifyChecksum } from "./addresses.js";
 import * as c from "./codec.js";
 import { MAX_U64 } from "./encoding.js";
 import type { Genesis, Rollup } from "./genesis.js";
 import { encodeItem, ItemKind, type SignedBundle } from "./item.js";
+import { checkSeconds } from "./times.js";
 
 export const MARKER = "0x000000000000000000000000000000000000b0d1";
 const PAYER_MARKER = "0x000000000000000000000000000000000000e2c0";
@@ -61,11 +63,12 @@ export interface EvmLeg {
 const AMOUNT_FIELDS = ["gas", "value", "maxFeePerGas", "maxPriorityFeePerGas"] as const;
 const LEG_FIELDS = ["rollup", "account", "nonce", "to", "data", ...AMOUNT_FIELDS];
 
-/** Throws a MalformedError if a leg has an unknown field, an amount that is not a bigint, or an account that cannot sign. */
+/** Throws a MalformedError if a leg has an unknown field, an amount that is not a bigint, a mistyped address or an account that cannot sign. */
 export function checkLeg(leg: Partial<EvmLeg>, path: string, otherFields: string[] = []): void {
   c.checkFields(leg, path, [...LEG_FIELDS, ...otherFields]);
   const expected = "a local account, as viem's privateKeyToAccount returns it; for a wallet, use WalletBundles";
   c.check(leg.account?.address && leg.account.signTransaction, `${path}.account`, expected);
+  verifyChecksum(leg.to, `${path}.to`);
   for (const name of AMOUNT_FIELDS) {
     c.check(leg[name] === undefined || typeof leg[name] === "bigint", `${path}.${name}`, "a bigint");
   }
@@ -121,7 +124,7 @@ export function evmBinding(
   return keccak256(encodeAbiParameters(BINDING, [networkId, validUntil, extra, bound]));
 }
 
-/** Refuses a condition unless it has exactly the fields of its kind. */
+/** Refuses a condition unless it has exactly the fields of its kind, without a mistyped address or time. */
 function checkCondition(entry: EvmCondition, path: string): void {
   c.check(Object.hasOwn(CONDITION_KINDS, entry.kind), `${path}.kind`, `one of ${Object.keys(CONDITION_KINDS).join(", ")}`);
   const fields = ["rollup", "kind", "value"];
@@ -129,6 +132,8 @@ function checkCondition(entry: EvmCondition, path: string): void {
   if (entry.kind === "storage") fields.push("slot");
   c.checkFields(entry, path, fields);
   for (const name of fields) c.check(name in entry, `${path}.${name}`, "given");
+  if ("address" in entry) verifyChecksum(entry.address, `${path}.address`);
+  if (entry.kind === "timestampMin" || entry.kind === "timestampMax") checkSeconds(BigInt(word(entry.value)), `${path}.value`);
 }
 
 /** Returns the hash of the bundle whose transactions have these hashes. */
@@ -144,6 +149,7 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, payerMa
   bundle.conditions?.forEach((entry, i) => checkCondition(entry, `bundle.conditions[${i}]`));
   // A deadline of 0 would denote a plain transaction.
   c.bigUint(1n, MAX_U64).write(bundle.validUntil, "bundle.validUntil");
+  checkSeconds(bundle.validUntil, "bundle.validUntil");
   c.check(bundle.legs.length >= 1 && bundle.legs.length <= 16, "bundle.legs", "a list of 1..16 elements");
   const cap = genesis.parameters.evmMaxItemGas;
   const totalGas = bundle.legs.reduce((sum, { gas }) => sum + gas, 0n);

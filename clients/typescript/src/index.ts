@@ -1,3 +1,4 @@
+export { formatAddress, parseAddress } from "./addresses.js";
 export { buildBundle, clientLeg, makeBinding, operation, type BundleRequest, type LegRequest } from "./builder.js";
 export { bundleId, requiredSigners, signBundle } from "./bundle.js";
 export type { Access, Argument, Bundle, Condition, Leg, Operation, Reference } from "./bundle.js";

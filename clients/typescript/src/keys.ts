@@ -5,6 +5,7 @@
  * client can notice the mistake.
  */
 import type { Hex } from "viem";
+import { ACCOUNT_ADDRESS_BYTES, ETHEREUM_ADDRESS_BYTES, isAddress, parseAddress, removeChecksum, verifyChecksum } from "./addresses.js";
 import { check } from "./codec.js";
 import { MalformedError } from "./errors.js";
 import type { Genesis, Rollup } from "./genesis.js";
@@ -14,6 +15,7 @@ const digits = (address: string) => address.replace(/^0x/, "").toLowerCase();
 /** Returns the state key of an account's balance on a built-in VM. */
 export function balanceKey(asset: string, address: Hex): string {
   check(typeof address === "string", "address", "an account's address in hex");
+  verifyChecksum(address, "address");
   return `balance/${asset}/${digits(address)}`;
 }
 export const accountNonceKey = (address: Hex) => `nonce/${digits(address)}`;
@@ -44,8 +46,8 @@ export function checkAsset(genesis: Genesis, asset: string, path: string): void 
 }
 
 /**
- * Returns a key in the spelling under which the rollup stores it. An address may have the prefix `0x` and upper-case
- * digits, and a pool's assets may come in either order.
+ * Returns a key in the spelling under which the rollup stores it. An address may have the prefix `0x` and a
+ * checksum, and a pool's assets may come in either order.
  *
  * @throws MalformedError if the rollup has a built-in VM, which can never hold the key.
  */
@@ -56,8 +58,9 @@ export function resolveKey(genesis: Genesis, rollup: Rollup | undefined, key: st
   if (isLeafRecord || rollup.state.some((entry) => entry.key === key)) return key;
   if (!isBuiltIn(rollup)) {
     // A plug-in chooses its own keys, apart from the balances of accounts.
-    const [, asset, account] = /^balance\/([^/]+)\/((?:0x)?[0-9a-fA-F]{64})$/.exec(key) ?? [];
-    return rollup.plugin?.hasTransfers && asset && account ? balanceKey(asset, account as Hex) : key;
+    const [, asset, account] = /^balance\/([^/]+)\/(.+)$/.exec(key) ?? [];
+    if (!rollup.plugin?.hasTransfers || !asset || !isAddress(account, ACCOUNT_ADDRESS_BYTES)) return key;
+    return balanceKey(asset, removeChecksum(account, ACCOUNT_ADDRESS_BYTES, path));
   }
   const prefixes = listPrefixes(genesis, rollup);
   const prefix = prefixes.find((candidate) => key.startsWith(candidate));
@@ -105,11 +108,12 @@ function resolveForm(genesis: Genesis, prefix: Prefix, rest: string, path: strin
       return reserveKey(asset, asset === first ? second : first);
     }
     case "withdrawn/":
-      return /^(0x)?(?!0{40})[0-9a-fA-F]{40}$/.test(rest) ? withdrawnKey(`0x${digits(rest)}`) : undefined;
+      if (!isAddress(rest, ETHEREUM_ADDRESS_BYTES) || /^0*$/.test(digits(rest))) return undefined;
+      return withdrawnKey(removeChecksum(rest, ETHEREUM_ADDRESS_BYTES, path));
   }
 }
 
 function parseAccount(account: string, path: string): Hex {
-  if (/^(0x)?[0-9a-fA-F]{64}$/.test(account)) return `0x${digits(account)}`;
+  if (isAddress(account, ACCOUNT_ADDRESS_BYTES)) return parseAddress(account, path);
   throw new MalformedError(path, `unknown account '${account}'; write its address as 64 hex digits`);
 }

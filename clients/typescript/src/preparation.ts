@@ -7,6 +7,7 @@ import { MAX_U64 } from "./encoding.js";
 import { SimulationError } from "./errors.js";
 import { checkLeg, getEvmRollup, type EvmCondition, type EvmLeg } from "./evm.js";
 import type { Genesis } from "./genesis.js";
+import { checkSeconds } from "./times.js";
 import { isTransaction, readMessages, type WrappedLeg } from "./wrapper.js";
 
 const VALID_SECONDS = 120n;
@@ -50,7 +51,10 @@ export interface Simulation {
 export function chooseRoute(genesis: Genesis, legs: (TransactionRequest | LegRequest)[], options: SendOptions): Route {
   checkFields(options, "options", ["validUntil", "conditions", "payer", "signers", "noWait", "timeoutMs"]);
   const { validUntil, conditions = [], payer, signers = [] } = options;
-  if (validUntil !== undefined) bigUint(1n, MAX_U64).write(validUntil, "options.validUntil");
+  if (validUntil !== undefined) {
+    bigUint(1n, MAX_U64).write(validUntil, "options.validUntil");
+    checkSeconds(validUntil, "options.validUntil");
+  }
   check(Array.isArray(conditions), "options.conditions", "a list");
   check(Array.isArray(legs), "bundle.legs", "a list");
   const rollups = legs.flatMap((leg, i) => {

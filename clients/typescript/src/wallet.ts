@@ -1,7 +1,8 @@
 /** Signs and relays wallet bundles, which need only one EIP-712 signature (docs/guides/wallets.md). */
-import { decodeFunctionResult, encodeAbiParameters, encodeFunctionData, getAbiItem, isAddress, parseAbi } from "viem";
+import { decodeFunctionResult, encodeAbiParameters, encodeFunctionData, getAbiItem, parseAbi } from "viem";
 import { encodePacked, keccak256, size, slice, stringToBytes, toFunctionSignature, toHex, zeroHash } from "viem";
 import type { Abi, Address, Hex } from "viem";
+import { ETHEREUM_ADDRESS_BYTES, removeChecksum } from "./addresses.js";
 import type { Client } from "./client.js";
 import { check, checkFields } from "./codec.js";
 import { RpcError } from "./errors.js";
@@ -10,6 +11,7 @@ import type { Rollup } from "./genesis.js";
 import { MAX_ITEM_BYTES } from "./item.js";
 import { getTimestamp, type SendOptions } from "./preparation.js";
 import type { BundleOutcome } from "./reports.js";
+import { checkSeconds } from "./times.js";
 
 /** This includes the time for which a person reads the bundle in her wallet. */
 const VALID_SECONDS = 300n;
@@ -130,6 +132,7 @@ export class WalletBundles {
     const legs = calls.map((call, index) => this.#makeLeg(call, `calls[${index}]`));
     const deadline = options.deadline ?? (await getTimestamp(this.client, calls)) + VALID_SECONDS;
     check(typeof deadline === "bigint", "options.deadline", "a timestamp in seconds, as a bigint");
+    checkSeconds(deadline, "options.deadline");
     const bundle = { owner, relayer: options.relayer, nonce: options.nonce ?? zeroHash, deadline: toHex(deadline), legs };
     const rollups = await this.#checkBundle(bundle);
     checkSize(bundle);
@@ -330,7 +333,8 @@ function checkLength(list: unknown, path: string): void {
 }
 
 function checkAddress(value: unknown, path: string): void {
-  check(typeof value === "string" && isAddress(value), path, "an address in lower case or with a valid checksum");
+  check(typeof value === "string" && value.startsWith("0x"), path, "an address that starts with 0x");
+  removeChecksum(value, ETHEREUM_ADDRESS_BYTES, path);
 }
 
 function checkQuantity(value: unknown, path: string): void {

@@ -9,6 +9,7 @@ import { payerMarker } from "./encryption.js";
 import { ensure } from "./errors.js";
 import { bundleHash, checkLeg, evmBinding, getEvmRollup, signLegs, type EvmLeg } from "./evm.js";
 import type { Genesis } from "./genesis.js";
+import { checkSeconds } from "./times.js";
 import { parseBytes } from "./transport.js";
 
 /** The default deadline of transactions with a payer marker, which the validity of their payer's bundle limits instead. */
@@ -53,6 +54,8 @@ export function readMessages(logs: { address: Hex; topics: Hex[]; data: Hex }[])
 /** Signs the transactions offline, and returns the wrapper for `signBundle`. They are valid in no other wrapper. */
 export async function buildWrapper(genesis: Genesis, request: WrapperRequest): Promise<Bundle> {
   const { deadline = NO_DEADLINE, ...header } = request;
+  c.u64.write(deadline, "bundle.deadline");
+  checkSeconds(deadline, "bundle.deadline");
   const { payer } = header;
   const placeholders = request.legs.map((leg) => (isTransaction<WrappedLeg>(leg) ? { rollup: leg.rollup, access: [] } : leg));
   const bundle = buildBundle(genesis, { ...header, legs: placeholders });

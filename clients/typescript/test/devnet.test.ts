@@ -23,7 +23,8 @@ const seeds = await client.request<{ seed: Hex }[]>("dev_accounts");
 const [alice, bob] = seeds.map(({ seed }) => seedToAccount(seed)) as [Account, Account];
 const account = privateKeyToAccount("0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80"); // anvil's first
 
-const newAddress = (size = 32) => toHex(crypto.getRandomValues(new Uint8Array(size)));
+const randomHex = (size: number) => toHex(crypto.getRandomValues(new Uint8Array(size)));
+const newAddress = (size = 32) => (size === 32 ? seedToAccount(randomHex(32)).address : randomHex(size));
 const sign = async (...legs: LegRequest[]) =>
   signBundle(await client.prepareBundle({ payer: alice.address, legs }), [bob, alice]);
 const send = async (...legs: LegRequest[]) => client.sendAndWait(await sign(...legs));

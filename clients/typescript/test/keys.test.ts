@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { hexToBytes, type Hex } from "viem";
-import { buildBundle, Client, decodeGenesis, encryptBundle, operation, type Condition, type LegRequest } from "sequencer-client";
+import { buildBundle, Client, decodeGenesis, encryptBundle, operation, seedToAccount, type Condition, type LegRequest } from "sequencer-client";
 
 interface KeyCase {
   rollup: string;
@@ -20,7 +20,7 @@ type LegFields = Omit<LegRequest, "rollup">;
 const file = JSON.parse(readFileSync("keys.json", "utf8")) as { cases: KeyCase[]; withL1: string; withoutL1: string };
 const withL1 = decodeGenesis(hexToBytes(`0x${file.withL1}`));
 const withoutL1 = decodeGenesis(hexToBytes(`0x${file.withoutL1}`));
-const payer: Hex = `0x${"11".repeat(32)}`;
+const payer = seedToAccount(`0x${"11".repeat(32)}`).address;
 
 function buildLeg(rollup: string, fields: LegFields, genesis = withoutL1) {
   return buildBundle(genesis, { payer, sequence: 0n, validFrom: 0n, legs: [{ rollup, ...fields }] }).legs[0]!;

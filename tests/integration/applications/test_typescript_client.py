@@ -12,11 +12,13 @@ from typing import Any
 
 import pytest
 
+from sequencer.api.typed_addresses import format_address
 from sequencer.sdk import private_rollups
 from sequencer.sdk.private_rollups.entries import open_entry
 from sequencer.sdk.private_rollups.keys import Secret
 from sequencer.testing import ledger
 from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY
+from tests.support.addresses import make_address
 from tests.support.devnet import start_devnet
 from tests.support.guides import read_blocks
 from tests.support.repository import ROOT
@@ -152,6 +154,13 @@ def test_keys_are_respelt_or_refused_as_in_python(package: Path) -> None:
     geneses = {name: make_genesis(has_l1=name == "withL1").to_bytes().hex() for name in ("withL1", "withoutL1")}
     (package / "keys.json").write_text(json.dumps({"cases": cases, **geneses}))
     run_node(package, "dist/test/keys.test.js")
+
+
+def test_mistyped_addresses_and_times_are_refused_as_in_python(package: Path) -> None:
+    printed = [format_address(make_address(number)) for number in range(200)]
+    values = {"genesis": make_genesis(has_l1=False).to_bytes().hex(), "printed": printed}
+    (package / "typed_values.json").write_text(json.dumps(values))
+    run_node(package, "dist/test/typed_values.test.js")
 
 
 def test_condition_in_the_guide_aborts_and_a_proof_needs_a_key_that_can_exist(package: Path, rpc_url: str) -> None:
