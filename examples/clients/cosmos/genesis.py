@@ -1,4 +1,7 @@
-"""Read the parts of a Cosmos chain's `genesis.json` that ABCI's `InitChain` passes to the application."""
+"""Read the parts of a Cosmos chain's `genesis.json` that ABCI's `InitChain` passes to the application.
+
+A genesis that suits CometBFT can be unsafe for a rollup. This module refuses it, and `move_in` makes the edits.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +19,9 @@ from v4_proto.tendermint.types.params_pb2 import ConsensusParams
 
 from sequencer.sdk import LocalError
 
+OLD_CHAIN_ID = "old_chain_id"
+"""The field in which `move_in` records the id of an exported chain. Nothing else shows that the id has changed."""
+INFLATION_BOUNDS = ("inflation_min", "inflation_max")
 _AUTHORITY_TAG = bytes([6 << 3 | 2])
 """The tag of the field `authority`, which ABCI 0.39 has added to `ConsensusParams`. Our definitions are older."""
 
@@ -33,24 +39,59 @@ class Genesis:
     """The modules' state as JSON."""
 
 
-def parse_genesis(text: str) -> Genesis:
-    """Parse a genesis in the SDK's or CometBFT's format, or raise a `LocalError` that names the invalid field."""
+def parse_genesis(text: str, *, unchecked: bool = False) -> Genesis:
+    """Parse a genesis in the SDK's or CometBFT's format.
+
+    Raises:
+        LocalError: A field is invalid, or the genesis is unsafe for a rollup and `unchecked` is not set.
+    """
     try:
         fields = json.loads(text)
         time = Timestamp()
         time.FromJsonString(fields["genesis_time"])
-        return Genesis(
+        genesis = Genesis(
             chain_id=fields["chain_id"],
             time=time,
             initial_height=int(fields.get("initial_height", 1)) or 1,
-            consensus_params=_read_consensus_params(fields.get("consensus_params") or fields["consensus"]["params"]),
+            consensus_params=_read_consensus_params(get_consensus_params(fields)),
             app_state=json.dumps(fields["app_state"], ensure_ascii=False).encode(),
         )
+        risks = _list_risks(fields)
     except KeyError as error:
         problem = f"lacks the field {error}"
     except (ValueError, TypeError, AttributeError, ParseError) as error:
         problem = f"is invalid ({error})"
+    else:
+        if unchecked or not risks:
+            return genesis
+        remedy = "prepare it with `python -m examples.clients.cosmos.move_in`"
+        exception = "pass --unchecked only to join a rollup that has already started from this file"
+        raise LocalError(f"the genesis {', and it '.join(risks)}; {remedy}, and {exception}")
     raise LocalError(f"the genesis {problem}; pass a file from your binary's `init` or `export`")
+
+
+def is_export(fields: dict[str, Any]) -> bool:
+    """Return whether a genesis continues a chain that has had blocks."""
+    return int(fields.get("initial_height", 1)) > 1
+
+
+def get_consensus_params(fields: dict[str, Any]) -> Any:
+    """Return the JSON of a genesis's consensus parameters, in either format."""
+    return fields.get("consensus_params") or fields["consensus"]["params"]
+
+
+def get_mint_params(fields: dict[str, Any]) -> Any:
+    """Return the parameters of the module `mint`, which are empty if the application has none."""
+    return fields["app_state"].get("mint", {}).get("params", {})
+
+
+def _list_risks(fields: dict[str, Any]) -> list[str]:
+    risks = []
+    if is_export(fields) and fields.get(OLD_CHAIN_ID) in (None, fields["chain_id"]):
+        risks.append("may keep the exported chain's id, under which anybody could run the leg of an aborted bundle")
+    if any(float(get_mint_params(fields).get(name, 0)) for name in INFLATION_BOUNDS):
+        risks.append("mints in every block, although a stranger can cause blocks")
+    return risks
 
 
 def _read_consensus_params(fields: dict[str, Any]) -> Any:
