@@ -41,6 +41,7 @@ from sequencer.sdk import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from tests.support.addresses import make_address
 from tests.support.homes import Homes
 from tests.support.upgrades import commit_transfer
 from tests.support.waiting import wait_until
@@ -106,7 +107,7 @@ class ContinuedNode:
         """Execute a block with bob's first transaction, a transfer on beta, and with a second payment of ether."""
         genesis = self.engine.state.amended_genesis
         bob = self.accounts["bob"]
-        builder = BundleBuilder(genesis).add_leg("beta", bob, [operation("transfer", "gold", bytes(32), 1)])
+        builder = BundleBuilder(genesis).add_leg("beta", bob, [operation("transfer", "gold", make_address(0), 1)])
         bundle = replace(builder.build(bob, 0, 0), valid_until=2**48)
         payment = Transaction(
             chain_id=genesis.get_rollup_by_name("chain").chain_id,
@@ -144,7 +145,7 @@ async def record(recording: Path, scratch: Path) -> None:
             await EvmClient(client).transact(Call("chain", PAYEE, value=AMOUNT, key=derive_key(0)))
             carol = homes.accounts["carol"]
             builder = BundleBuilder(homes.genesis).add_leg(
-                "silent", carol, [operation("transfer", "gold", bytes(32), 1)]
+                "silent", carol, [operation("transfer", "gold", make_address(0), 1)]
             )
             await client.send(sign_bundle(builder.build(carol, 0, 0), [carol]))
             last_epoch = (await client.get_status()).epoch + 1

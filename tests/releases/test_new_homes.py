@@ -8,6 +8,7 @@ from sequencer.sdk import read_genesis
 from tests.releases.answers import find_differences
 from tests.releases.opening import Sample, each_release
 from tests.releases.samples import Release
+from tests.support.addresses import make_address
 from tests.support.tools import needs_engine
 
 pytestmark = each_release
@@ -42,7 +43,7 @@ def test_validator_that_never_ran_follows_its_plan_and_reaches_this_release(
     with sample.start_node(VALIDATOR, *PASSPHRASE_FILE) as network:
         network.wait_for_epoch(last_epoch + 1)
         assert network.get_status()["network_id"] == sample.facts["network_id"]
-        payment = ["--from", sample.facts["account"]["name"], "--to", "0x" + "50" * 32, "--amount", "1"]
+        payment = ["--from", sample.facts["account"]["name"], "--to", "0x" + make_address(0).hex(), "--amount", "1"]
         result = sample.run("account", "send", *payment, "--rpc", network.url, *PASSPHRASE_FILE)
         assert result["status"] == "committed"
 

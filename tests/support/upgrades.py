@@ -16,6 +16,7 @@ from sequencer.api.results.status import StatusResponse
 from sequencer.node.home.home import read_home
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.errors import UnreachableError
+from tests.support.addresses import make_address
 from tests.support.cli import JsonCli
 from tests.support.homes import Homes, find_validator_address
 from tests.support.node_calls import get_height, send_transfer, wait_for_height
@@ -104,7 +105,7 @@ class Operators:
         for index, name in enumerate(validators):
             home = self._homes.get_home(name)
             founders = self._homes.genesis.founders.validators
-            account = next((founder.account for founder in founders if founder.name == name), bytes([index]) * 32)
+            account = next((founder.account for founder in founders if founder.name == name), make_address(index))
             previous = self._homes.loaded.get(name)
             address = find_validator_address() if previous is None else previous.config.p2p.advertise
             keys = f"{name}={address}"

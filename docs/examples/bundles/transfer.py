@@ -4,9 +4,10 @@ import asyncio
 import os
 
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
+from sequencer.sdk.evm import Call, EvmClient, RevertedError, parse_ethereum_address, verify_proof
 
-KEY, TOKEN, BOB = (bytes.fromhex(os.environ[name][2:]) for name in ("KEY", "TOKEN", "BOB"))
+KEY = bytes.fromhex(os.environ["KEY"][2:])
+TOKEN, BOB = (parse_ethereum_address(os.environ[name], name) for name in ("TOKEN", "BOB"))
 
 
 def _pay(rollup: str, amount: int) -> Call:

@@ -14,6 +14,7 @@ from sequencer import sdk
 from sequencer.api.encoding import to_hex
 from sequencer.sdk.evm import SyncEvmClient, derive_key
 from sequencer.testing import Devnet
+from tests.support.addresses import make_address
 from tests.support.devnet import run_cli, run_json
 from tests.support.tools import needs_engine
 
@@ -36,7 +37,7 @@ def devnet() -> Iterator[Devnet]:
 
 def build_transfer(client: sdk.SyncClient, amount: int) -> tuple[sdk.BundleBuilder, sdk.Account]:
     alice = sdk.Account(client.get_dev_accounts()[0].seed)
-    transfer = sdk.operation("transfer", "gold", bytes([7]) * 32, amount)
+    transfer = sdk.operation("transfer", "gold", make_address(0), amount)
     return sdk.BundleBuilder(client.fetch_genesis()).add_leg("vault", alice, [transfer]), alice
 
 

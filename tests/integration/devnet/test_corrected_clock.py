@@ -6,6 +6,7 @@ from sequencer.sdk import Account, BundleBuilder, Status, operation
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
+from tests.support.addresses import make_address
 from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
@@ -27,7 +28,7 @@ def test_payments_deadlines_and_epochs_go_on_and_health_reports_the_difference()
 
         alice = Account(client.get_dev_accounts()[0].seed)
         payment = BundleBuilder(client.fetch_genesis()).add_leg(
-            "alpha", alice, [operation("transfer", "gold", bytes(32), 1)]
+            "alpha", alice, [operation("transfer", "gold", make_address(0), 1)]
         )
         assert client.transact(payment, alice).status is Status.COMMIT
         calls = [Call(name, b"\x77" * 20, key=derive_key(0), value=7, gas=51_000) for name in ("inner", "outer")]

@@ -18,6 +18,7 @@ from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing import Devnet, ledger, wait_until
 from sequencer.testing.devnet.traffic.signer import EthereumSender
+from tests.support.addresses import make_address
 from tests.support.geth import needs_geth
 from tests.support.tools import needs_engine
 
@@ -44,12 +45,12 @@ class User:
             payment = ledger.make_payment("alice", "bob", 1, sdk.make_binding(self._account.address))
             builder.add_transactions(rollup, self._account, [payment], gas=ledger.PAYMENT_GAS)
         else:
-            builder.add_leg(rollup, self._account, [sdk.operation("transfer", "gold", bytes(32), 1)])
+            builder.add_leg(rollup, self._account, [sdk.operation("transfer", "gold", make_address(0), 1)])
         return self._send(builder)
 
     def send_gold_to(self, rollup: str) -> str:
         """Send one unit from the embedded rollup, which changes the recipient without asking its executors."""
-        send = sdk.operation("send", self.genesis.get_rollup_by_name(rollup).id, "gold", bytes(32), 1)
+        send = sdk.operation("send", self.genesis.get_rollup_by_name(rollup).id, "gold", make_address(0), 1)
         return self._send(sdk.BundleBuilder(self.genesis).add_leg("alpha", self._account, [send]))
 
     def send_plain_transaction(self, name: str) -> str:

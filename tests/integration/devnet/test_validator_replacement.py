@@ -18,6 +18,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation, sign_bundle
 from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.devnet.ports import find_free_addresses
+from tests.support.addresses import make_address
 
 pytestmark = pytest.mark.release
 
@@ -77,7 +78,7 @@ class Load:
             if (account.address, nonce_key, sequence) not in self._used:
                 self._used.add((account.address, nonce_key, sequence))
                 builder = BundleBuilder(self._genesis)
-                builder.add_leg("alpha", account, [operation("transfer", "gold", bytes(32), 1)])
+                builder.add_leg("alpha", account, [operation("transfer", "gold", make_address(0), 1)])
                 bundle = builder.build(account, sequence, 0, nonce_key=nonce_key, valid_until=2**40)
                 items.append({"transaction": {"item": f"0x{sign_bundle(bundle, [account]).item_bytes.hex()}"}})
         for result in self._devnet.call_many(node, "seq_sendTransaction", items) if items else ():
@@ -88,7 +89,7 @@ class Load:
 def send_encrypted(client: SyncClient) -> None:
     """Commit an encrypted transfer with a client whose cached committees may be several epochs old (H11)."""
     alice = Account(client.get_dev_accounts()[0].seed)
-    builder = BundleBuilder(client.genesis).add_leg("alpha", alice, [operation("transfer", "gold", bytes(32), 1)])
+    builder = BundleBuilder(client.genesis).add_leg("alpha", alice, [operation("transfer", "gold", make_address(0), 1)])
     assert client.transact(builder, alice, encrypt=True, seconds=MAX_SECONDS).status is Status.COMMIT
 
 

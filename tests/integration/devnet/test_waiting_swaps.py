@@ -16,6 +16,7 @@ from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.replica.executors.speculative_execution import RUNS_PER_SLICE
 from sequencer.testing import Devnet, ledger, wait_until
 from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner
+from tests.support.addresses import make_address
 from tests.support.geth import needs_geth
 
 EXECUTOR = "gamma-0"
@@ -49,7 +50,7 @@ class User:
             payment = ledger.make_payment("alice", "bob", 1, sdk.make_binding(self.account.address))
             builder.add_transactions(rollup.name, self.account, [payment], gas=ledger.PAYMENT_GAS)
         else:
-            builder.add_leg(rollup.name, self.account, [sdk.operation("transfer", "gold", bytes(32), 1)])
+            builder.add_leg(rollup.name, self.account, [sdk.operation("transfer", "gold", make_address(0), 1)])
         (leg,) = builder.build(self.account, sequence=0, valid_from=0).legs
         return leg
 

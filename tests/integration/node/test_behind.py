@@ -15,9 +15,10 @@ from sequencer.node.monitoring.lag import Lag, LagTracker
 from sequencer.node.rpc.methods import HANDLERS
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call_batch, send
+from tests.support.addresses import make_address
 from tests.support.devnet import run_cli, run_json
 
-PAYEE = bytes([7]) * 32
+PAYEE = make_address(0)
 PAYMENTS = 22
 OPEN_METHODS = {
     *("seq_status", "seq_votes", "seq_getEvidence", "seq_genesis", "seq_subscribe", "rpc.discover", "dev_accounts"),

@@ -26,6 +26,7 @@ from sequencer.sdk.errors import OutdatedGenesisError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.devnet.virtual.world import World
+from tests.support.addresses import make_address
 from tests.support.geth import needs_geth
 from tests.support.homes import NAMES, Homes, find_validator_address
 from tests.support.node_calls import get_gold, get_height, send_transfer, wait_for_height
@@ -78,7 +79,7 @@ async def test_U2_network_that_lost_its_quorum_continues_with_one_old_validator_
     old_genesis = read_genesis(tmp_path / "old-genesis.bin")
     async with homes.client("val0") as current, Client(current.endpoint.url, old_genesis) as outdated:
         with pytest.raises(OutdatedGenesisError, match="recovery"):
-            await outdated.pay(homes.accounts["bob"], bytes(32), 1)
+            await outdated.pay(homes.accounts["bob"], make_address(0), 1)
     await homes.kill("val0", "archive")
     await homes.start("val0", "archive")
     await wait_for_height(homes, (await send_transfer(homes, "e", 1)).height, "full", "val0", "archive")

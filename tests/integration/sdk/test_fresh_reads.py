@@ -20,6 +20,7 @@ from sequencer.sdk.connection.transport import Params
 from sequencer.sdk.evm import Call, EvmClient, SyncEvmClient, derive_key
 from sequencer.sdk.verification import freshness
 from sequencer.testing import Devnet
+from tests.support.addresses import make_address
 from tests.support.devnet import run_cli
 from tests.support.geth import needs_geth
 from tests.support.tools import needs_engine
@@ -74,7 +75,7 @@ def test_E11_proof_includes_a_delivery() -> None:
     with make_devnet("alpha:transfer,gamma:transfer:executors=1") as devnet, devnet.client() as client:
         alice = sdk.Account(client.get_dev_accounts()[0].seed)
         alpha, gamma = (rollup.id for rollup in client.genesis.rollups)
-        payee = bytes([7]) * 32
+        payee = make_address(0)
         builder = sdk.BundleBuilder(client.genesis)
         builder.add_leg("alpha", alice, [sdk.operation("send", gamma, "gold", payee, 5)])
         receipt = client.transact(builder, alice)

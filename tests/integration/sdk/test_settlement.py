@@ -63,6 +63,7 @@ from sequencer.sdk.errors import UnreachableError
 from sequencer.testing.devnet.fault_types import ProviderFaults
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
+from tests.support.addresses import make_address
 from tests.support.checkpoints import make_keys, make_validators, sign_epoch_change
 from tests.support.cli import JsonCli
 from tests.support.homes import find_validator_address
@@ -216,7 +217,7 @@ async def test_member_refuses_a_contract_that_the_coordinator_did_not_create_for
         return await trio.to_thread.run_sync(lambda: JsonCli(capsys)("init", "--home", home, *arguments, code=code))
 
     l1, home, path = network.contract.l1, tmp_path / "a", tmp_path / "net" / "genesis.bin"
-    await init(home, "--keys", "a=10.0.0.1:21500", "--stake-account", "0x" + "aa" * 32)
+    await init(home, "--keys", "a=10.0.0.1:21500", "--stake-account", "0x" + make_address(0).hex())
     deployment = ("--l1", l1_anvil.url, "--l1-key", KEY.hex(), "--recovery-address", "0x" + SENDER.hex())
     await init(path.parent, "--member", home / "member.json", "--rollups", "alpha", *deployment)
     genesis = read_genesis(path)

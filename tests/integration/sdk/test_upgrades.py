@@ -24,6 +24,7 @@ from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.api import Devnet, wait_until
+from tests.support.addresses import make_address
 from tests.support.cli import JsonCli
 from tests.support.geth import needs_geth
 from tests.support.tools import needs_node
@@ -33,7 +34,7 @@ pytestmark = pytest.mark.release
 
 FEES = (500, 2_000)
 OPTIONS = ("--epoch-seconds", "2")
-PAYEE = b"\x01" * 32
+PAYEE = make_address(0)
 WAIT_SECONDS = 120
 
 

@@ -30,6 +30,7 @@ from sequencer.testing import Devnet
 from sequencer.testing.devnet.ready import publish
 from sequencer.testing.rpc import call
 from tests.integration.cli.test_stake import make_evidence
+from tests.support.addresses import make_address
 from tests.support.sending.gate import Gate
 from tests.support.typescript import run_node
 
@@ -154,7 +155,7 @@ def with_client(send: _Send, cell: Cell) -> str:
 
 
 def _build(cell: Cell, client: sdk.Client) -> sdk.BundleBuilder:
-    transfer = sdk.operation("transfer", "gold", bytes([7]) * 32, 1)
+    transfer = sdk.operation("transfer", "gold", make_address(0), 1)
     return sdk.BundleBuilder(client.genesis).add_leg("alpha", cell.payer, [transfer])
 
 

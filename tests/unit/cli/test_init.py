@@ -15,6 +15,7 @@ from sequencer.node.home.home import compute_peer_ids, get_key_path, read_home
 from sequencer.node.home.identity import check_validator_keys, make_network_config
 from sequencer.node.home.key_sets import KEY_SET_FILES
 from sequencer.node.home.registration import make_home_registration
+from tests.support.addresses import make_address
 from tests.support.homes import find_seat_of_home
 
 
@@ -204,13 +205,16 @@ def init_network(home: Path, *arguments: str) -> int:
     return main(["init", "--validators", validators, "--rollups", "alpha", "--home", str(home), *arguments])
 
 
+FIRST, SECOND = sorted(map(make_address, range(2)))
+
+
 @pytest.mark.parametrize(
     ("arguments", "allowed"),
     [
         ((), ()),
-        (("--allow-validator", "0x" + "02" * 32, "--allow-validator", "0x" + "01" * 32), (b"\1" * 32, b"\2" * 32)),
+        (("--allow-validator", "0x" + SECOND.hex(), "--allow-validator", "0x" + FIRST.hex()), (FIRST, SECOND)),
         (("--open-staking",), None),
-        (("--open-staking", "--alloc", f"0x{'01' * 32},fees={10**17}"), None),
+        (("--open-staking", "--alloc", f"0x{FIRST.hex()},fees={10**17}"), None),
     ],
 )
 def test_validator_set_is_closed_unless_opened_and_default_stakes_dwarf_all_fee_balances(
@@ -229,10 +233,14 @@ def test_validator_set_is_closed_unless_opened_and_default_stakes_dwarf_all_fee_
         (("--open-staking", "--stake", "1000000"), "--open-staking"),
         (
             # No single balance reaches half of the bonded stake, but their sum does.
-            ("--open-staking", f"--stake={10**17}", *(f"--alloc=0x{each * 64},fees={10**17}" for each in "12")),
+            (
+                "--open-staking",
+                f"--stake={10**17}",
+                *(f"--alloc=0x{each.hex()},fees={10**17}" for each in (FIRST, SECOND)),
+            ),
             "--open-staking",
         ),
-        (("--open-staking", "--allow-validator", "0x" + "01" * 32), "--allow-validator"),
+        (("--open-staking", "--allow-validator", "0x" + FIRST.hex()), "--allow-validator"),
         (("--allow-validator", "0x01"), "--allow-validator"),
         (("--stake", str(2**62)), "--stake"),
         (("--stake", "15", "--param", "stake_unit=10"), "--stake"),
@@ -254,7 +262,7 @@ def test_archive_is_written_to_the_settings_and_excludes_a_retention(genesis: Pa
 
 @pytest.mark.parametrize(
     ("arguments", "allowed"),
-    [((), ()), (("--allow-registrant", "0x" + "01" * 32), (b"\1" * 32,)), (("--open-registration",), None)],
+    [((), ()), (("--allow-registrant", "0x" + FIRST.hex()), (FIRST,)), (("--open-registration",), None)],
 )
 def test_registration_is_closed_unless_opened(
     tmp_path: Path, arguments: tuple[str, ...], allowed: tuple[bytes, ...] | None

@@ -17,6 +17,7 @@ from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk import Account
+from tests.support.addresses import make_address
 
 
 @pytest.fixture(autouse=True)
@@ -65,7 +66,7 @@ def test_alice_can_afford_the_largest_registration_on_a_network_from_init(tmp_pa
 def test_genesis_funds_named_keys_and_addresses(tmp_path: Path) -> None:
     assert main(["account", "new", "erin"]) == 0
     erin = Account(read_key(tmp_path / "erin.pem")).address
-    other = bytes(32)
+    other = make_address(0)
     assert init(tmp_path / "net", "erin,fees=5,beta/usd=7", "erin,fees=1", f"0x{other.hex()}") == 0
     genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())
     assert {(erin, 6), (other, 10**11)} <= set(genesis.fee_balances)

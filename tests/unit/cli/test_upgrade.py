@@ -7,11 +7,13 @@ from typing import Any
 
 import pytest
 
+from sequencer.api.typed_addresses import format_address
 from sequencer.node.extensions.upgrades.plan_file import PlanFile
+from tests.support.addresses import make_address
 from tests.support.cli import JsonCli
 
-FIRST = "0x" + "01" * 32
-SECOND = "0x" + "02" * 32
+FIRST = "0x" + make_address(1).hex()
+SECOND = "0x" + make_address(2).hex()
 
 
 @pytest.fixture
@@ -79,6 +81,15 @@ def test_edited_plan_is_refused_and_leaves_the_scheduled_one(run: JsonCli, old: 
     Path("plan.toml").write_text(text.replace(old, new))
     assert field in run("node", "upgrade", "--home", "net/a", "--plan", "plan.toml", code=2)["message"]
     assert Path("net/a/upgrade.toml").read_text() == text
+
+
+def test_edited_plan_takes_a_printed_address_but_not_one_with_a_wrong_checksum(run: JsonCli) -> None:
+    write_plan(run, "--allow-validator", FIRST)
+    text = Path("plan.toml").read_text()
+    printed = format_address(make_address(1))
+    for address, code in (("0x" + printed[2:].swapcase(), 2), (printed, 0)):
+        Path("plan.toml").write_text(text.replace(FIRST, address))
+        run("node", "upgrade", "--home", "net/a", "--plan", "plan.toml", code=code)
 
 
 def test_comments_do_not_change_the_id_of_a_plan(run: JsonCli) -> None:

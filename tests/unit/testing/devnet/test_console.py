@@ -31,7 +31,7 @@ ADDRESS = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266"
         ("string,string,string,bool", ("%o %d %d", "a", "b", True), "'a' NaN 1"),
         ("string,uint256,uint256,uint256", ("%x %e %18e", 255, 1_200, 10**19), "0xff 1.2e3 10"),
         ("string,int256", ("%3e", -50), "-0.05"),
-        ("string", ("\x1b[2Jä",), "\\x1b[2Jä"),
+        ("string", ("\x1b[2Jä",), "\x1b[2Jä"),
     ],
 )
 def test_call_is_formatted(kinds: str, arguments: tuple[object, ...], text: str) -> None:
