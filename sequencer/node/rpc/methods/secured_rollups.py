@@ -13,6 +13,7 @@ from sequencer.execution.engine.secured_queries import lacks_bond
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.codec import decode_own
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.pricing import Resource, round_price
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
@@ -95,7 +96,7 @@ async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, 
     amended_genesis = backend.amended_genesis
     if proof is None or not amended_genesis.item_rules.secured_kinds:
         return {}
-    receipt = Receipt.from_bytes(proof)
+    receipt = decode_own(proof, Receipt)
     read = backend.get_executed_state().system.get
     if receipt.outcome.status is not Status.COMMIT:
         return {}
