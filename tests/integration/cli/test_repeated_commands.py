@@ -23,6 +23,7 @@ from sequencer.sdk.sending.journal import PaymentJournal
 from sequencer.sdk.sending.submission import Submission
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call
+from tests.support.addresses import make_address
 from tests.support.devnet import run_cli, run_json
 from tests.support.tools import needs_engine
 
@@ -49,7 +50,7 @@ class Payment:
     def __init__(self, devnet: Devnet, kind: str) -> None:
         self._devnet = devnet
         self._kind = kind
-        self._payee = to_hex(next(_NUMBERS).to_bytes(32 if kind == "native" else 20, "little"))
+        self._payee = to_hex(make_address(next(_NUMBERS))[: 32 if kind == "native" else 20])
         signer = ["--from", "alice"] if kind == "native" else ["--private-key", derive_key(0).hex()]
         self.words = ["account", "send", "--to", self._payee, "--amount", "1", *signer]
 
