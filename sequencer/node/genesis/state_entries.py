@@ -27,6 +27,7 @@ from sequencer.vm.registry import BUILTIN_VMS
 
 MAX_FILE_BYTES = 5 * MAX_GENESIS_BYTES
 """Room for the largest genesis with indentation, although hex and UTF-16 each double its size."""
+_NUMBER_PREFIXES = (BALANCE_PREFIX, POOL_PREFIX, NONCE_PREFIX)
 _ASSET = re.compile(rf"[A-Za-z0-9]{{1,{MAX_ASSET_LENGTH}}}")
 _STORED_BALANCE = re.compile(rf"{BALANCE_PREFIX}{_ASSET.pattern}/[0-9a-f]{{64}}")
 _HEX = re.compile(rf"0x(?:[0-9a-fA-F]{{2}}){{0,{MAX_VALUE_BYTES}}}")
@@ -41,7 +42,7 @@ def read_entries(path: Path, rollup: RollupConfig, accounts: Mapping[str, Addres
     if not isinstance(values, dict):
         raise FileError(path, "expected a JSON object of keys and values")
     spell = _choose_spelling(rollup, accounts)
-    entries = {}
+    entries: dict[str, StateValue] = {}
     try:
         for typed, value in values.items():
             # A large file consists of balances in their stored spelling, which need no other check.
@@ -49,13 +50,13 @@ def read_entries(path: Path, rollup: RollupConfig, accounts: Mapping[str, Addres
             if key in entries:
                 first = next(other for other in values if spell(other) == key)
                 raise LocalError(f"{first} and {typed} are the same entry; keep only one")
-            entries[key] = _parse_value(typed, value)
+            if type(value) is not int or not 0 <= value <= U64_MAX:
+                value = _parse_bytes(typed, value)
+                if key.startswith(_NUMBER_PREFIXES) and rollup.vm in BUILTIN_VMS:
+                    raise LocalError(f"{typed}: a string means bytes, but this is a number; write it as an integer")
+            entries[key] = value
     except LocalError as error:
         raise FileError(path, str(error)) from None
-    if rollup.vm in BUILTIN_VMS:
-        for key, value in entries.items():
-            if type(value) is bytes and key.startswith((BALANCE_PREFIX, POOL_PREFIX, NONCE_PREFIX)):
-                raise FileError(path, f"{key}: a string means bytes, but this is a number; write it as an integer")
     return entries
 
 
@@ -92,9 +93,7 @@ def _check_key(key: str) -> str:
     return key
 
 
-def _parse_value(key: str, value: object) -> StateValue:
-    if type(value) is int and 0 <= value <= U64_MAX:
-        return value
+def _parse_bytes(key: str, value: object) -> bytes:
     if isinstance(value, str) and _HEX.fullmatch(value):
         return bytes.fromhex(value[2:])
     raise LocalError(f"{key}: expected an integer of 0..{U64_MAX}, or at most {MAX_VALUE_BYTES} bytes as 0x...")
