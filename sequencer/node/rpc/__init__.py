@@ -6,6 +6,7 @@ application   routes HTTP requests
 client_queries passes users' queries to the client of a client rollup
 request_slots limits the concurrent requests, separately for each external rollup
 dispatch      decodes parameters into the structs of `sequencer.api`
+entry_pages   divides the listing of a state into pages
 stale_reads   refuses calls while the node is behind
 methods/      the handlers
 eth/          the Ethereum methods of embedded EVM rollups
