@@ -18,6 +18,7 @@ from sequencer.cli.common import (
     RpcUrl,
     find_devnet,
     get_chosen_url,
+    get_node_urls,
     list_urls,
     reject_options,
     resolve_node,
@@ -142,11 +143,12 @@ def load(
 ) -> None:
     """Send traffic to a devnet and check every outcome.
 
-    One bundle in ten is designed to abort. Exits with 1 if an outcome is missing or unexpected, or if a bundle took
-    effect on only some of its rollups. Warns if the run could not test that.
+    One bundle in ten is designed to abort. Exits with 1 if an outcome is missing or unexpected, if a node has an alarm,
+    or if a bundle took effect on only some of its rollups. Warns if the run could not test that.
     """
     import trio
 
+    from sequencer.testing.load.alarms import list_alarms
     from sequencer.testing.load.generator import Phase
     from sequencer.testing.load.mixed import run_mixed_load
 
@@ -159,7 +161,8 @@ def load(
             urls = [validator["rpc"] for validator in validators]
         else:
             urls = [DEFAULT_RPC_URL]
-    executors = [executor["rpc"] for executor in find_devnet(urls[0]).get("executors", ())]
+    devnet = find_devnet(urls[0])
+    executors = [executor["rpc"] for executor in devnet.get("executors", ())]
     on_second = None if as_json else _print_progress
     report = trio.run(run_mixed_load, urls, Phase(rate, seconds), bundles, on_second, executors)
     print_result(report.to_json(), as_json)
@@ -167,8 +170,11 @@ def load(
         print_diagnostic(f"warning: {warning}", "yellow")
     if report.bundles_partial:
         print_diagnostic("atomicity failed: the effects of some bundles contradict their outcomes", "red")
+    alarms = list_alarms([*urls, *get_node_urls(devnet).values()])
+    for alarm in alarms:
+        print_diagnostic(alarm, "red")
     _require_clean([report.load])
-    if report.bundles_partial:
+    if report.bundles_partial or alarms:
         raise Exit(ExitCode.CHECK_FAILED)
 
 
