@@ -1,4 +1,4 @@
-"""Handle the signals that stop a test tool, so that it can still report what it has found.
+"""Handle the signals and exceptions that stop a test tool, so that it can still report what it has found.
 
 Python runs signal handlers only in the main thread. In other threads, these context managers do nothing.
 """
@@ -6,6 +6,7 @@ Python runs signal handlers only in the main thread. In other threads, these con
 from __future__ import annotations
 
 import signal
+import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -25,6 +26,20 @@ def ignore_interrupts() -> AbstractContextManager[None]:
     The work in this context must be bounded in time.
     """
     return _handle((signal.SIGINT, *_TERMINATING), lambda number, frame: None)
+
+
+def is_failure(error: BaseException | None) -> bool:
+    """Return whether an exception makes a test or a script fail, unlike a skip, a successful exit or Ctrl-C."""
+    if isinstance(error, BaseExceptionGroup):
+        return any(map(is_failure, error.exceptions))
+    if isinstance(error, SystemExit):
+        return error.code not in (None, 0)
+    # A module that nobody has imported has raised nothing.
+    if (unittest := sys.modules.get("unittest")) is not None and isinstance(error, unittest.SkipTest):
+        return False
+    if (pytest := sys.modules.get("pytest")) is not None and isinstance(error, pytest.fail.Exception):
+        return not isinstance(error, pytest.xfail.Exception)
+    return isinstance(error, Exception)
 
 
 def describe_error(error: BaseException) -> str:

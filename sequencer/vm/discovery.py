@@ -106,6 +106,13 @@ def find_standard_operations(rollup: Rollup) -> set[str]:
     return {name for name, function in BUILTIN_VMS["amm"].operations.items() if operations.get(name) is function}
 
 
+def list_own_operations(rollup: Rollup) -> set[str]:
+    """Return the operations that a rollup's plug-in defines itself. Raise `LocalError` if it is unavailable."""
+    if rollup.plugin is None:
+        return set()
+    return set(load_rollup_vm(rollup).operations) - find_standard_operations(rollup)
+
+
 @contextmanager
 def report_plugin_errors(name: str) -> Iterator[None]:
     """Convert any exception from the code of the named VM into a one-line `PluginError`."""

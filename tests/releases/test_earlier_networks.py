@@ -19,7 +19,7 @@ from sequencer.node.extensions.upgrades.earlier_release import LAST_COMMITS
 from sequencer.node.extensions.upgrades.preparation import reserve_home
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.version import OLDEST_PROTOCOL_VERSION, PROTOCOL_VERSION, read_protocol_version
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import wait_until
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.devnet.ports import find_free_addresses
 from tests.releases.program import NETWORK, Network, Process, Program

@@ -19,8 +19,7 @@ import pytest
 from sequencer.api.discovery import make_discovery_path
 from sequencer.cli.main import main
 from sequencer.protocol.parameters import Parameters
-from sequencer.testing import Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.ready import publish
 from sequencer.testing.rpc import call_batch
 

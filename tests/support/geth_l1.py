@@ -15,7 +15,7 @@ from threading import Event
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import wait_until
 from tests.support.upstream import ask
 
 AMSTERDAM_BLOCKS = {"osaka": None, "amsterdam": 0}

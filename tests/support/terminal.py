@@ -20,7 +20,7 @@ import psutil
 
 from sequencer.api.discovery import read_published
 from sequencer.cli.common import DEFAULT_RPC_URL
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.ports import HOST, find_free_addresses
 from sequencer.testing.rpc import call_batch, send
 from tests.support.devnet import SHORT_RETENTION, STOP_TIMEOUT_SECONDS, prune_first_blocks

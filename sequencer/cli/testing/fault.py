@@ -9,7 +9,7 @@ import typer
 from typer import Argument, Option
 
 from sequencer.cli.common import JsonFlag
-from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
 
 app = typer.Typer(help="Inject faults into a running devnet. They last until `fault heal`.", rich_markup_mode=None)
 
@@ -165,6 +165,38 @@ def heal(ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
 def list_faults(ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Show the active faults and the state of each node."""
     _run("list", ready_file, as_json)
+
+
+@app.command()
+def shrink(
+    file: Annotated[Path, Argument(metavar="FILE", help="The faults.txt of a failed run.")],
+    command: Annotated[list[str], Argument(metavar="-- COMMAND", help="The script or test that has failed.")],
+    seconds: Annotated[int, Option(metavar="N", min=1, max=86_400, help="The time for all runs together.")] = 600,
+    as_json: JsonFlag = False,
+) -> None:
+    """Find the few faults that a failure needs.
+
+    This runs COMMAND again and again with parts of the faults in $SEQUENCER_FAULTS. It writes the smallest list with
+    which it still fails in the same way to shrunk.txt, beside FILE. A failed run prints the whole command.
+    """
+    from sequencer.testing.interrupts import interrupt_on_termination
+    from sequencer.testing.random_faults.fault_list import format_steps
+    from sequencer.testing.random_faults.shrinker import Shrinker, describe_size
+
+    shrinker = Shrinker(file, command, seconds, print_diagnostic)
+    print_diagnostic(f"Shrinking {describe_size(shrinker.smallest)} for up to {seconds} s into {shrinker.output}")
+    with interrupt_on_termination():
+        shrinker.confirm()
+        is_complete = shrinker.search()
+    if not is_complete:
+        print_diagnostic("The time is up. To go on, shrink that file.")
+    lines = [line for steps in shrinker.smallest for line in format_steps(steps).splitlines() if line]
+    if as_json:
+        print_json({"file": str(shrinker.output), "faults": lines, "runs": shrinker.runs, "is_complete": is_complete})
+        return
+    print_line(f"The command still fails with {describe_size(shrinker.smallest)}, saved in {shrinker.output}:")
+    for line in lines:
+        print_line(f"  {line}")
 
 
 def _run(verb: str, ready_file: Path | None, as_json: bool, **parameters: object) -> None:

@@ -1,15 +1,6 @@
-"""Check a devnet's guarantees while faults are injected. See docs/guides/fault-injection.md.
+"""The command `sequencer chaos`, which adds audits and operators' procedures to a `Checker` and random faults.
 
-`checker` sends the bundles of `workload` and verifies `sequencer.testing.invariants`. A *contest* is a series of
-bundles that compete for the same keys, which `contests` draws. `replay` runs all bundles in log order against `model`.
-A leg is *opaque* if it holds transactions that the model cannot read, so that the workload must say what they do.
-`dependencies` finds the fate of a bundle's dependencies, and `sizes` has the sizes to which bundles are padded.
-`predictions` has the bundles that make executors revise a verdict.
-
-While faults last, `progress` requires the service that `devnet.assumptions` derives. `vote_audit` searches for
-equivocation, `accusations` reads bans and evidence, and `committees` follows the validator set. `summary` describes a
-passing run, and `explanation` a failed one. For `sequencer chaos`, `runner` injects the faults of `schedule`.
-With an L1, `bridge_workload` uses the bridge, and `settlement` compares the contract with the network.
+`runner` starts a devnet of its own, and extends the loop of `sequencer.testing.random_faults`.
 
 After each episode, `reconnection` bounds the time to restore connections, `service_audit` checks the nodes' health and
 streams, and `client_audits` runs the other audits. Among those, `read_audit` asks the questions that `native_reads` and

@@ -39,7 +39,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.errors import RejectedError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, Outcome, RevertedError, SignedItem
 from sequencer.sdk.evm.types import Conditions
-from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.checker.checker import Checker
 
 CODE = bytes.fromhex(
     "5f35803355"  # Store the first word in the caller's slot.

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from sequencer.protocol.primitives import SYSTEM_NAME
 from sequencer.testing.chaos.ethereum_blocks import SealedBlock
 from sequencer.testing.chaos.reads import Read, draw_by_shape
-from sequencer.testing.chaos.workload import ChaosWorkload
+from sequencer.testing.checker.workload import ChaosWorkload
 
 SAMPLED_BLOCKS = 3
 SAMPLED_ITEMS = 6

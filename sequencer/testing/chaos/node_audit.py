@@ -6,7 +6,7 @@ from functools import partial
 from typing import NamedTuple
 
 from sequencer.node.monitoring.logs import EVENT_LOG_FILE
-from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.checker.checker import Checker
 from sequencer.testing.devnet.api import Devnet
 
 IMPOSSIBLE_EVENTS = (

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from sequencer.api.errors import ErrorCode
-from sequencer.testing.chaos.checker import POLL_SECONDS, Checker
+from sequencer.testing.checker.checker import Checker
+from sequencer.testing.checker.sampler import POLL_SECONDS
 from sequencer.testing.conformance.comparison import find_difference
 from sequencer.testing.conformance.rpc.client import project
 from sequencer.testing.rpc import CallError, send

@@ -12,10 +12,10 @@ from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, choose_valid_until, sign_bundle
-from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.chaos.contract_workload import CALL_GAS, CONTRACT, MAX_FEE
 from sequencer.testing.chaos.filter_audit import PENDING, Filter, Subscription
 from sequencer.testing.chaos.node_reader import NodeReader
+from sequencer.testing.checker.checker import Checker
 
 NONCE_KEY = 1
 KEY = derive_key(3)

@@ -27,7 +27,7 @@ from sequencer.node.store.states import STATE_DIRECTORY
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Validators
 from sequencer.protocol.host.recovery import RecordKind
-from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.checker.checker import Checker
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.ports import find_free_addresses
 from sequencer.testing.rpc import call

@@ -9,7 +9,8 @@ from __future__ import annotations
 import time
 from collections.abc import Collection
 
-from sequencer.testing.chaos.checker import POLL_SECONDS, Checker
+from sequencer.testing.checker.checker import Checker
+from sequencer.testing.checker.sampler import POLL_SECONDS
 from sequencer.testing.devnet.api import Devnet
 
 MAX_RECONNECTION_SECONDS = 6.0

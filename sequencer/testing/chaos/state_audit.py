@@ -23,9 +23,9 @@ from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.primitives import SYSTEM_NAME, Address
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
-from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.chaos.contract_workload import CONTRACT, SENDERS
 from sequencer.testing.chaos.node_reader import NodeReader
+from sequencer.testing.checker.checker import Checker
 from sequencer.testing.devnet.accounts import LOAD_ASSET
 from sequencer.testing.invariants import State
 

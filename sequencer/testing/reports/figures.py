@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from html import escape
 
-from sequencer.testing.reports.model import Report, Span
+from sequencer.testing.reports.model import Report, SentBundle, Span
 
 WIDTH = 1_000
 LEFT = 170
@@ -44,7 +44,11 @@ def draw_nodes(report: Report, faults: Sequence[Span]) -> str:
         if points:
             parts += [_line([*points, (RIGHT, points[-1][1])]), _text(WIDTH, top + 28, node.heights[-1][1], "end")]
         parts.append("</g>")
-    return _add_time_axis(report, NODE_HEIGHT * len(report.nodes), parts, "Heights and faults of each node")
+    bottom = NODE_HEIGHT * len(report.nodes)
+    if report.sent_bundles:
+        bottom += MESSAGE_HEIGHT
+        parts += [_text(0, bottom - 8, "bundles"), *(_mark(report, sent, bottom - 12) for sent in report.sent_bundles)]
+    return _add_time_axis(report, bottom, parts, "Heights and faults of each node")
 
 
 def draw_messages(report: Report) -> str:
@@ -112,6 +116,12 @@ def _shade(report: Report, span: Span, top: int, height: int) -> str:
     x = _to_x(report, span.start)
     shape = f'x="{x:.0f}" y="{top}" width="{max(3, _to_x(report, span.end) - x):.0f}" height="{height}"'
     return f"<rect {shape}><title>{escape(span.label)}</title></rect>"
+
+
+def _mark(report: Report, bundle: SentBundle, y: int) -> str:
+    classes = "" if bundle.status == "committed" else "uncommitted"
+    shape = f'cx="{_to_x(report, bundle.seconds):.1f}" cy="{y}" r="2.5" class="{classes}"'
+    return f"<circle {shape}><title>{escape(f'{bundle.id} {bundle.status}')}</title></circle>"
 
 
 def _text(x: float, y: float, text: object, classes: str = "") -> str:

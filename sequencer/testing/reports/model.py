@@ -63,6 +63,16 @@ class BundleHistory(NamedTuple):
     steps: Sequence[str]
 
 
+class SentBundle(NamedTuple):
+    """A bundle of the scenario as the chain has it, and the time at which it was ordered."""
+
+    seconds: float
+    id: str
+    status: str
+    lines: Sequence[str]
+    """Its legs as `sequencer bundle trace` prints them, and its outcome."""
+
+
 class Value(NamedTuple):
     """Something that a checker compared."""
 
@@ -96,7 +106,7 @@ class Diagnosis(NamedTuple):
         return "\n  ".join([self.summary, *self.details])
 
 
-@readable("findings", hidden=["nodes", "messages", "latencies"])
+@readable("findings", hidden=["nodes", "messages", "latencies", "sent_bundles"])
 @dataclass(slots=True)
 class Report:
     """A run, and why it failed if it did. The parts that a tool cannot know stay empty."""
@@ -119,6 +129,8 @@ class Report:
     """Sentences about the run and how to repeat it."""
     counts: Mapping[str, int] = field(default_factory=dict)
     latencies: Sequence[Latency] = ()
+    sent_bundles: Sequence[SentBundle] = ()
+    """The latest bundles that no checker has sent, in log order."""
 
     def add_diagnosis(self, diagnosis: Diagnosis | None) -> None:
         """Include a diagnosis, and show its messages in the diagram."""

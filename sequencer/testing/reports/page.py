@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from html import escape
+from operator import itemgetter
 
 from sequencer.testing.reports.figures import MAX_MESSAGES, draw_latency, draw_messages, draw_nodes
 from sequencer.testing.reports.model import BundleHistory, Report
@@ -20,6 +21,8 @@ figure { margin: 0; overflow-x: auto } svg { min-width: 760px } text { font-size
 text.muted { fill: var(--muted); font-size: 11px } text.end { text-anchor: end } text.middle { text-anchor: middle }
 polyline { fill: none; stroke: var(--blue); stroke-width: 1.5 } polyline.grid { stroke: var(--grid); stroke-width: 1 }
 polyline.maximum { stroke: var(--red) } circle { fill: var(--blue) } rect { fill: var(--amber); opacity: .25 }
+circle.uncommitted { fill: var(--red) } tr.fault { background: #d4930b22 }
+pre { margin: 0; font-size: 12px; white-space: pre-wrap } #timeline td:nth-child(2) { white-space: nowrap }
 """
 
 
@@ -50,10 +53,16 @@ def _list_sections(report: Report) -> Iterator[tuple[str, str, str]]:
         yield "values", "Expected and actual values", _render_table(("Value", "Expected", "Actual"), report.values)
     if report.nodes:
         legend = "<p>Each line is the executed height of a node. Its faults are shaded and numbered.</p>"
+        legend += "<p>Each dot is a bundle, which is red unless it has committed.</p>" * bool(report.sent_bundles)
         faults = sorted({span for node in report.nodes for span in node.faults})
         rows = [(number, f"{start:.1f} s", f"{end:.1f} s", text) for number, (start, end, text) in enumerate(faults, 1)]
         table = _render_table(("Fault", "Start", "End", "Kind"), rows) if rows else ""
         yield "nodes", "Nodes", legend + draw_nodes(report, faults) + table
+    if report.sent_bundles:
+        legend = (
+            f"These are the last {len(report.sent_bundles)} bundles that a block has ordered, apart from a checker's."
+        )
+        yield "timeline", "Bundles and faults", f"<p>{legend}</p>{_render_timeline(report)}"
     if report.messages:
         legend = "A dot is the sender. An arrow is a validator that received the message, after this many ms."
         legend += f" Only the first {MAX_MESSAGES} messages are shown." * (len(report.messages) > MAX_MESSAGES)
@@ -66,6 +75,24 @@ def _list_sections(report: Report) -> Iterator[tuple[str, str, str]]:
         groups = sorted({latency.group for latency in report.latencies})
         plots = (f"<h3>{escape(group)}</h3>{draw_latency(report, group)}" for group in groups)
         yield "latency", "Latency", legend + "".join(plots)
+
+
+def _render_timeline(report: Report) -> str:
+    """Return a table with a row for each sent bundle, and for the start and the end of each fault."""
+    rows = []
+    for start, end, label in sorted({span for node in report.nodes for span in node.faults}):
+        rows.append((start, "fault", "Fault", escape(label)))
+        if start < end < report.seconds:
+            rows.append((end, "fault", "Fault ends", escape(label)))
+    for seconds, bundle_id, status, lines in report.sent_bundles:
+        text = escape("\n".join([bundle_id, *lines]))
+        rows.append((seconds, "sent", escape(status.capitalize()), f"<pre>{text}</pre>"))
+    rows.sort(key=itemgetter(0))
+    body = "".join(
+        f'<tr class="{kind}"><td>{seconds:.1f} s</td><td>{event}</td><td>{details}</td></tr>'
+        for seconds, kind, event, details in rows
+    )
+    return f"<table><tr><th>Time</th><th>Event</th><th>Details</th></tr>{body}</table>"
 
 
 def _render_history(bundle: BundleHistory) -> str:

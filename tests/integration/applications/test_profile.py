@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from sequencer.api.mnemonic import derive_key
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS
 from tests.support.tools import needs_node
 

@@ -14,7 +14,7 @@ from sequencer.cli.main import main
 from sequencer.node.home.home import Home, read_home
 from sequencer.protocol.chain.evidence import SignedDigest, encode_evidence, find_equivocation
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 from tests.support.cli import JsonCli
 from tests.support.devnet import run_json
 from tests.support.terminal import WAIT_SECONDS, Terminal

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call
 from tests.support.guides import list_steps
 from tests.support.repository import ROOT

@@ -26,7 +26,7 @@ from hypothesis.stateful import (
 from scripts.support.hostile_programs import op
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_accounts
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.rpc import call_batch
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS as SECONDS

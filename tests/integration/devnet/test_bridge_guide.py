@@ -8,7 +8,7 @@ import pytest
 
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import wait_until
 from sequencer.testing.devnet.l1.anvil import Anvil
 from tests.support.cli import JsonCli
 from tests.support.geth import needs_geth

@@ -11,7 +11,7 @@ import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.forks import ForkOptions, pin_forks
 from tests.support.cli import JsonCli
 from tests.support.geth import needs_geth

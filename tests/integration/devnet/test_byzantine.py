@@ -9,7 +9,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 
 CORRECT = ("val0", "val1", "val2")
 UNPUNISHED = ("equivocating_leader", "selective_finalizer", "conflicting_voter", "false_have", "flooding_peer")

@@ -24,8 +24,8 @@ from sequencer.sdk.sending import submission
 from sequencer.sdk.verification.finality import FinalityVerifier
 from sequencer.testing import Devnet
 from sequencer.testing.chaos import reconnection
-from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.client_audits import ClientAudits
+from sequencer.testing.checker.checker import Checker, ViolationError
 from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.release

@@ -14,6 +14,7 @@ from sequencer import sdk
 from sequencer.cli.main import main
 from sequencer.protocol.errors import LocalError
 from sequencer.testing import Checker, Devnet, ViolationError, ledger, wait_until
+from sequencer.testing.checker.sampler import StateSampler
 from tests.support.guides import read_blocks
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_chromium
@@ -124,16 +125,16 @@ def test_checker_passes_with_a_killed_client_and_notices_a_client_that_differs(
         devnet.kill_client("book-0")
         wait_until(lambda: any("NO" in outcome for outcome in checker.count_outcomes()), 60, "an abort")
     assert "alpha+book" in checker.workload.groups
-    query_client = checker._query_client
+    query_client = checker._sampler._query_client
 
-    def answer_wrongly(_: Checker, executor: str, rollup: str, method: str | None = None) -> Any:
+    def answer_wrongly(_: StateSampler, executor: str, rollup: str, method: str | None = None) -> Any:
         answer = query_client(executor, rollup, method)
         if method is None:
             return {"head": answer["head"] | {"hash": executor}}
         aborting = [sent.marker for sent in checker.workload.submissions if sent.decision and sent.decision.reason]
         return {"result": answer["result"] | dict.fromkeys(aborting, 1)}
 
-    monkeypatch.setattr(Checker, "_query_client", answer_wrongly)
+    monkeypatch.setattr(StateSampler, "_query_client", answer_wrongly)
     checker = Checker(devnet)
     expected = {"agreement", "atomicity", "conservation"}
     with pytest.raises(ViolationError), checker:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from sequencer.sdk import Account, BundleBuilder, Status, operation
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
-from sequencer.testing import Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Devnet, wait_until
 from tests.support.addresses import make_address
 from tests.support.tools import needs_engine
 

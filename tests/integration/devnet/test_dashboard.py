@@ -17,7 +17,7 @@ import trio
 from eth_abi.abi import encode
 
 from sequencer.testing import Devnet, wait_until
-from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.checker.checker import Checker
 
 pytest.importorskip("playwright", reason="needs `uv sync --group browser`")
 

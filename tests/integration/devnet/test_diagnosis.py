@@ -18,8 +18,7 @@ from sequencer.ordering.consensus import voting_rules
 from sequencer.ordering.consensus.block_tree import BlockTree
 from sequencer.ordering.consensus.view_record import ViewRecord
 from sequencer.protocol.chain.block import BlockHeader
-from sequencer.testing import Checker, Devnet, ViolationError
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Checker, Devnet, ViolationError, wait_until
 from sequencer.testing.devnet.virtual import node as virtual_node
 from sequencer.testing.reports.storage import FAILURES_VARIABLE
 

@@ -18,8 +18,7 @@ from examples.markets.solver_server import SolverServer
 from examples.route import trade
 from examples.session import ExampleSession
 from sequencer.sdk import Account, Client
-from sequencer.testing import Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Devnet, wait_until
 from tests.support.devnet import DevnetProcess, run_json, start_devnet
 
 SMALL = ("--validators", "1", "--rollups", "alpha,gamma:key_value:executors=1")

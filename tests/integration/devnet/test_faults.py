@@ -16,8 +16,7 @@ import psutil
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.testing import Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ports import find_free_addresses
 

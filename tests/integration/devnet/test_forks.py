@@ -29,8 +29,8 @@ from sequencer.protocol.ethereum.transaction import Transaction, get_address, si
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.builder import Account
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
+from sequencer.testing.checker.checker import Checker
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.forks import ForkOptions, pin_forks
 from sequencer.testing.devnet.l1.anvil import run_anvil

@@ -13,8 +13,7 @@ from sequencer.protocol.items.extensions.wrapper import make_plain_leg
 from sequencer.sdk import Account, Bundle, choose_valid_until, sign_bundle
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, SignedItem, SyncEvmClient, derive_key, get_address
-from sequencer.testing import Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Devnet, wait_until
 from tests.support.geth import needs_geth
 from tests.support.tools import needs_engine
 

@@ -10,8 +10,7 @@ from scripts.support.hostile_programs import call, op, store_code
 from sequencer.protocol.ethereum.console import CONSOLE_ADDRESS
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.sdk.abi import encode_call
-from sequencer.testing import rpc
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, rpc, wait_until
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.release

@@ -11,7 +11,7 @@ import trio
 from sequencer.node.store.vote_log import read_records
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.testing import Checker, Devnet, DevnetError, Message, ViolationError, wait_until
-from sequencer.testing.chaos import vote_audit
+from sequencer.testing.checker import vote_audit
 from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.release

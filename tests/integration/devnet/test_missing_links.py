@@ -9,8 +9,7 @@ import pytest
 
 from p2p.py_libp2p.router import HardenedRouter
 from sequencer.cli.main import main
-from sequencer.testing import Checker, Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Checker, Devnet, wait_until
 
 pytestmark = [
     pytest.mark.devnet(rollups="alpha", full_nodes=1, profile="public", time="virtual", seed=1),

@@ -18,7 +18,7 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation
 from sequencer.sdk.evm import Call, SyncEvmClient
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import wait_until
 from sequencer.testing.rpc import call
 from tests.support.devnet import STOP_TIMEOUT_SECONDS, DevnetProcess, start_devnet
 from tests.support.geth import needs_geth

@@ -193,7 +193,7 @@ def test_O12_slow_executors_delay_the_traffic_of_the_checker_but_let_none_time_o
     has_encrypted_bundles: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not has_encrypted_bundles:
-        monkeypatch.setattr("sequencer.testing.chaos.workload.ENCRYPTED_ROUNDS", ())
+        monkeypatch.setattr("sequencer.testing.checker.workload.ENCRYPTED_ROUNDS", ())
     devnet = Devnet(validators=1, rollups=EXTERNAL, time="virtual", seed=1)
     # The nodes hold a bundle of each of the checker's 256 nonce keys, and these executors decide a few per second.
     with devnet, Checker(devnet, rate=15, recovery_seconds=150) as checker:

@@ -8,10 +8,10 @@ import pytest
 
 from sequencer.node.limits import LimitName
 from sequencer.testing import Devnet
-from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.node_audit import NodeAudit
 from sequencer.testing.chaos.procedures import Operator
 from sequencer.testing.chaos.reconnection import check_mesh
+from sequencer.testing.checker.checker import Checker, ViolationError
 from sequencer.testing.devnet.virtual.small_limits import SMALL_LIMITS
 
 pytestmark = pytest.mark.release

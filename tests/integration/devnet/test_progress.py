@@ -11,8 +11,7 @@ import trio
 from p2p.libp2p_network import Libp2pNetwork
 from p2p.protocols import StreamName
 from sequencer.testing import Checker, Devnet, DevnetError, ViolationError, wait_until
-from sequencer.testing.chaos.runner import run_chaos
-from sequencer.testing.chaos.schedule import ChaosNetwork
+from sequencer.testing.chaos.runner import ChaosNetwork, run_chaos
 from sequencer.testing.devnet import assumptions
 from sequencer.testing.invariants import ObservedDecision
 from tests.support.tools import needs_engine

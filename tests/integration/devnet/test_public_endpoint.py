@@ -10,8 +10,7 @@ import pytest
 import trio
 
 from sequencer.api.errors import ErrorCode
-from sequencer.testing import Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Devnet, wait_until
 from tests.support.geth import needs_geth
 
 pytestmark = pytest.mark.release

@@ -14,7 +14,7 @@ import trio
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.testing import Devnet, DevnetError
 from sequencer.testing.behaviours import Behaviour, Effect, get_own_proposal
-from sequencer.testing.chaos.checker import Checker, ViolationError
+from sequencer.testing.checker.checker import Checker, ViolationError
 from sequencer.testing.reports.page import render_page
 from sequencer.testing.reports.storage import FAILURES_VARIABLE
 from sequencer.testing.simulation.allocation import REKEYED_ROLLUP

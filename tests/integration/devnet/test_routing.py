@@ -8,8 +8,7 @@ from pathlib import Path
 import pytest
 
 from sequencer import sdk
-from sequencer.testing import Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Devnet, wait_until
 from tests.support.devnet import run_cli, run_json
 
 pytestmark = [

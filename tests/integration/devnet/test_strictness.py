@@ -150,3 +150,14 @@ def test_power_cuts_at_a_sync_and_of_a_dead_node_pass() -> None:
         wait_until(lambda: devnet.states["val0"] == "dead", 10, "the power cut")
         devnet.power_cut("val0")
         devnet.restart("val0")
+
+
+def test_summary_names_the_operations_of_a_plugin_that_never_ran(capsys):
+    with Devnet(1, "alpha,mine:raffle", time="virtual", seed=1) as devnet, Checker(devnet):
+        pass
+    summary = capsys.readouterr().err
+    assert "Not checked: these operations of mine, which no bundle has run: crash, shuffle;" in summary
+    assert "Passed with exceptions: no bundle has run an operation that the plug-in of mine defines." in summary
+    with Devnet(1, "mine:raffle", time="virtual", seed=1) as devnet:
+        call_plugin(devnet, "shuffle")
+    assert ("no bundle has run: crash;" in capsys.readouterr().err, devnet.exceptions) == (True, [])

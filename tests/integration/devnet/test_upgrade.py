@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from sequencer.api.genesis_file import read_genesis
-from sequencer.testing.chaos.vote_audit import VoteAudit
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
+from sequencer.testing.checker.vote_audit import VoteAudit
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ports import find_free_addresses
 from tests.support.cli import JsonCli

@@ -10,8 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from sequencer.testing import Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.user_node import parse_commands
 from tests.support.tools import needs_node

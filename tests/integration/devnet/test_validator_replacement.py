@@ -16,7 +16,7 @@ from sequencer.api.keys import read_key
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation, sign_bundle
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.ports import find_free_addresses
 from tests.support.addresses import make_address
 

@@ -30,8 +30,8 @@ from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import PaymentJournal
 from sequencer.sdk.bridge.vault import GAS_ALLOWANCE_GWEI, LEG_GAS
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, SignedItem
-from sequencer.testing.chaos.backing import BackingAudit
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
+from sequencer.testing.checker.backing import BackingAudit
 from sequencer.testing.rpc import CallError, call
 from tests.support.cli import JsonCli
 from tests.support.geth import needs_geth
@@ -240,6 +240,6 @@ async def test_A57_account_without_gas_deposits_and_withdraws_with_the_default_p
 
 
 def test_A57_audit_reports_ether_without_backing(devnet: Devnet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.testing.chaos.backing.COURIER_BALANCE", 2**200 + 1)
+    monkeypatch.setattr("sequencer.testing.checker.backing.COURIER_BALANCE", 2**200 + 1)
     (difference,) = find_differences(devnet)
     assert difference.startswith("on-geth ")

@@ -12,10 +12,9 @@ import pytest
 
 from sequencer.cli.main import main
 from sequencer.node.rpc.node_backend import NodeBackend
-from sequencer.testing import Devnet
+from sequencer.testing import Devnet, wait_until
 from sequencer.testing.chaos import runner
-from sequencer.testing.chaos.checker import Checker, ViolationError
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.checker.checker import Checker, ViolationError
 from sequencer.testing.invariants import Violation
 from sequencer.testing.reports.storage import FAILURES_VARIABLE
 
@@ -109,12 +108,12 @@ def test_violation_comes_before_a_later_event(event: str, monkeypatch: pytest.Mo
 def test_terminated_chaos_run_writes_its_report(
     has_violation: bool, status: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def terminate(devnet: Devnet, checker: Checker, *_: object) -> None:
+    def terminate(self: runner._AuditingRunner, *_: object, **__: object) -> None:
         if has_violation:
-            checker.violations.append(Violation("durability", 1, "a bundle is lost"))
+            self.checker.violations.append(Violation("durability", 1, "a bundle is lost"))
         signal.raise_signal(signal.SIGTERM)
 
-    monkeypatch.setattr(runner, "_run_episodes", terminate)
+    monkeypatch.setattr(runner._AuditingRunner, "run", terminate)
     report = tmp_path / "report.html"
     assert main(["chaos", "--rollups", "alpha,beta", "--report", str(report)]) == status
     assert "a signal" in report.read_text()

@@ -50,7 +50,7 @@ def keep_first_verdicts(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
 @pytest.fixture
 def without_lucky_contests(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let no bundle of a contest fail, so that none causes a wrong prediction by chance."""
-    monkeypatch.setattr("sequencer.testing.chaos.workload.FAILURE_PATTERNS", ((False,),))
+    monkeypatch.setattr("sequencer.testing.checker.workload.FAILURE_PATTERNS", ((False,),))
 
 
 @pytest.mark.parametrize(("faulty", "seed"), [("gamma", 1), ("delta", 2), ("gamma", 3), ("delta", 4), ("gamma", 5)])
@@ -106,7 +106,7 @@ def test_summary_names_a_rollup_whose_executors_nothing_can_surprise(capsys: pyt
 def test_summary_names_the_rollups_on_which_no_wrong_prediction_occurred(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sequencer.testing.chaos.predictions.EXTERNAL_SERIES", (("write", "write"),) * 4)
+    monkeypatch.setattr("sequencer.testing.checker.predictions.EXTERNAL_SERIES", (("write", "write"),) * 4)
     with Devnet(1, ROLLUPS, time="virtual", seed=1) as devnet:
         run_checker(devnet)
     expected = [f"a wrong prediction on {name}, where none occurred" for name in ("gamma", "delta")]

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.protocol.parameters import Parameters
-from sequencer.testing import Devnet
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Devnet, wait_until
 
 MISSED_BLOCKS = 400
 VOTES = 'sequencer_events_total{event="gossip_verdicts_published"}'

@@ -18,7 +18,7 @@ from sequencer.node.home.home import change_setting
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.version import PROTOCOL_VERSION
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import wait_until
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.rpc import send
 from tests.support.geth import needs_geth

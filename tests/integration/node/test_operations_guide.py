@@ -29,7 +29,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from sequencer.node.home.home import change_setting
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 from tests.support.cli import JsonCli
 from tests.support.guides import Step, read_blocks
 from tests.support.nginx import CERTIFICATE, read_nginx_config, run_nginx

@@ -23,7 +23,7 @@ from sequencer.protocol.light import TrustedEpoch, TrustExpiredError, VerifiedRe
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.sdk.connection.transport import Endpoint
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 from tests.support.addresses import make_address
 from tests.support.cli import JsonCli
 from tests.support.geth import needs_geth

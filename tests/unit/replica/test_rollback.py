@@ -14,7 +14,7 @@ from sequencer.protocol.host import effects as out
 from sequencer.protocol.host.events import MessageReceived, SnapshotInstalled, TimerFired
 from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
-from sequencer.testing.chaos.vote_audit import SignedRecord, find_equivocations
+from sequencer.testing.checker.vote_audit import SignedRecord, find_equivocations
 from tests.support.core.committee import PARAMETERS, make_genesis
 from tests.support.core.replicas import FakeDisk, ReplicaCluster, is_executed, make_bundle
 from tests.unit.replica.sync.test_snapshot_installer import make_fetched

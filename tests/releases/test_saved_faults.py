@@ -1,0 +1,27 @@
+"""A list of faults that a user has kept as a regression test means the same in every later release."""
+
+import inspect
+from hashlib import sha256
+from pathlib import Path
+
+from sequencer.testing import Devnet
+from sequencer.testing.chaos.procedures import Operator
+from sequencer.testing.devnet.replay import format_faults, read_cause
+from sequencer.testing.random_faults.fault_list import format_steps, read_lists
+from sequencer.testing.random_faults.runner import DEVNET_VERBS
+from sequencer.testing.random_faults.schedule import PROCEDURES
+
+SAMPLE = Path(__file__).with_name("faults-0.9.0.txt")
+DIGEST = "7382602c03005a79480f5555b684e3021391d1be368a5589dda0f0053f4fc6fc"
+
+
+def test_frozen_list_is_read_whole_and_each_call_still_fits_its_method():
+    assert sha256(SAMPLE.read_bytes()).hexdigest() == DIGEST, "a sample never changes; add another"
+    lists = read_lists(SAMPLE)
+    assert format_faults(list(map(format_steps, lists)), read_cause(SAMPLE)) == SAMPLE.read_text()
+    calls = [step.call for steps in lists for step in steps]
+    owners = dict.fromkeys(DEVNET_VERBS, Devnet) | dict.fromkeys(PROCEDURES, Operator)
+    assert {call.verb for call in calls} == {*owners, "misbehave", "burst", "heal"}
+    for call in calls:
+        if call.verb in owners:
+            inspect.signature(getattr(owners[call.verb], call.verb)).bind(None, *call.arguments, **dict(call.options))
