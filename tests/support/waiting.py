@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import trio
+from trio.testing import MockClock
 
 from sequencer.testing.devnet.virtual.scheduler import current
 
@@ -12,9 +13,16 @@ POLL_SECONDS = 0.05
 
 
 async def pass_virtual_time(seconds: float) -> None:
-    """Sleep in a world, where the speed of the machine cannot matter."""
-    assert current.scheduler is not None, "tests never sleep in real time"
+    """Sleep in a world or on a mock clock, where the speed of the machine cannot matter."""
+    assert current.scheduler is not None or isinstance(trio.lowlevel.current_clock(), MockClock), (
+        "tests never sleep in real time"
+    )
     await trio.sleep(seconds)
+
+
+def wait_virtual_time(seconds: float) -> None:
+    """Like `pass_virtual_time`, for a script thread."""
+    trio.run(pass_virtual_time, seconds)
 
 
 async def sleep_between_polls() -> None:

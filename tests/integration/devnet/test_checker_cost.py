@@ -1,12 +1,12 @@
 """The checker's work in each second does not grow with the run or with the state."""
 
 import json
-import time
 
 from sequencer.execution.engine.history import VersionHistory
 from sequencer.testing import Checker, Devnet
 from sequencer.testing.checker import checker as checker_module
 from sequencer.testing.devnet.comparison import read_state
+from tests.support.waiting import wait_virtual_time
 
 
 def test_samples_become_rarer_as_the_bundles_grow(monkeypatch):
@@ -14,7 +14,7 @@ def test_samples_become_rarer_as_the_bundles_grow(monkeypatch):
     with Devnet(1, "alpha", time="virtual", seed=1) as devnet, Checker(devnet, rate=10) as checker:
         checker.wait(lambda: len(checker.workload.submissions) >= 100)
         before = checker.samples
-        time.sleep(5)
+        wait_virtual_time(5)
         assert checker.samples - before <= 2
 
 

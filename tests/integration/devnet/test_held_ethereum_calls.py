@@ -122,12 +122,12 @@ def test_client_asks_once_for_the_outcome_of_a_transaction_or_bundle(devnet: Dev
 @pytest.mark.parametrize(
     ("method", "seconds", "max_calls"),
     [
-        ("executor_getBundle", REPORT_SECONDS + 1, 3),  # A relay asks before and after the held call.
-        ("executor_getReceipt", RECEIPT_SECONDS + 2, 1),
+        ("executor_getBundle", REPORT_SECONDS + 1, 4),  # A relay asks before and after each held call.
+        ("executor_getReceipt", RECEIPT_SECONDS + 2, 2),
         ("eth_sendRawTransaction", 6, 2),
     ],
 )
-def test_slow_answer_of_an_executor_is_not_requested_again(
+def test_slow_answer_of_an_executor_is_requested_again_only_in_the_clients_next_turn(
     devnet: Devnet, traffic: Traffic, method: str, seconds: float, max_calls: int
 ) -> None:
     traffic.delays[method] = seconds

@@ -34,7 +34,8 @@ def list_waits(command: CompletedProcess[str]) -> list[str]:
 
 def test_quick_bundle_prints_no_progress(devnet: Devnet, tmp_path: Path) -> None:
     command = run_cli(devnet, "bundle", "send", write_payments(tmp_path, "bank", "hotel"))
-    assert (command.returncode, command.stderr) == (0, "")
+    assert command.returncode == 0
+    assert re.fullmatch(r"sending transaction 0x\w+\n", command.stderr)
 
 
 @pytest.mark.parametrize("options", [[], ["--encrypt"]])

@@ -48,12 +48,17 @@ def test_loop_outlasts_a_timeout_and_a_suspension_and_pays_once(
         for rollup in ("alpha", "gamma"):
             builder.add_leg(rollup, alice, [sdk.operation("add", "kv/paid", 5)])
         devnet.kill("gamma-0")
+        if encrypt:
+            with pytest.raises(sdk.LocalError, match="gamma is suspended"):
+                loops["transact_until_answered"](client, builder, alice, encrypt=True)
+            del attempts[1]  # It was never sent.
+            devnet.heal()
 
         receipt = loops["transact_until_answered"](client, builder, alice, encrypt=encrypt)
 
         assert receipt.status is sdk.Status.COMMIT
         reasons = [client.wait_for_final(attempt.id).reason for attempt in attempts]
-        assert reasons == ["TIMEOUT:gamma", "SUSPENDED:gamma", ""]
+        assert reasons == ["TIMEOUT:gamma", *["SUSPENDED:gamma"] * (not encrypt), ""]
         paid = [client.get_state_proof("state", rollup=rollup, key="kv/paid").value for rollup in ("alpha", "gamma")]
         assert paid == [5, 5]
 

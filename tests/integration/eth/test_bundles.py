@@ -68,7 +68,7 @@ async def test_abort_is_explained_and_proven_after_a_restart(node: EthNode, tmp_
     for digest in (trace["id"], hashes[1], receipt["blockHash"]):
         assert await node.call("seq_findIds", digest[:11], path="/") == [digest]
     assert all(text in steps for text in ("no way", *hashes))
-    verifier = OfflineVerifier(node.homes.genesis, None, None, None, allow_unbonded=False)
+    verifier = OfflineVerifier(node.homes.genesis, None, None, None, allow_unbonded=False, directory=tmp_path)
     verify_response(proof := bytes.fromhex(trace["proof"][2:]), {"kind": "outcome", "id": hashes[1]}, verifier.light)
     (path := tmp_path / "receipt").write_bytes(proof)
     (verified,) = verify_path(path, verifier, None)

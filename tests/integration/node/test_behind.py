@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +16,7 @@ from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call_batch, send
 from tests.support.addresses import make_address
 from tests.support.devnet import run_cli, run_json
+from tests.support.waiting import wait_virtual_time
 
 PAYEE = make_address(0)
 PAYMENTS = 22
@@ -101,7 +101,7 @@ def test_partitioned_node_serves_only_final_results_unless_asked_for_its_old_sta
     node = group[-1]
     earlier = pay(devnet, node)
     devnet.partition(group)
-    time.sleep(20)
+    wait_virtual_time(20)
     later = pay(devnet)
 
     assert read_gold(devnet, node, "alpha") is None
@@ -125,7 +125,7 @@ def test_partitioned_node_serves_only_final_results_unless_asked_for_its_old_sta
 def test_node_that_was_away_serves_no_old_state(devnet: Devnet, node: str, stop: str, start: str) -> None:
     devnet.delay(node, 400)
     getattr(devnet, stop)(node)
-    time.sleep(15)
+    wait_virtual_time(15)
     pay(devnet)
     getattr(devnet, start)(node)
     wait_for_gold(devnet, node, 1)
@@ -137,7 +137,7 @@ def test_chain_without_a_quorum_stays_readable_also_on_nodes_that_restart(devnet
     devnet.kill("val2")
     devnet.kill("val3")
     for _ in range(30):
-        time.sleep(1)
+        wait_virtual_time(1)
         assert [read_gold(devnet, node, "alpha") for node in ("val0", "full0")] == [1, 1]
     devnet.restart("val0")
     assert read_gold(devnet, "val0", "alpha") == 1
@@ -148,15 +148,15 @@ def test_chain_without_a_quorum_stays_readable_also_on_nodes_that_restart(devnet
 @pytest.mark.devnet(4, "alpha", full_nodes=2, time="virtual", seed=1)
 def test_last_nodes_of_a_devnet_stay_readable_if_they_have_seen_the_validators_stop(devnet: Devnet) -> None:
     devnet.partition(["full1"])
-    time.sleep(6)
+    wait_virtual_time(6)
     pay(devnet)
     for name in ("val1", "val2", "val3"):
         devnet.kill(name)
     for seconds in (1, 20):
-        time.sleep(seconds)
+        wait_virtual_time(seconds)
         assert [read_gold(devnet, node, "alpha") for node in ("val0", "full0", "full1")] == [1, 1, None]
     devnet.kill("val0")
-    time.sleep(1)
+    wait_virtual_time(1)
     assert read_gold(devnet, "full0", "alpha") == 1
     devnet.restart("full0")  # It cannot know what has happened meanwhile.
     assert read_gold(devnet, "full0", "alpha") is None

@@ -13,6 +13,7 @@ from sequencer.node.home.home import change_setting
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.sdk import BundleBuilder, sign_bundle
 from sequencer.sdk.errors import DroppedError, NotFinalError
+from sequencer.sdk.sending.parcels import Parcel
 from sequencer.sdk.sending.submission import Submission
 from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import Homes
@@ -71,7 +72,7 @@ async def test_executed_transaction_that_is_pruned_is_not_reported_as_replaced(t
     async with homes.client("val0") as client:
 
         async def resend(signed: SignedBundle) -> None:
-            submission = Submission(client, signed, 60)
+            submission = Submission(Parcel.for_item(client, signed), 60)
             submission.is_exposed = True
             await submission.submit()
 

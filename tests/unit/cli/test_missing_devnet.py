@@ -67,9 +67,9 @@ def test_named_node_is_reported_as_unreachable_even_at_the_default_url(
 def test_load_goes_to_the_node_that_the_environment_names(
     default_url: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setenv("SEQUENCER_RPC", f"{default_url}/chosen")
+    monkeypatch.setenv("SEQUENCER_RPC", f"{default_url}/mine")
     assert main(["load"]) == 2
-    assert f"{default_url}/chosen" in capsys.readouterr().err
+    assert f"{default_url}/mine" in capsys.readouterr().err
 
 
 def test_dead_node_of_a_running_devnet_is_reported_by_name(

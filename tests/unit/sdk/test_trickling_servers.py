@@ -13,6 +13,7 @@ from trio.testing import MockClock
 from sequencer.sdk.connection.http_connection import MIN_BYTES_PER_SECOND
 from sequencer.sdk.connection.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
 from sequencer.sdk.errors import UnreachableError
+from tests.support.waiting import pass_virtual_time
 
 HEAD = b"HTTP/1.1 200 OK\r\n\r\n"
 BODY = b'{"id": 1, "result": 7}'
@@ -30,7 +31,7 @@ class PacedStream(httpcore.AsyncNetworkStream):
 
     async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:  # noqa: ASYNC109
         assert timeout is not None
-        await trio.sleep(min(timeout, self._delay))
+        await pass_virtual_time(min(timeout, self._delay))
         if timeout < self._delay:
             raise httpcore.ReadTimeout
         return next(self._parts, b"")

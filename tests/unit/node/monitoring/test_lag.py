@@ -12,6 +12,7 @@ from trio.testing import MockClock
 from sequencer.node.monitoring.lag import LagTracker
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from tests.support.waiting import pass_virtual_time
 
 COMMITTEE = generate_network(DevnetConfig(4, "alpha", 7)).genesis.committee
 WINDOW_SECONDS = 10
@@ -45,7 +46,7 @@ class Node:
 
     async def serves_after(self, seconds: int = 1) -> bool:
         for _ in range(seconds):
-            await trio.sleep(1)
+            await pass_virtual_time(1)
             self.tracker.update()
         return self.tracker.find_lag() is None
 
