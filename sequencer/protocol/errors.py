@@ -89,3 +89,10 @@ class InvariantViolation(SequencerError):
     `check` is "agreement" if the node has found a fork, or a conflict with what it has signed before. It is "atomicity"
     if the node cannot apply a committed bundle.
     """
+
+
+def find_cause(error: BaseException) -> BaseException:
+    """Unwrap the exception groups that trio nurseries raise, and return the first error."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error
