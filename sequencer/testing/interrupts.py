@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from types import FrameType
 
+from sequencer.protocol.errors import find_cause
+
 _TERMINATING = (signal.SIGTERM, signal.SIGHUP)
 
 
@@ -44,8 +46,7 @@ def is_failure(error: BaseException | None) -> bool:
 
 def describe_error(error: BaseException) -> str:
     """Return what has ended a run early, such as "a signal" or "OSError: disk full"."""
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
+    error = find_cause(error)
     if isinstance(error, KeyboardInterrupt):
         return "a signal"
     return f"{type(error).__name__}: {error}".rstrip(". ")

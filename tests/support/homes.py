@@ -16,9 +16,8 @@ from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import VALIDATOR_HOSTS, Home, NodeKeys, change_setting, read_home, write_home
 from sequencer.node.home.identity import find_rollup_node_identity
-from sequencer.node.lifecycle.stop_record import unwrap_exception_group
 from sequencer.node.node import NodeAddresses, run_node
-from sequencer.protocol.errors import InvariantViolation, StoreError
+from sequencer.protocol.errors import InvariantViolation, StoreError, find_cause
 from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.testing.devnet.configs import make_configs
@@ -54,7 +53,7 @@ class LoopbackNode:
                     self.addresses = await nursery.start(run_node, home)
                     self._startup_ended.set()
         except* (StoreError, InvariantViolation) as failures:  # Any other error ends the test.
-            self.failure = unwrap_exception_group(failures)
+            self.failure = find_cause(failures)
         finally:
             self._startup_ended.set()
             self._exited.set()

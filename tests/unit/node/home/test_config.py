@@ -15,8 +15,8 @@ from sequencer.cli.main import main
 from sequencer.node.home.config import NodeConfig, Role
 from sequencer.node.home.config_file import ConfigError, parse_config, render_config
 from sequencer.node.home.home import HomeError, change_setting, read_config, read_home
-from sequencer.node.lifecycle.stop_record import unwrap_exception_group
 from sequencer.node.node import run_node
+from sequencer.protocol.errors import find_cause
 from tests.support.homes import Homes
 from tests.support.node_calls import send_transfer
 
@@ -129,7 +129,7 @@ async def test_failed_bind_names_its_setting(home: Path, setting: str, host: str
         change_setting(home, setting, f"{host}:{busy.getsockname()[1]}")
         with pytest.raises((ExceptionGroup, ConfigError)) as caught:
             await run_node(read_home(home))
-    error = unwrap_exception_group(caught.value)
+    error = find_cause(caught.value)
     assert isinstance(error, ConfigError)
     assert (error.field, error.reason) == (setting, reason)
 
