@@ -181,10 +181,11 @@ def test_marked_passphrase_file_encrypts_with_the_words_that_it_shows(path: Path
         (b"\xef\xbb\xbfhorse\r\n", b"\xef\xbb\xbfhorse", True),
         (b"\xff\xfeh\0i\0\r\0\n\0", b"\xff\xfeh\0i\0\r\0", True),
         (b"\xef\xbb\xbf\r\n", b"\xef\xbb\xbf", False),
+        (b"horse \r\n", b"horse ", False),
         (b"caf\xe9\n", b"caf\xe9", False),
         (b"\xff\xfe\x00\xd8\x01\n\x02", b"\xff\xfe\x00\xd8\x01", False),
     ],
-    ids=["UTF-8", "UTF-16", "only a mark", "Latin-1", "random bytes"],
+    ids=["UTF-8", "UTF-16", "only a mark", "final space", "Latin-1", "random bytes"],
 )
 def test_key_that_was_encrypted_with_the_bytes_of_a_passphrase_file_opens(
     path: Path, content: bytes, earlier_passphrase: bytes, takes_new_keys: bool
