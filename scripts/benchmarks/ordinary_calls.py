@@ -7,8 +7,9 @@ A swap has a leg on an embedded rollup and one on an external rollup. It is sent
 
 The part `summary` measures the latency of one caller and the throughput of many, for swaps, transfers and data.
 `callers` compares 256 concurrent callers that send transfers to one validator. They use the SDK on one client, from one
-account and on separate clients. The generator in `separate_callers` then makes one request for each transfer, the SDK's
-three, and those of an Ethereum wallet. It also calls CometBFT, if that is on PATH.
+account and on separate clients, each of which has its own address. The generator in `separate_callers` then makes one
+request for each transfer, the SDK's two, and those of an Ethereum wallet. The last two rows compare equal loads on new
+networks that have nothing but validators: this node's, and CometBFT's if that is on PATH.
 `latency` offers swaps at a fixed rate through the pipelined sender, through `transact` on one client, and through
 `transact` on many clients. `overload` finds the peak, offers three times as much, and measures the latency afterwards.
 The overload ends by cancelling the open calls, while the node keeps the bundles that it has accepted.
@@ -27,16 +28,16 @@ import shutil
 import statistics
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AbstractContextManager, AsyncExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import repeat
-from typing import TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 import trio
 
 from scripts.benchmarks import cometbft
-from scripts.benchmarks.separate_callers import Caller, connect_callers
+from scripts.benchmarks.separate_callers import Caller, connect_callers, use_address
 from scripts.support.tables import Row, format_table
 from sequencer.api.mnemonic import derive_accounts
 from sequencer.cli.output import print_diagnostic
@@ -61,7 +62,7 @@ LIGHT_RATE = 5
 WARM_UP_SECONDS = 3
 OVERLOAD_FACTOR = 3
 RECOVERY_SECONDS = 10
-SIGNED_PER_SECOND = 2_000
+SIGNED_PER_SECOND = 3_000
 """The generator gets so many transactions for each second of a load. If they run out, the load ends early."""
 PAYMENT_GAS = 21_000
 PRICE_FACTOR = 100
@@ -151,10 +152,10 @@ class Users:
 
     async def _transact(self, number: int, due_at: float, outcomes: Outcomes) -> None:
         client, payer, nonce_key = self._choose_payer(number)
+        builder = self.add_legs(BundleBuilder(client.genesis), payer)
         try:
-            receipt = await client.transact(
-                self.add_legs(BundleBuilder(client.genesis), payer), payer, nonce_key=nonce_key
-            )
+            with _use_own_address(self.clients, client):
+                receipt = await client.transact(builder, payer, nonce_key=nonce_key)
         except RejectedError:
             outcomes.refused += 1
         except ClientError as error:
@@ -225,6 +226,11 @@ class Users:
             sign_bundle(builder.build(payer, sequence, account.height, nonce_key=nonce_key), [payer])
             for sequence in range(first, first + count)
         ]
+
+
+def _use_own_address(clients: Sequence[Client], client: Client) -> AbstractContextManager[None]:
+    """Keep separate clients from sharing the limits of one address, as real users would not."""
+    return use_address(clients.index(client)) if len(clients) > 1 else nullcontext()
 
 
 async def _sign_payments(client: Client, count: int) -> list[list[Transaction]]:
@@ -329,7 +335,8 @@ class Benchmark:
         clients = [Client(self._devnet.get_url(node)) for _ in range(client_count)]
         for client in clients:
             await self._clients.enter_async_context(client)
-            await client.fetch_genesis()
+            with _use_own_address(clients, client):
+                await client.fetch_genesis()
         funded = await clients[0].get_dev_accounts()
         accounts = [Account(account.seed) for account in funded if account.name.startswith("load")]
         return Users(clients, accounts, add_legs, self._problems)
@@ -369,15 +376,30 @@ class Benchmark:
             "SDK, separate clients": await separate.call_repeatedly(CALLERS, seconds),
         }
         url = self._devnet.get_url(VALIDATOR).rstrip("/")
-        count = math.ceil(SIGNED_PER_SECOND * seconds / CALLERS)
-        for name, send in (("one request", Caller.send_and_wait), ("the SDK's three requests", Caller.send_as_sdk)):
-            transfers = [await single.sign_in_advance(caller, count) for caller in range(CALLERS)]
-            loads[f"Generator, {name}"] = await _generate_load(url, send, transfers, seconds)
-        payments = await _sign_payments(single.clients[0], count)
+        loads["Generator, one request"] = await self._generate_transfers(single, Caller.send_and_wait)
+        loads["Generator, the SDK's two requests"] = await self._generate_transfers(single, Caller.send_as_sdk)
+        payments = await _sign_payments(single.clients[0], self._signed_per_caller)
         loads["Generator, Ethereum wallets"] = await _generate_load(
             f"{url}/evm/{EVM_ROLLUP}", Caller.pay_as_wallet, payments, seconds
         )
         return [outcomes.to_row(name, None) for name, outcomes in loads.items()]
+
+    @property
+    def _signed_per_caller(self) -> int:
+        return math.ceil(SIGNED_PER_SECOND * self._setup.seconds / CALLERS)
+
+    async def _generate_transfers(
+        self, users: Users, send: Callable[[Caller, SignedBundle], Awaitable[None]]
+    ) -> Outcomes:
+        transfers = [await users.sign_in_advance(caller, self._signed_per_caller) for caller in range(CALLERS)]
+        return await _generate_load(self._devnet.get_url(VALIDATOR), send, transfers, self._setup.seconds)
+
+    async def call_validators(self) -> Row:
+        """Give a network without executors the load that CometBFT gets."""
+        async with self._clients:
+            users = await self._connect(VALIDATOR, add_transfer)
+            outcomes = await self._generate_transfers(users, Caller.send_and_wait)
+        return outcomes.to_row("Generator, one request, on validators alone", None)
 
     async def _compare_latencies(self) -> list[Row]:
         rate = self._setup.rate
@@ -420,21 +442,31 @@ def _measure_cometbft(setup: Setup) -> list[Row]:
         return [trio.run(_call_cometbft, network, setup.seconds)]
 
 
+@contextmanager
+def _start_network(setup: Setup, rollups: str, **options: Any) -> Iterator[Devnet]:
+    with Devnet(setup.validators, rollups, time="real", strict=False, **options) as devnet:
+        if setup.delay_ms:
+            for node in devnet.nodes:
+                devnet.delay(node, setup.delay_ms)
+        yield devnet
+
+
+def _measure_callers(setup: Setup, problems: list[str]) -> list[Row]:
+    with _start_network(setup, f"{ROLLUPS},{EVM_ROLLUP}:evm", accounts=CALLERS) as devnet:
+        rows = trio.run(Benchmark(devnet, setup, problems).run, "callers")
+    with _start_network(setup, "alpha") as devnet:
+        rows.append(trio.run(Benchmark(devnet, setup, problems).call_validators))
+    return rows + _measure_cometbft(setup)
+
+
 def measure_calls(setup: Setup, problems: list[str]) -> Iterator[str]:
     """Yield the table of each part, which gets a new network, and add missing or wrong outcomes to `problems`."""
     for part in setup.parts:
         if part == "callers":
-            rollups = f"{ROLLUPS},{EVM_ROLLUP}:evm"
-            devnet = Devnet(setup.validators, rollups, accounts=CALLERS, time="real", strict=False)
+            rows = _measure_callers(setup, problems)
         else:
-            devnet = Devnet(setup.validators, ROLLUPS, time="real", strict=False)
-        with devnet:
-            if setup.delay_ms:
-                for node in devnet.nodes:
-                    devnet.delay(node, setup.delay_ms)
-            rows = trio.run(Benchmark(devnet, setup, problems).run, part)
-        if part == "callers":
-            rows += _measure_cometbft(setup)
+            with _start_network(setup, ROLLUPS) as devnet:
+                rows = trio.run(Benchmark(devnet, setup, problems).run, part)
         yield format_table(rows)
 
 

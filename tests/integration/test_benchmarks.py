@@ -112,6 +112,7 @@ def test_bundle_benchmarks_of_the_guide_make_their_tables(terminal: Terminal) ->
 @pytest.mark.release
 def test_benchmark_of_ordinary_calls_commits_every_kind_of_bundle() -> None:
     output = run_benchmark("ordinary_calls", "--validators=1", "--seconds=1", "--rate=5").stdout
-    generated = ("Generator, one request", "Generator, the SDK's three requests", "Generator, Ethereum wallets")
+    generated = ("Generator, one request", "Generator, the SDK's two requests", "Generator, Ethereum wallets")
+    assert "| Generator, one request, on validators alone |" in output
     for row in ("60 kB of data, by gossip", *generated, "`transact` on 100 clients", "Overload"):
         assert f"| {row} |" in output
