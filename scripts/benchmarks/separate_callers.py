@@ -163,7 +163,7 @@ async def connect_callers(url: str, count: int) -> AsyncIterator[Sequence[Caller
 class _BindingSocketFactory(trio.abc.SocketFactory):
     """Binds each new socket to the address of the enclosing `use_address`, if there is one."""
 
-    def socket(self, family: int = socket.AF_INET, type: int = socket.SOCK_STREAM, proto: int = 0) -> Any:  # type: ignore[override]  # libp2p installs outdated trio stubs.
+    def socket(self, family: int = socket.AF_INET, type: int = socket.SOCK_STREAM, proto: int = 0) -> Any:
         created = socket.socket(family, type, proto)
         if (address := _own_address.get()) is not None:
             created.bind((address, 0))

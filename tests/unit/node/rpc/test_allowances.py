@@ -47,7 +47,7 @@ async def pay(budget: CpuBudget, client: str) -> None:
     cpu_budget.credit_payment()
 
 
-async def count_expensive_calls(method: str, addresses: int, *, pays: bool) -> int:
+async def count_expensive_calls(autojump_clock: MockClock, method: str, addresses: int, *, pays: bool) -> int:
     """Flood a busy node from several connections, and return how many of the expensive calls have started."""
     budget = make_budget()
     started = 0
@@ -73,8 +73,8 @@ async def count_expensive_calls(method: str, addresses: int, *, pays: bool) -> i
 async def test_flooder_who_pays_before_each_expensive_call_gets_only_what_the_fees_buy(
     autojump_clock: MockClock, method: str, addresses: int
 ) -> None:
-    unpaid = await count_expensive_calls(method, addresses, pays=False)
-    paid = await count_expensive_calls(method, addresses, pays=True)
+    unpaid = await count_expensive_calls(autojump_clock, method, addresses, pays=False)
+    paid = await count_expensive_calls(autojump_clock, method, addresses, pays=True)
     assert SHARE * SECONDS <= unpaid * EXPENSIVE <= 2 * SHARE * SECONDS
     bought = 0 if method == "eth_call" else (paid + CONNECTIONS) * PAID_SECONDS
     assert paid * EXPENSIVE <= (unpaid + 3) * EXPENSIVE + bought
