@@ -82,6 +82,8 @@ def list_reads(module: ast.Module) -> Iterator[int]:
             ):
                 if is_read_mode(node, modes):
                     yield node.lineno
+            case _:
+                pass
 
 
 def is_read_mode(call: ast.Call, modes: list[ast.expr]) -> bool:
