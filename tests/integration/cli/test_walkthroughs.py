@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.sdk import format_address, parse_address
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call
 from tests.support.guides import list_steps
@@ -101,7 +102,8 @@ def test_commands_of_the_guides_to_bundles_and_accounts_succeed(terminal: Termin
 def test_follower_prints_the_published_entries(terminal: Terminal) -> None:
     terminal.start_pruned_devnet("--validators 1")
     terminal.run("bundle publish")
-    terminal.run("bundle follow", replace={"12.": "….", "0x5b1c09e2…": terminal.devnet["accounts"][0]["address"]})
+    signer = format_address(parse_address(terminal.devnet["accounts"][0]["address"]))
+    terminal.run("bundle follow", replace={"12.": "….", "0x5B1c09E2…": signer})
 
 
 @pytest.mark.release
