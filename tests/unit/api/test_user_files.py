@@ -51,6 +51,7 @@ OWN_FILES = (
     "sdk/private_rollups/keys.py",
     "sdk/sending/journal.py",
     "testing/chaos/",
+    "testing/checker/workload.py",
     "testing/conformance/client/checks.py",
     "testing/conformance/client/session.py",
     "testing/devnet/",
