@@ -1,10 +1,10 @@
-"""Make the measurements and plots of docs/benchmarks.md and of the README in this folder.
+"""Make the measurements and plots of docs/benchmarks.md.
 
     uv run python -m scripts.benchmarks.report [SECTION ...]
 
-All sections take about half an hour on two idle cores. Each prints Markdown tables and saves them in the output
+All sections take up to half an hour on two idle cores. Each prints Markdown tables and saves them in the output
 directory as soon as it ends. report.md joins the latest tables of all sections, so a section can be repeated alone. The
-exit status is 1 if a section has failed, an outcome is missing or unexpected, or a check of the overload has failed.
+exit status is 1 if a section has failed, or if an outcome is missing or unexpected.
 """
 
 from __future__ import annotations
@@ -22,18 +22,15 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 from pathlib import Path
 
-from scripts.benchmarks import clients, many_rollups, ordinary_calls, routes, scale
+from scripts.benchmarks import ordinary_calls, routes, scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
 from scripts.benchmarks.cometbft import comet_network
 from scripts.benchmarks.hostile_bytecode import measure_programs
 from scripts.benchmarks.inner_loop import compare_with_anvil
-from scripts.benchmarks.overload import measure_overload
-from scripts.benchmarks.stages import measure_stages
 from scripts.support.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic
-from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.errors import SequencerError
 from sequencer.testing.bench.chart import draw_chart, draw_series
-from sequencer.testing.bench.failures import Failures
 from sequencer.testing.bench.interpreter import describe_interpreter
 from sequencer.testing.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, BenchReport, bench_network
 from sequencer.testing.bench.sweep import find_peak, run_sweep
@@ -44,8 +41,6 @@ ROOT = Path(__file__).parents[2]
 SIZES = (4, 7, 10, 16)
 DATA_RATES = (5, 1_000, 3_000)
 DATA_ROUNDS = 3
-ROLLUP_COUNTS = (2, 16, 64, 256)
-FAILING_SHARES = (0, 0.1, 0.3, 0.5, 0.9)
 MIN_P99_SAMPLES = 1_000
 FEW_ACCOUNTS = 2_000
 """For the sections that do not depend on the size of the state, because a large genesis delays the start."""
@@ -55,7 +50,6 @@ SWEEP_STEPS = 6
 STEP_SECONDS = 8
 SATURATION_FACTOR = 2
 """The offered load that saturates a network, relative to the highest throughput of its sweep."""
-PEAK_FILE = "peak.txt"
 
 LOAD = {
     "Offered/s": "rate",
@@ -82,7 +76,6 @@ class Session:
     time_scale: float = 1
     sizes: Sequence[int] = SIZES
     simulated_sizes: Sequence[int] = scale.SIZES
-    cosmos: Path = clients.DEFAULT_COSMOS
     problems: list[str] = field(default_factory=list)
 
     def run(self, network: BenchNetwork, rate: float, seconds: float) -> BenchReport:
@@ -156,11 +149,6 @@ def measure_data(session: Session) -> str:
     return format_table(rows)
 
 
-def measure_latency_stages(session: Session) -> str:
-    """The stages of a data transaction on four validators, in milliseconds."""
-    return format_table(measure_stages("data", DATA_RATES, 10 * session.time_scale))
-
-
 def measure_calls(session: Session) -> str:
     """Calls of `transact` with the public profile: on four validators, and then on two with a delay of 100 ms."""
     seconds = ordinary_calls.Setup.seconds * session.time_scale
@@ -183,37 +171,6 @@ def measure_distances(session: Session) -> str:
     return format_table(list(routes.measure_routes(setup, session.problems)))
 
 
-def measure_own_cores(session: Session) -> str:
-    """Modelled bundles by gossip at saturation, if each of the four validators and two executors has its own core."""
-    base = many_rollups.Setup(validators=4, accounts=4_000, failures=Failures(0.3), is_gossiped=True)
-    columns = ("Final/s", "p50 ms", "Blocks/s", "Validator %", "Executor %", "Timeouts")
-    rows: list[Row] = []
-    for legs, load, max_open in (("Built-in", "builtin-bundle", 1_024), ("EVM", "evm-bundle-max-gas", 512)):
-        # The offered rate only has to exceed the peak, since the client waits for its open bundles.
-        rate = 4 * max_open
-        result = many_rollups.measure(replace(base, load=load, rate=rate, max_open=max_open))
-        if result.final_per_s > 0.9 * rate:
-            session.problems.append(f"the modelled load {load} has not saturated the nodes at {rate} per second")
-        if result.errors:
-            session.problems.append(f"the modelled load {load} had the errors {dict(result.errors)}")
-        figures = result.to_row()
-        rows.append({"Legs": legs, "Open bundles": max_open, **{column: figures[column] for column in columns}})
-    return format_table(rows)
-
-
-def measure_failures(session: Session) -> str:
-    """Modelled swaps against hot pools, by delay and the share that fails."""
-    base = many_rollups.Setup(load="hot-pools", rate=100, warm_up_seconds=6, validators=4, has_infinite_cpu=True)
-    results = [
-        many_rollups.measure(replace(base, delay_ms=delay_ms, failures=Failures(share)))
-        for delay_ms in (50, 200)
-        for share in FAILING_SHARES
-    ]
-    (session.plots / "throughput-failures.svg").write_text(many_rollups.draw_throughput(results))
-    columns = ("Delay ms", "Failing %", "Final/s", "p50 ms", "Mean fee", "Timeouts")
-    return format_table([{column: result.to_row()[column] for column in columns} for result in results])
-
-
 def measure_executors(session: Session) -> str:
     """Bundles on two external rollups, with one validator and one executor for each rollup."""
     rows: list[Row] = []
@@ -225,51 +182,13 @@ def measure_executors(session: Session) -> str:
     return format_table(rows)
 
 
-def measure_clients(session: Session) -> str:
-    """Swaps between a built-in rollup and execution clients, with four validators."""
-    rows: list[Row] = []
-    for network in clients.NETWORKS:
-        result = clients.measure(network.split(","), validators=4, cosmos=session.cosmos, reuses_nonces=False)
-        if result.unexpected:
-            session.problems.append(f"the swaps on {network} had the unexpected outcomes {dict(result.unexpected)}")
-        rows.append(result.to_row(network))
-    return format_table(rows)
-
-
-def measure_rollups(session: Session) -> str:
-    """A modelled validator's V per transfer beside idle rollups."""
-    results = []
-    rows: list[Row] = []
-    for kind in ("embedded", "data", "evm", "external"):
-        series = [many_rollups.measure(many_rollups.Setup(idle=kind, rollups=count)) for count in ROLLUP_COUNTS]
-        results += series
-        costs = {f"{result.setup.rollups} rollups": result.validator_v_per_tx for result in series}
-        rows.append({"Idle kind": kind, **costs})
-    (session.plots / "cost-rollups.svg").write_text(many_rollups.draw_costs(results))
-    return format_table(rows)
-
-
 def measure_saturation(session: Session) -> str:
     """Transfers up to saturation on four validators."""
     with bench_network() as network:
         runs = session.saturate(network, 200, 20)
     chart = draw_chart(runs[:-1], "Transfers", f"4 validators, {DEFAULT_ACCOUNTS:,} accounts")
     (session.plots / "latency-throughput.svg").write_text(chart)
-    (session.output / PEAK_FILE).unlink(missing_ok=True)
-    if peak := find_peak(runs[:-1]):
-        (session.output / PEAK_FILE).write_text(f"{peak.load.final_per_s}\n")
     return describe_saturation(runs)
-
-
-def measure_three_times_the_peak(session: Session) -> str:
-    """Three times the peak on four validators."""
-    if not (path := session.output / PEAK_FILE).exists():
-        raise LocalError(f"the peak is unknown; run the section saturation first, or write the rate to {path}")
-    result = measure_overload(float(path.read_text()), 15 * session.time_scale)
-    session.problems += [f"the overload failed the check of its {check}" for check in result["failed_checks"]]
-    columns = LOAD | {"% of the peak": "pct_of_peak", "p50 before": "p50_before_ms", "p50 afterwards": "p50_after_ms"}
-    columns |= COMMON | {"Unknown": "unknown_in_all_phases"}
-    return format_table([{title: result[name] for title, name in columns.items() if name in result}])
 
 
 def measure_one_validator(session: Session) -> str:
@@ -322,17 +241,11 @@ SECTIONS: dict[str, Callable[[Session], str]] = {
     "calls": measure_calls,
     "routes": measure_routes,
     "distances": measure_distances,
-    "cores": measure_own_cores,
-    "failures": measure_failures,
     "executors": measure_executors,
-    "clients": measure_clients,
-    "rollups": measure_rollups,
     "loop": measure_inner_loop,
     "light": measure_light_load,
     "data": measure_data,
-    "stages": measure_latency_stages,
     "saturation": measure_saturation,
-    "overload": measure_three_times_the_peak,
     "single": measure_one_validator,
     "sizes": measure_sizes,
     "evm": measure_evm,
@@ -370,7 +283,6 @@ def main() -> int:
     parser.add_argument("--time-scale", type=float, default=1, help="factor for the duration of each real load")
     parser.add_argument("--sizes", type=int, nargs="+", default=SIZES, metavar="N", help="numbers of real validators")
     parser.add_argument("--simulated-sizes", type=int, nargs="+", default=scale.SIZES, metavar="N")
-    parser.add_argument("--cosmos", type=Path, default=clients.DEFAULT_COSMOS, help="the binary of the Cosmos chain")
     options = parser.parse_args()
     if unknown := set(options.sections) - set(SECTIONS):
         parser.error(f"unknown section {min(unknown)!r}; choose from {', '.join(SECTIONS)}")
@@ -381,7 +293,6 @@ def main() -> int:
         time_scale=options.time_scale,
         sizes=options.sizes,
         simulated_sizes=options.simulated_sizes,
-        cosmos=options.cosmos,
     )
     run_sections(session, options.sections or list(SECTIONS))
     for problem in session.problems:

@@ -27,7 +27,6 @@ import structlog
 import trio
 
 from p2p.rate_limit import TokenBucket
-from sequencer.execution.engine.startup import start_engine
 from sequencer.node.extensions.execution_clients.block_store import RollupBlockStore
 from sequencer.node.extensions.execution_clients.execution_client import ExecutionClient
 from sequencer.node.extensions.execution_clients.geth.adapter import GethAdapter
@@ -39,7 +38,6 @@ from sequencer.node.extensions.execution_clients.geth.genesis import (
 )
 from sequencer.node.extensions.execution_clients.geth.process import GethProcess
 from sequencer.node.peers import follower_server, gossip
-from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.host import effects, events
@@ -50,10 +48,7 @@ from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.primitives import Instant
 from sequencer.replica.config import ReplicaConfig
-from sequencer.replica.executors.identity import RollupNodeIdentity
-from sequencer.replica.executors.root_schedule import find_due_roots
 from sequencer.replica.executors.verdict_lists import concerns_other_rollups
-from sequencer.replica.recovery import execute_block
 from sequencer.replica.replica import Replica
 from sequencer.replica.sync.recent_chain import RecentChain
 from sequencer.replica.sync.servers import make_response
@@ -399,13 +394,12 @@ class Outbox(Generic[_Entry]):
         self._send(batch)
 
 
-def _make_vote_outbox(network: ModelNetwork, sender: Node | None) -> Outbox[ExecutorVote]:
+def _make_vote_outbox(network: ModelNetwork, sender: Node) -> Outbox[ExecutorVote]:
     """Return the outbox for an executor's votes. Other executors hear them through a validator."""
 
     def send(votes: tuple[ExecutorVote, ...]) -> None:
         event = events.ExecutorVotesReceived(votes)
-        if sender is not None:
-            sender.unpaid_seconds += GOSSIP_CPU_SECONDS
+        sender.unpaid_seconds += GOSSIP_CPU_SECONDS
         is_for_executors = any(concerns_other_rollups(vote.attestation) for vote in votes)
         for node in network.nodes if is_for_executors else network.validators:
             if node is not sender:
@@ -425,22 +419,3 @@ def _make_item_outbox(network: ModelNetwork, sender: Node) -> Outbox[bytes]:
             network.call_after(network.delay, partial(validator.receive_gossip, event))
 
     return Outbox(network, gossip.INTERVAL_SECONDS["items"], send)
-
-
-class IdleExecutors:
-    """The executors of rollups without items. They share one engine, cost no time and sign the roots that are due."""
-
-    def __init__(self, network: ModelNetwork, identities: Sequence[RollupNodeIdentity]) -> None:
-        self._network = network
-        self._config = ReplicaConfig(network.genesis, (), verify_ed25519)
-        self._engine = start_engine(network.genesis, frozenset(identity.rollup for identity in identities))
-        self._executors = [(identity, _make_vote_outbox(network, None)) for identity in identities]
-
-    def on_block(self, block: FinalizedBlock) -> None:
-        execute_block(self._config, self._engine, block)
-        for identity, outbox in self._executors:
-            if (roots := find_due_roots(self._engine.state, identity.rollup)) is not None:
-                seat = identity.find_seat(self._network.genesis)
-                assert seat is not None
-                vote = seat.sign(self._network.genesis.hash, roots)
-                self._network.call_after(self._network.delay, partial(outbox.publish, [vote]))

@@ -44,30 +44,6 @@ def test_each_block_costs_a_validator_two_votes_from_each_peer_and_three_quorums
     assert 100 < result["p50_ms"] <= result["p99_ms"] < 2_000
 
 
-@pytest.mark.release
-def test_model_decides_every_bundle_beside_idle_executors(tmp_path: Path) -> None:
-    options = ["--load=builtin-bundle", "--idle=external", "--rollups=4", "--rate=5", "--seconds=1", "--accounts=20"]
-    row = read_row(run_benchmark("many_rollups", *options, "--chart", tmp_path / "costs.svg").stdout)
-    assert int(row["Samples"]) > 0
-    assert row["Errors"] == ""
-    assert float(row["Validator V/tx"].replace(",", "")) > 0
-    assert ">external</text>" in (tmp_path / "costs.svg").read_text()
-
-
-@pytest.mark.release
-def test_model_decides_every_bundle_that_an_executor_gossips_for_a_client_with_few_open_ones() -> None:
-    options = ["--load=builtin-bundle", "--by-gossip", "--max-open=4", "--rate=100", "--delay-ms=50", "--infinite-cpu"]
-    row = read_row(run_benchmark("many_rollups", *options, "--seconds=2", "--accounts=20").stdout)
-    assert 0 < float(row["Final/s"]) < 50
-    assert row["Errors"] == ""
-
-
-@needs_engine
-@pytest.mark.release
-def test_foreign_traffic_costs_an_executor_no_more_than_a_validator() -> None:
-    run_benchmark("foreign_traffic")
-
-
 @needs_engine
 @pytest.mark.release
 def test_hostile_program_is_measured_in_several_slices() -> None:
@@ -77,12 +53,15 @@ def test_hostile_program_is_measured_in_several_slices() -> None:
 
 
 @pytest.mark.release
-def test_failed_section_is_reported_and_keeps_the_tables_of_the_others(tmp_path: Path) -> None:
+def test_failed_section_is_reported_and_keeps_the_tables_of_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))  # The section `data` then finds no CometBFT.
     (tmp_path / "data.md").write_text("an earlier table\n")
     options = ["--simulated-sizes=2", f"--output={tmp_path}", f"--plots={tmp_path}"]
-    errors = run_benchmark("report", "overload", "simulation", *options, status=1).stderr
-    assert set(re.findall(r"the section (\w+) failed", errors)) == {"overload"}
-    assert "peak.txt" in errors
+    errors = run_benchmark("report", "data", "simulation", *options, status=1).stderr
+    assert set(re.findall(r"the section (\w+) failed", errors)) == {"data"}
+    assert "cometbft" in errors
     assert (tmp_path / "report.md").read_text() == "an earlier table\n\n" + (tmp_path / "simulation.md").read_text()
     assert len(ElementTree.parse(tmp_path / "cost-validators.svg").findall("{*}circle")) == 2 * 4
 
@@ -99,13 +78,10 @@ def test_scripts_of_the_guide_make_their_tables(terminal: Terminal) -> None:
 
 @pytest.mark.release
 @pytest.mark.guide("benchmarking", "Routes, distance and failures")
-def test_bundle_benchmarks_of_the_guide_make_their_tables(terminal: Terminal) -> None:
+def test_bundle_benchmark_of_the_guide_makes_its_table(terminal: Terminal) -> None:
     terminal.enter(f"export PYTHONPATH='{ROOT}'")
     options = "--routes gossip --delay-ms 20 --rates 10 --seconds 1 --validators 1"
     assert "| 20 | gossip | 10 |" in terminal.run("benchmarks.routes", options).output
-    options = "--rate 10 --seconds 1 --warm-up-seconds 0 --accounts 30 --failure-chart failures.svg"
-    assert "Mean fee" in terminal.run("benchmarks.many_rollups", options).output
-    assert "50 ms one way" in Path("failures.svg").read_text()
 
 
 @needs_engine

@@ -1,4 +1,4 @@
-"""The README's fault script and the simulator, on a machine that has not compiled the EVM engine."""
+"""A fault script of the guide and the simulator, on a machine that has not compiled the EVM engine."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from tests.support.terminal import Terminal
 pytestmark = pytest.mark.usefixtures("no_engine")
 
 
-@pytest.mark.guide("README", "Inject faults")
-def test_fault_script_prints_what_the_readme_shows(terminal: Terminal) -> None:
-    (script,) = read_blocks("README", "Inject faults", "python")
+@pytest.mark.guide("fault-injection", "Cut the power after a verdict")
+def test_fault_script_prints_what_the_guide_shows(terminal: Terminal) -> None:
+    (script,) = read_blocks("fault-injection", "Cut the power after a verdict", "python")
     Path("attack.py").write_text(script)
     terminal.follow()
 
