@@ -7,7 +7,9 @@ import { test, type TestContext } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { zeroHash } from "viem";
 import { Client, type Genesis } from "sequencer-client";
+import { PROTOCOL_VERSION } from "../src/genesis.js";
 
+const GENESIS = { protocolVersion: PROTOCOL_VERSION } as Genesis;
 const LOST = new Error("the connection broke");
 const accepted = { result: { status: "accepted" } };
 const status = (name: string, proof: string | null = null) => ({ result: { status: name, reason: "", proof } });
@@ -25,7 +27,7 @@ function sendTo(t: TestContext, sends: object[], statuses: object[], timeoutMs =
     if (response === LOST) throw LOST;
     return Response.json(response);
   });
-  const client = new Client("http://node.invalid", {} as Genesis);
+  const client = new Client("http://node.invalid", GENESIS);
   return client.sendAndWait({ id: zeroHash, kind: 1, legs: [], item: "0x" }, { timeoutMs });
 }
 
@@ -110,7 +112,7 @@ test("waits in a browser are held on three connections, which they give back", a
     else node.emit("outcome");
     return Response.json(status("expired"));
   });
-  const client = new Client("/rpc", {} as Genesis);
+  const client = new Client("/rpc", GENESIS);
   const send = () =>
     assert.rejects(client.sendAndWait({ id: zeroHash, kind: 1, legs: [], item: "0x" }), { name: "DroppedError" });
   for (let round = 0; round < 2; round++) {
@@ -142,7 +144,7 @@ test("a node that has upgraded unnoticed takes nothing from a pinned client", as
     if (new URL(url).searchParams.get("genesis_hash") !== "0x01") return Response.json(accepted);
     return Response.json({ error: { code: -32008, message: "refused", data: { network_id: zeroHash } } });
   });
-  const genesis = { genesisHash: "0x01", networkId: zeroHash } as unknown as Genesis;
+  const genesis = { ...GENESIS, genesisHash: "0x01", networkId: zeroHash } as unknown as Genesis;
   const client = new Client("http://node.invalid/?key=secret", genesis, { pinGenesis: true });
   const bundle = { id: zeroHash, kind: 1, legs: [], item: "0x" as const };
   await assert.rejects(client.sendAndWait(bundle), { name: "OutdatedGenesisError" });
@@ -162,7 +164,7 @@ test("a read gets past a reset connection and a node that is behind, but a submi
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close());
   const { port } = server.address() as AddressInfo;
-  const client = new Client(`http://127.0.0.1:${port}/?key=1`, { rollups: [] } as unknown as Genesis);
+  const client = new Client(`http://127.0.0.1:${port}/?key=1`, { ...GENESIS, rollups: [] });
   client.minHeights.include(7n);
   assert.equal(await client.requestChain("a", "eth_blockNumber"), "0x1");
   await assert.rejects(client.request("seq_sendTransaction"), { name: "TransportError" });
@@ -189,7 +191,7 @@ async function waitOnSlowLink(t: TestContext, bytesPerSecond: number) {
     });
     return new Response(stream);
   });
-  const client = new Client("http://node.invalid", {} as Genesis);
+  const client = new Client("http://node.invalid", GENESIS);
   const bundle = { id: zeroHash, kind: 1, legs: [], item: "0x" as const };
   const outcome = client.sendAndWait(bundle, { timeoutMs: 100_000 }).catch((error: Error) => error.name);
   while (nowMs < 110_000) {
@@ -208,6 +210,6 @@ test("a response that trickles is abandoned", async (t) =>
 
 test("a response above the size limit is refused", async (t) => {
   t.mock.method(globalThis, "fetch", async () => Response.json({ result: " ".repeat(64 * 1024 * 1024) }));
-  const client = new Client("http://node.invalid", { rollups: [] } as unknown as Genesis);
+  const client = new Client("http://node.invalid", { ...GENESIS, rollups: [] });
   await assert.rejects(client.request("seq_status"), { name: "TransportError" });
 });
