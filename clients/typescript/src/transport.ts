@@ -210,10 +210,13 @@ export class Poller {
     const startedMs = Date.now();
     const readHead = () => this.call<{ height: number; time_ms: number }>("seq_getAccount", { address: zeroHash });
     let head = await readHead();
-    do {
+    for (;;) {
       this.minHeight = head.height + 1;
       head = await readHead();
-    } while (head.time_ms < startedMs);
+      if (head.time_ms >= startedMs) return;
+      await this.pause();
+      if (this.remainingMs === 0) throw new TransportError("the node has added no block that is newer than this call");
+    }
   }
 
   /** Calls a method that the node may hold for `waitMs`, which is 0 if too many calls to that host are held already. */
