@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from sequencer.protocol.display import escape
+from sequencer.sdk import escape
 
 Log: TypeAlias = Callable[[str], object]
 """A function that shows a line to the user."""

@@ -244,9 +244,7 @@ def test_guide_goes_from_a_workload_to_a_shrunk_regression_test(terminal, monkey
     terminal.follow("Shrink the faults", "cp ")
     Path("test_shop.py").write_text(test.replace("seconds=40", 'seconds=40, faults="outage.txt"'))
     terminal.enter("pytest test_shop.py", code=1)
-    (clause,) = read_blocks(GUIDE, "Fix it, and keep the test", "python")
-    other = "        except sdk.ClientError"
-    Path("shop.py").write_text(
-        shop.replace(other, textwrap.indent(textwrap.dedent(clause), " " * 8).rstrip() + "\n" + other)
-    )
+    (fixed,) = read_blocks(GUIDE, "Fix it, and keep the test", "python")
+    buggy = shop[shop.index("        try:") : shop.index("        if receipt")]
+    Path("shop.py").write_text(shop.replace(buggy, textwrap.indent(fixed.strip(), " " * 8) + "\n"))
     terminal.run("pytest -s")
