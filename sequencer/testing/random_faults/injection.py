@@ -98,7 +98,7 @@ def _check_arguments(devnet: object, seconds: object, checker: object) -> None:
 
 def _draw_steps(devnet: Devnet, seconds: float, *, has_checker: bool) -> list[Step]:
     if seconds < MIN_SECONDS:
-        raise DevnetError(f"seconds: an episode of faults needs up to {MIN_SECONDS:g}, got {seconds:g}", "usage")
+        raise DevnetError(f"seconds: expected at least {MIN_SECONDS:g}, so that an episode fits", "usage")
     earlier_lists = 0 if devnet.saved_faults is None else len(devnet.saved_faults.lists)
     # A generator of its own leaves the randomness of virtual time alone, so that saved faults give the same run.
     seed = secrets.token_hex() if devnet.seed is None else f"{devnet.seed} {earlier_lists}"

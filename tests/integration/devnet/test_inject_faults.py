@@ -117,7 +117,7 @@ def test_mistakes_in_the_call_are_named(tmp_path, monkeypatch):
             inject_faults(devnet, None, seconds=10)
         with pytest.raises(DevnetError, match=r"trio\.run"):
             inject_faults(devnet, pay, seconds=10)
-        with pytest.raises(DevnetError, match="needs up to 9"):
+        with pytest.raises(DevnetError, match="at least 9"):
             inject_faults(devnet, seconds=1)
         with pytest.raises(DevnetError, match=r"unknown.txt, line 2: .*val9"):
             inject_faults(devnet, seconds=1, faults=tmp_path / "unknown.txt")
@@ -125,6 +125,18 @@ def test_mistakes_in_the_call_are_named(tmp_path, monkeypatch):
             inject_faults(devnet, lambda: wait_virtual_time(5), seconds=1, faults=tmp_path / "none.txt")
         with Checker(devnet), pytest.raises(DevnetError, match="pass it as checker"):
             inject_faults(devnet, seconds=10)
+
+
+def test_report_names_a_behaviour_and_a_bad_file_leaves_no_evidence(tmp_path, failures):
+    (tmp_path / "faults.txt").write_text("0 loss('val0', 10)")
+    with pytest.raises(DevnetError, match="line 1"), make_devnet() as devnet:
+        inject_faults(devnet, seconds=1, faults=tmp_path / "faults.txt")
+    assert not failures.exists()
+    (tmp_path / "faults.txt").write_text("0 misbehave('val3', 'silent_leader')\n4 heal()")
+    with make_devnet(4) as devnet:
+        inject_faults(devnet, seconds=1, faults=tmp_path / "faults.txt")
+        labels = [span.label for node in devnet.make_report().nodes for span in node.faults]
+    assert "val3 misbehaves as silent_leader" in labels
 
 
 def test_violation_ends_the_run_and_the_report_leaves_out_the_checkers_bundles():

@@ -17,7 +17,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.testing.devnet.api.queries import DevnetQueries
 from sequencer.testing.devnet.comparison import find_disagreement
 from sequencer.testing.devnet.diagnosis import diagnose
-from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.errors import DevnetError, FaultFileError
 from sequencer.testing.devnet.fault_types import describe_fault
 from sequencer.testing.devnet.node_output import (
     SafetyFailure,
@@ -54,10 +54,9 @@ class DevnetReports(DevnetQueries):
         self._diagnosed: tuple[BaseException, Diagnosis | None] | None = None
         """The latest exception of the scenario, and the state of the nodes when it was first seen."""
 
-    @property
-    def has_evidence(self) -> bool:
-        """Whether a failure gets a directory. An attached devnet keeps its own files, but not a list of its faults."""
-        return not self._is_attached or self.saved_faults is not None
+    def has_evidence(self, error: BaseException) -> bool:
+        """Return whether a failure gets a directory. An attached devnet has its own files, except for its faults."""
+        return not isinstance(error, FaultFileError) and (not self._is_attached or self.saved_faults is not None)
 
     def make_report(self) -> Report:
         """Return a report with the heights and the faults of each node so far, unless the devnet does not respond."""

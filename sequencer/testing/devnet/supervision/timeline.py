@@ -49,6 +49,10 @@ class Timeline:
             self._ended.append((event["nodes"], Span(self._read_clock(), self._read_clock(), describe_fault(event))))
         self._follow_faults()
 
+    def add_action(self, node: str, behaviour: str) -> None:
+        """Record that a Byzantine behaviour has acted for the first time since its node started."""
+        self._ended.append(((node,), Span(self._read_clock(), self._read_clock(), f"{node} misbehaves as {behaviour}")))
+
     def _follow_faults(self) -> None:
         active = {fault: self._active.pop(fault, self._read_clock()) for fault in self.list_faults()}
         self._ended += self._list_active()

@@ -9,6 +9,11 @@ from sequencer.testing.random_faults.runner import FaultRunner
 PLAIN = "3.0 pause('val1')\n7.5 heal()\n"
 
 
+@pytest.fixture(autouse=True)
+def list_nodes(monkeypatch):
+    monkeypatch.setattr(Devnet, "states", {"val0": "running", "val1": "running"})
+
+
 def choose(tmp_path, text):
     (tmp_path / "faults.txt").write_text(text)
     return FaultRunner(Devnet(), None).choose_steps(list, command="test", path=tmp_path / "faults.txt")
@@ -47,6 +52,9 @@ def test_file_as_people_save_it_means_the_same(tmp_path, data):
         ("8 delay('val0')", r"do not fit delay\(node, milliseconds, to\)"),
         ("8 delay('val0', '200')", "do not fit"),
         ("8 partition(3)", "do not fit"),
+        ("8 partition('val0', ['val1', 'val9'])", "'val9' is unknown"),
+        ("8 delay('val0', 5, to='val9')", "'val9' is unknown"),
+        ("8 misbehave('val0', 'mine:Class')", "behaviour is unknown"),
         ("8 heal(wait=False)", "do not fit"),
     ],
     ids=lambda value: value[:30],
