@@ -1,5 +1,5 @@
 # Build from the repository root: docker build -f deploy/docker/Dockerfile -t sequencer .
-# See "Containers" in docs/operations.md.
+# See "Containers" in docs/guides/deployment.md.
 
 ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
 ARG RUST_IMAGE=docker.io/library/rust:1.95-slim-bookworm

@@ -53,7 +53,7 @@ def restart_docker() -> None:
 
 
 def _run_guide(text: str) -> str:
-    return guest.run(f"cd /images\n{read_guide('operations.md', text)}")
+    return guest.run(f"cd /images\n{read_guide('guides/deployment.md', text)}")
 
 
 def _query(path: str) -> Any:

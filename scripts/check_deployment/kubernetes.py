@@ -21,8 +21,7 @@ from scripts.check_deployment.client import Node, keep_sending
 from scripts.check_deployment.images import get_image_name
 from scripts.check_deployment.shell import read_guide, report, require, run, wait_for
 
-OPERATIONS = "operations.md"
-UPGRADES = "guides/upgrades.md"
+GUIDE = "guides/kubernetes.md"
 VALUES_FILE = Path("testnet.yaml")
 HELM_UPGRADE = "helm upgrade testnet deploy/helm --reuse-values"
 PORTS = dict(zip(("rpc", "a", "b", "c", "d", "mychain-0", "mychain-rpc"), range(30000, 30007), strict=True))
@@ -53,11 +52,11 @@ def _connect(name: str) -> Node:
     return Node(PORTS[name])
 
 
-def _adapt_guide(page: str, text: str) -> str:
-    """Return the commands of a guide for the nodes and images of the guest."""
+def _adapt_guide(text: str) -> str:
+    """Return the commands of the guide for the nodes and images of the guest."""
     values = _read_values()
     addresses = ",".join(f"{name}=testnet-{name}:21000" for name in values["validators"])
-    script = read_guide(page, text)
+    script = read_guide(GUIDE, text)
     script = re.sub(r"--validators \S+", f"--validators {addresses} --param epoch_ms={EPOCH_MS}", script)
     script = re.sub(r"registry.example.org/\S+", get_image_name("next-release"), script)
     script = script.replace("a b c d mychain-0", " ".join(_list_members()))
@@ -98,7 +97,7 @@ def install_geth_executor() -> None:
 
 
 def _install(changes: dict[str, object]) -> None:
-    values = yaml.safe_load(read_guide(OPERATIONS, "validators: {")) | changes
+    values = yaml.safe_load(read_guide(GUIDE, "validators: {")) | changes
     values["image"] = get_image_name("sequencer")
     values["gethImage"] = get_image_name("geth")
     groups = {"rpc": values["rpc"], **values["rollupNodes"]}
@@ -117,10 +116,10 @@ def _install(changes: dict[str, object]) -> None:
     run("kubectl taint --overwrite node guest dedicated:NoSchedule")  # Pods now run only if the value `pod` works.
     run(f"helm lint --strict deploy/helm --values {VALUES_FILE}")
     run("rm -rf gateways net new-key")
-    run(_adapt_guide(OPERATIONS, "helm install"))
+    run(_adapt_guide("helm install"))
     for name in _list_members():
         cluster.wait_for_log(f"testnet-{name}-0", "prepare", "waiting for /data/home")
-    run(_adapt_guide(OPERATIONS, "mv -T /data/new /data/home"))
+    run(_adapt_guide("mv -T /data/new /data/home"))
     cluster.wait_until_ready()
 
 
@@ -133,7 +132,7 @@ def send_bundle() -> None:
 
     node.wait_until_healthy()
     expected = get_balance() + 10**18
-    run(_adapt_guide(OPERATIONS, "-c node -- sequencer bundle send"))
+    run(_adapt_guide("-c node -- sequencer bundle send"))
     wait_for("the bundle's payment", lambda: get_balance() == expected)
 
 
@@ -148,7 +147,7 @@ def replace_executor_key() -> None:
     """Require that the running executor keeps its seat with a new key. Later steps need that key from the Secret."""
     executor = _connect("mychain-0")
     with _expect_restarts():
-        run(_adapt_guide(OPERATIONS, "--home new-key"))
+        run(_adapt_guide("--home new-key"))
         epoch = _connect("a").get_status()["epoch"]
         wait_for("the next epoch", lambda: executor.get_status()["epoch"] > epoch)
         require(executor.get_status()["seat"] == 0, "the executor has lost its seat")
@@ -177,7 +176,7 @@ def update_one_at_a_time() -> None:
 def grow_volumes() -> None:
     """Require that Kubernetes accepts the guide's commands, and restarts no pod for them."""
     with _expect_restarts():
-        run(_adapt_guide(OPERATIONS, "--cascade=orphan"))
+        run(_adapt_guide("--cascade=orphan"))
 
 
 def change_image_too_early() -> None:
@@ -192,7 +191,7 @@ def change_image_too_early() -> None:
 
 def _publish_plan(changes: str = "") -> None:
     """Write a plan with the program of the next release, and give it to the pods."""
-    run(_adapt_guide(UPGRADES, "cat /data/home/genesis.bin"))
+    run(_adapt_guide("cat /data/home/genesis.bin"))
     last_epoch = int(_connect("a").get_status()["epoch"]) + 2  # The plan needs time to reach the pods.
     (packages,) = Path("images/next-release/opt/sequencer/lib").glob("*/site-packages")
     run(f"""
@@ -202,7 +201,7 @@ def _publish_plan(changes: str = "") -> None:
         export PYTHONPATH=release:$PYTHONPATH PYTHONDONTWRITEBYTECODE=1
         sequencer node plan-upgrade --genesis genesis.bin --last-epoch {last_epoch} {changes} --output upgrade.toml
     """)
-    run(_adapt_guide(UPGRADES, "--set-file upgradePlan"))
+    run(_adapt_guide("--set-file upgradePlan"))
 
 
 def _wait_for_new_genesis(old_hash: str) -> None:
@@ -233,13 +232,13 @@ def upgrade_release() -> None:
         with _expect_restarts():
             _publish_plan()
             wait_for("the halt", lambda: "last_epoch_ended" in rpc.get_status()["problems"])
-            run(_adapt_guide(UPGRADES, "until kubectl logs"))
+            run(_adapt_guide("until kubectl logs"))
         last_block = rpc.call("eth_blockNumber")
         with _expect_restarts("testnet-rpc-0"):
             run("kubectl delete pod testnet-rpc-0")
         wait_for("a read during the halt", lambda: rpc.call("eth_blockNumber") == last_block)
         report("the restarted RPC node serves reads during the halt")
-        run(_adapt_guide(UPGRADES, "--set image="))
+        run(_adapt_guide("--set image="))
         _wait_for_new_genesis(old_hash)
 
 
@@ -255,17 +254,17 @@ def cut_power() -> None:
 def add_rpc_node() -> None:
     """Require that an RPC node with an empty volume joins the upgraded network."""
     with _expect_restarts():
-        run(_adapt_guide(UPGRADES, "cat /data/home/genesis.bin"))
-        run(_adapt_guide(UPGRADES, "kubectl replace"))
+        run(_adapt_guide("cat /data/home/genesis.bin"))
+        run(_adapt_guide("--from-file genesis.bin"))
         run(f"{HELM_UPGRADE} --set rpc.replicas=2")
 
 
 def stop_and_export() -> None:
     """Stop a validator's pod as for a recovery, export its state, and let it resume."""
     with _expect_restarts("testnet-a-0"):
-        run(_adapt_guide(UPGRADES, "touch /data/stop"))
+        run(_adapt_guide("touch /data/stop"))
         cluster.wait_for_log("testnet-a-0", "prepare", "waiting until /data/stop is removed")
-        run(_adapt_guide(UPGRADES, "-c prepare -- sequencer node export"))
+        run(_adapt_guide("-c prepare -- sequencer node export"))
         run("kubectl exec testnet-a-0 -c prepare -- rm /data/stop")
 
 

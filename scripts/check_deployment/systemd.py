@@ -11,7 +11,7 @@ PORT = 21003
 
 def build_wheels() -> None:
     """Run the guide's commands for the checkout, and keep their result in `dist`."""
-    run(f"cd '{ROOT}'\n{read_guide('operations.md', 'pip wheel')}")
+    run(f"cd '{ROOT}'\n{read_guide('guides/deployment.md', 'pip wheel')}")
     run(f"rm -rf dist && mv '{ROOT}/dist' .")
 
 
@@ -23,7 +23,7 @@ def install() -> None:
         sequencer node config set --home net/a rpc.listen 0.0.0.0:{PORT}
         cp -a net dist {guest.MOUNT_POINT}/
     """)
-    guest.run(read_guide("operations.md", "systemctl enable"))
+    guest.run(read_guide("guides/deployment.md", "systemctl enable"))
     guest.run("sync")
     Node(PORT).wait_until_healthy()
 

@@ -21,9 +21,8 @@ CONSTRAINTS = {
     "pattern": "matching `{}`",
 }
 USE_IN_SCRIPTS = (
-    "Commands print results to stdout and diagnostics to stderr. With `--json` they print one JSON value per line, and "
-    "the last line is the result. Besides the exit codes below, 3 means that a command has sent a "
-    "[payment](../guides/bridge.md#if-a-command-is-interrupted) but could not finish."
+    "[Errors and retries](../guides/errors.md#repeating-a-command) explains the exit codes, "
+    "and how to use the commands in scripts."
 )
 
 

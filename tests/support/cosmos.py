@@ -15,5 +15,5 @@ def find_wasmd(name: str = WRAPPED) -> Path:
     """Return the path of the stock or the wrapped binary. Without it, skip the test, which fails in CI."""
     path = shutil.which(name)
     if path is None:
-        pytest.skip(f"needs {name} on PATH; see 'A Cosmos SDK application' in docs/guides/your-chain.md")
+        pytest.skip(f"needs {name} on PATH; see docs/guides/cosmos.md")
     return Path(path)

@@ -17,16 +17,16 @@ DOCUMENTS = GUIDES | {"README": ROOT / "README.md"}
 _NEEDS_CLUSTER = "It needs a cluster. See scripts/check_deployment."
 EXEMPTIONS = {
     ("benchmarking", "The interpreter"): "It downloads a Python and replaces the environment, as .ci/run does.",
-    ("external-executors", "go install"): "It downloads geth and compiles it for minutes, as .ci/run does.",
-    ("your-chain", "go build"): "It compiles wasmd for minutes, as .ci/release does.",
-    ("operations", "Running as a service"): "It needs root and systemd. See scripts/check_deployment.",
-    ("operations", "Containers"): "It needs a Docker engine. See scripts/check_deployment.",
-    ("operations", "Kubernetes"): _NEEDS_CLUSTER,
-    ("operations", "Giving an executor a key"): _NEEDS_CLUSTER,
-    ("operations", "Growing a volume"): _NEEDS_CLUSTER,
-    ("upgrades", "kubectl "): _NEEDS_CLUSTER,
-    ("upgrades", "helm "): _NEEDS_CLUSTER,
-    ("upgrades", "Changing the image"): _NEEDS_CLUSTER,
+    ("geth", "go install"): "It downloads geth and compiles it for minutes, as .ci/run does.",
+    ("cosmos", "go build"): "It compiles wasmd for minutes, as .ci/release does.",
+    ("deployment", "Running as a service"): "It needs root and systemd. See scripts/check_deployment.",
+    ("deployment", "Containers"): "It needs a Docker engine. See scripts/check_deployment.",
+    ("kubernetes", "Install the chart"): _NEEDS_CLUSTER,
+    ("kubernetes", "Giving an executor a key"): _NEEDS_CLUSTER,
+    ("kubernetes", "Growing a volume"): _NEEDS_CLUSTER,
+    ("kubernetes", "kubectl "): _NEEDS_CLUSTER,
+    ("kubernetes", "helm "): _NEEDS_CLUSTER,
+    ("kubernetes", "Changing the image"): _NEEDS_CLUSTER,
 }
 """Why no test runs a part of a guide."""
 

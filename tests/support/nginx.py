@@ -1,4 +1,4 @@
-"""Run the `nginx.conf` of docs/operations.md on loopback."""
+"""Run the `nginx.conf` of docs/guides/proxy.md on loopback."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TIMEOUT_SECONDS = 60
 
 
 def read_nginx_config() -> str:
-    (config,) = read_blocks("operations", "Behind nginx", "nginx")
+    (config,) = read_blocks("proxy", "Behind nginx", "nginx")
     return config
 
 

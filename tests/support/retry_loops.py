@@ -1,4 +1,4 @@
-"""Load the loops with which the guide to bundles tries again after a timeout."""
+"""Load the loops with which the guide to errors tries again after a timeout."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.guides import read_blocks
 def load_retry_loops(between_attempts: Callable[[], object]) -> dict[str, Any]:
     """Return the guide's functions by name. They call `between_attempts` wherever they would pause."""
     names: dict[str, Any] = {}
-    for block in read_blocks("bundles", "Trying again after a timeout", "python"):
+    for block in read_blocks("errors", "Trying again after a timeout", "python"):
         exec(block, names)
     names["time"] = SimpleNamespace(sleep=lambda seconds: between_attempts())
     return names

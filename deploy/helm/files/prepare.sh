@@ -15,7 +15,7 @@ if [ "$ROLE" = rpc ]; then
   if [ -n "${ROLLUP:-}" ]; then
     # The accounts that `init` has generated would be lost with the volume, and so would their funds.
     if [ ! -e "/secret/$ordinal.gateway.pem" ]; then
-      echo "add $ordinal.gateway.pem to the Secret ${HOSTNAME%-*}-keys; see \"Kubernetes\" in docs/operations.md" >&2
+      echo "add $ordinal.gateway.pem to the Secret ${HOSTNAME%-*}-keys; see docs/guides/kubernetes.md" >&2
       exit 1
     fi
     install -m 600 "/secret/$ordinal.gateway.pem" /data/home/keys/gateway.pem
@@ -23,7 +23,7 @@ if [ "$ROLE" = rpc ]; then
   fi
 else
   # A home that was recreated on an empty volume would lack its votes, and could sign conflicting ones.
-  [ -d /data/home ] || echo 'waiting for /data/home; see "Kubernetes" in docs/operations.md'
+  [ -d /data/home ] || echo 'waiting for /data/home; see docs/guides/kubernetes.md'
   until [ -d /data/home ]; do sleep 1; done
   # The pod's group can read the files of a Secret, whereas only the node's user can read these copies in memory.
   # A Secret has no directories, so its entry 1.consensus.pem stands for the file consensus.pem of key set 1.
@@ -32,7 +32,7 @@ else
   done
   ln -sfT /keys /data/home/keys
 fi
-[ ! -e /data/stop ] || echo 'waiting until /data/stop is removed; see "On Kubernetes" in docs/guides/upgrades.md'
+[ ! -e /data/stop ] || echo 'waiting until /data/stop is removed; see "Running commands on a stopped node" in docs/guides/kubernetes.md'
 while [ -e /data/stop ]; do sleep 1; done
 ln -sfT /plan/upgrade.toml /data/home/upgrade.toml
 sequencer node config set --home /data/home "$@"

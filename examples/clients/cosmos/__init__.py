@@ -1,1 +1,1 @@
-"""An adapter that runs a Cosmos SDK application as a rollup (docs/guides/your-chain.md)."""
+"""An adapter that runs a Cosmos SDK application as a rollup (docs/guides/cosmos.md)."""

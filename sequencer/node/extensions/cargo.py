@@ -111,7 +111,7 @@ def _build_once(build: _Build, announcement: str, report: Report) -> Path:
         if not build.result.exists():
             _compile(build, announcement, report)
     except OSError as error:
-        remedy = "set XDG_CACHE_HOME to a writable directory, or install a service as docs/operations.md describes"
+        remedy = "set XDG_CACHE_HOME to a writable directory, or install a service (docs/guides/deployment.md)"
         raise BuildError(f"{error}; {remedy}") from error
     return build.result
 

@@ -4,7 +4,7 @@ The executors of a *private rollup* share a *secret*, and run their chain with `
 transaction to the secret's public key, and puts the resulting *entry* into her leg. The entry's *opening* lets a
 co-signer or an auditor check that one transaction. Users read the rollup with a `SealedQuery`, if its team allows it.
 
-The guide on encryption says who learns what, and the specification of the execution protocol has the formats.
+The guide to private rollups says who learns what, and the specification of the execution protocol has the formats.
 
 Example:
     from sequencer.sdk import private_rollups

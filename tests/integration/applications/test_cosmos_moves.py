@@ -101,7 +101,7 @@ def query_queue_on_rollup(url: str, address: str) -> bytes:
 
 
 def swap(terminal: Terminal) -> None:
-    (expected,) = read_blocks("your-chain", "Swap with the chain", "text")
+    (expected,) = read_blocks("cosmos", "Swap with the chain", "text")
     assert terminal.enter("python swap.py").output.split() == expected.split()
 
 
@@ -138,6 +138,12 @@ def send_late_swap(devnet: Devnet, program: str) -> bytes:
     return signed.id
 
 
+def read_resolved_height(devnet: Devnet) -> int:
+    """Return the height up to which the last executor reports all bundles of `hub` as decided."""
+    (hub,) = [rollup for rollup in devnet.call("hub-0", "seq_status")["rollups"] if rollup["name"] == "hub"]
+    return int(hub["resolved_height"])
+
+
 @pytest.fixture
 def environment(terminal: Terminal, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Set the guide's variable, and put a `wasmd` on PATH that leaves no files outside the test's directory."""
@@ -151,7 +157,7 @@ def environment(terminal: Terminal, tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.usefixtures("environment")
-@pytest.mark.guide("your-chain", "Move a running chain in", "Move the chain out")
+@pytest.mark.guide("cosmos", "Move a running chain in", "Move the chain out")
 def test_running_chain_moves_in_and_out_with_its_balances_contracts_and_parameters(terminal: Terminal) -> None:
     create_chain()
     comet = terminal.enter("wasmd start --home chain")
@@ -159,7 +165,7 @@ def test_running_chain_moves_in_and_out_with_its_balances_contracts_and_paramete
     terminal.stop(comet)
     terminal.follow("Move a running chain in", before="sequencer devnet")
     terminal.run("sequencer devnet", replace={"alpha,": "alpha,slow:executors=1,"})
-    (program,) = read_blocks("your-chain", "Swap with the chain", "python")
+    (program,) = read_blocks("cosmos", "Swap with the chain", "python")
     Path("swap.py").write_text(program)
 
     with Devnet.attach() as devnet:
@@ -172,12 +178,13 @@ def test_running_chain_moves_in_and_out_with_its_balances_contracts_and_paramete
         assert b'{"sum":%d}' % ANSWER in query_queue_on_rollup(devnet.get_url("hub-0"), queue)
 
         late_id = send_late_swap(devnet, program)
-        terminal.follow("Move the chain out", before="sleep")
+        terminal.follow("Move the chain out", before="seq_queryClient")
+        noted_height = devnet.get_height("val0")
+        assert read_resolved_height(devnet) < noted_height
         devnet.resume("slow-0")
+        wait_until(lambda: read_resolved_height(devnet) > noted_height, WAIT_SECONDS, "the bundles of hub")
         with devnet.client() as client:
             assert client.wait_for_final(late_id).status.name == "COMMIT"
-        terminal.run("sleep", replace={"60": 0})  # The test has waited for its only pending bundle instead.
-        devnet.wait_for_height(["hub-0"], devnet.get_height("val0"), WAIT_SECONDS)
         terminal.follow("Move the chain out")
 
     before = read_json("before.json")

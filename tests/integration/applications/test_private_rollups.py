@@ -146,7 +146,7 @@ def guess_first_amount(devnet: Devnet, rollup: str, sender: str, recipient: str)
     return None
 
 
-@pytest.mark.guide("encrypted-bundles", "example private")
+@pytest.mark.guide("private-rollups", "example private")
 def test_example_swaps_and_discloses_a_trade(terminal: Terminal) -> None:
     assert terminal.run("example private").has_printed("  alice     4,217 shares", "  bob       5,783 shares")
 

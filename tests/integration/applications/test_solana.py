@@ -17,7 +17,7 @@ from tests.support.terminal import Terminal
 
 
 @pytest.mark.release
-@pytest.mark.guide("your-chain", "example solana")
+@pytest.mark.guide("solana", "example solana")
 def test_solana_swap_commits_and_aborts_as_the_guide_shows(terminal: Terminal) -> None:
     job = terminal.run("example solana")
     assert job.has_printed("  solana  alice 1,000,010  bob   999,990", "  alpha   alice   999,986  bob 1,000,014")

@@ -64,29 +64,32 @@ def test_B10_commands_deposit_withdraw_force_and_exit_from_a_home_and_a_proof_fi
 
 @needs_geth
 @pytest.mark.guide("bridge", "Bridge to your own chain")
+@pytest.mark.guide("registration", "rollup register", "--executes", "account pay", "sequencer node", "set-executor")
 def test_A57_new_account_on_a_registered_geth_rollup_receives_swaps_and_withdraws(terminal: Terminal) -> None:
     terminal.start_pruned_devnet(replace={"--epoch-seconds 5": "--epoch-seconds 2"})
+    terminal.run("rollup register", replace={"--fund 0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266 ": ""})
+    terminal.follow("Register a rollup")
     terminal.follow(before="withdraw --to")
     wait_until(lambda: terminal.run("withdraw --to")["status"] == "paid", 120, "the payment")
     assert float(terminal.enter(f"cast balance $NEW --ether --rpc-url {terminal.devnet['l1']['rpc']}").output) == 1
 
 
 @needs_node
-@pytest.mark.guide("bridge", "Send a message")
+@pytest.mark.guide("l1-messages", "Send a message")
 def test_contracts_from_forge_exchange_a_message_in_each_direction_through_viem(terminal: Terminal) -> None:
     terminal.start_pruned_devnet()
     Path("sequencer").symlink_to(ROOT / "sequencer")
     terminal.follow(before="npm install")
     terminal.run("npm install", replace={"npm install --prefix greeter viem": f"ln -s {NODE_MODULES} greeter"})
     for language, path in (("solidity", "greeter/src/Greeters.sol"), ("js", "greeter/greet.mjs")):
-        (source,) = read_blocks("bridge", "Send a message", language)
+        (source,) = read_blocks("l1-messages", "Send a message", language)
         Path(path).write_text(source)
     terminal.enter(f"export FOUNDRY_SOLC={SOLC} L1_URL={terminal.devnet['l1']['rpc']}")
     terminal.follow()
 
 
 @needs_node
-@pytest.mark.guide("bridge", "Bridge an ERC-20 token")
+@pytest.mark.guide("l1-messages", "Bridge an ERC-20 token")
 def test_token_example_asks_for_its_packages_and_then_deposits_moves_withdraws_and_exits(terminal: Terminal) -> None:
     assert "npm install" in terminal.run("example", code=2).output
     Path("node_modules").symlink_to(NODE_MODULES)

@@ -35,7 +35,7 @@ def sign(key: bytes, **fields: Any) -> str:
     return to_hex(sign_transaction(transaction, key).raw)
 
 
-@pytest.mark.guide("external-executors", "Leave the network")
+@pytest.mark.guide("geth", "Leave the network")
 def test_chain_that_has_left_keeps_its_state_and_its_courier_cannot_send(terminal: Terminal) -> None:
     def ask_geth(method: str, *parameters: object) -> Any:
         return call_batch(f"http://{terminal.get_address(8545)}", method, [list(parameters)], WAIT_SECONDS)[0]

@@ -86,8 +86,11 @@ def pay_ether(url: str, rollup: str) -> int:
 
 @needs_geth
 @needs_foundry
-@pytest.mark.guide("external-executors", "Start two external rollups", "Use geth", "Register a rollup")
-@pytest.mark.guide("external-executors", "Run a rollup node", "Change the version of geth")
+@pytest.mark.guide("external-executors", "Start two external rollups")
+@pytest.mark.guide("registration", "Register a rollup")
+@pytest.mark.guide("geth", "Use geth")
+@pytest.mark.guide("rollup-nodes", "Run a rollup node")
+@pytest.mark.guide("geth", "Change the version of geth")
 @pytest.mark.guide("external-executors", "Replace a key", "Promote a standby")
 def test_A53_geth_rollup_of_the_guide_registers_and_moves_to_an_operators_geth_a_new_key_and_a_standby(
     terminal: Terminal,

@@ -1,4 +1,4 @@
-"""Follow docs/operations.md, using the commands and files in the document itself.
+"""Follow docs/operations.md and the guides to the proxy and the genesis, using their own commands and files.
 
 The test with several hosts runs this module as a script in new user, mount, network and pid namespaces. The script
 gives each host its own network namespace on a bridge. When it exits, the kernel removes all its processes, interfaces
@@ -47,8 +47,8 @@ HEAD = b"POST / HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\
 
 
 @pytest.mark.release
-@pytest.mark.guide("operations", "1. Each operator generates keys", "2. The coordinator assembles the genesis")
-@pytest.mark.guide("operations", "3. Each operator completes their home")
+@pytest.mark.guide("genesis", "1. Each operator generates keys", "2. The coordinator assembles the genesis")
+@pytest.mark.guide("genesis", "3. Each operator completes their home")
 def test_validator_starts_from_an_assembled_genesis(terminal: Terminal, capsys: pytest.CaptureFixture[str]) -> None:
     cli = JsonCli(capsys)
     account = {"0xADDRESS": terminal.run("account new")["address"]}
@@ -73,8 +73,9 @@ def test_validator_runs_with_encrypted_keys(terminal: Terminal) -> None:
 
 
 @pytest.mark.release
-@pytest.mark.guide("operations", "Validators on several hosts", "Configuration", "Behind nginx", "Full nodes")
-@pytest.mark.guide("operations", "Sending a bundle through the proxy", "Moving a validator", "Metrics and logs")
+@pytest.mark.guide("operations", "Validators on several hosts", "Configuration", "Full nodes")
+@pytest.mark.guide("proxy", "Behind nginx", "Sending a bundle through the proxy")
+@pytest.mark.guide("operations", "Moving a validator", "Metrics and logs")
 @pytest.mark.timeout(600)
 def test_validators_set_up_from_the_guide_finalize_bundles_before_and_after_moving(terminal: Terminal) -> None:
     tools = ("unshare", "nsenter", "ip", "nginx", "openssl", "curl")
@@ -253,7 +254,7 @@ class Hosts(Terminal):
 def follow_guide() -> None:
     hosts = Hosts(pickle.load(sys.stdin.buffer), "a", "b", "c", "d", "full", "admin")
     Path("nginx.conf").write_text(read_nginx_config())
-    Path("swap.json").write_text(read_blocks("operations", "Sending a bundle through the proxy", "json")[0])
+    Path("swap.json").write_text(read_blocks("proxy", "Sending a bundle through the proxy", "json")[0])
     run(
         "openssl req -x509 -newkey ed25519 -nodes -subj /CN=d -addext subjectAltName=DNS:d.example.org "
         "-keyout d.example.org.key -out d.example.org.crt"

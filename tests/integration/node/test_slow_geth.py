@@ -91,7 +91,7 @@ async def test_A37_setting_of_the_guide_is_named_if_a_busy_geth_answers_with_a_t
         await client.ask(api.OpenClient())
         with pytest.raises(UnreachableError, match=TIMEOUT_SETTING):
             await client.geth.rpc.call("eth_call", ENDLESS_CALL)
-    assert TIMEOUT_SETTING in (ROOT / "docs/guides/external-executors.md").read_text()
+    assert TIMEOUT_SETTING in (ROOT / "docs/guides/geth.md").read_text()
 
 
 async def test_call_of_a_user_ends_in_geth_when_the_node_abandons_it(tmp_path: Path) -> None:

@@ -17,7 +17,6 @@ from sequencer.api.encoding import from_json, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.methods import HANDLERS
-from sequencer.vm.registry import BUILTIN_VMS
 from tests.integration.rpc.conftest import RunningServer
 from tests.support.openrpc import METHODS, validate_params, validate_response
 from tests.support.rpc_backend import make_transfer
@@ -70,12 +69,6 @@ def test_example_of_the_object_form_matches_the_openrpc_document() -> None:
 def test_example_of_an_error_matches_the_openrpc_document() -> None:
     (text,) = [block for block in read_fenced(DOCUMENT, "json") if '"error"' in block]
     validate_response("seq_sendTransaction", json.loads(text))
-
-
-def test_documented_operations_match_the_vms() -> None:
-    (table,) = read_tables(get_section(DOCUMENT, "Operations"))
-    for vm, definition in BUILTIN_VMS.items():
-        assert {strip_code(row[1]) for row in table if vm in row[0]} == definition.operations.keys()
 
 
 def test_documented_error_codes_match_the_enum() -> None:

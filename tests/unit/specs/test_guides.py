@@ -8,9 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.guides import EXEMPTIONS, GUIDES, Step, list_steps, parse_steps
 from tests.support.repository import get_sources
 from tests.support.terminal import Terminal
+from tests.unit.specs.markdown import get_section, read_tables, strip_code
 
 SAMPLE = """
 # One
@@ -43,6 +45,12 @@ def test_every_command_of_the_guides_is_run_by_a_test_or_exempt() -> None:
 @pytest.mark.parametrize(("name", "part"), list(EXEMPTIONS))
 def test_exemption_applies_to_a_command(name: str, part: str) -> None:
     assert any(step.is_in(part) for step in parse_steps(GUIDES[name].read_text()))
+
+
+def test_documented_operations_match_the_vms() -> None:
+    (table,) = read_tables(get_section(GUIDES["bundles"].read_text(), "Operations and their outputs"))
+    for vm, definition in BUILTIN_VMS.items():
+        assert {strip_code(row[1]) for row in table if vm in row[0]} == definition.operations.keys()
 
 
 def test_blocks_are_split_into_hosts_commands_and_output() -> None:
