@@ -41,6 +41,8 @@ def print_outcome(result: Mapping[str, object], as_json: bool) -> None:
         fields["height"] = f"{result['height']} (decided at {result['decided_height']})"
     if result.get("status") == "published":
         fields["note"] = "no executor has vouched for the effect, so ask the rollup whether it has run"
+    elif result.get("status") == "aborted" and "encrypted_id" in result:
+        fields["note"] = "the bundle has been decrypted, so others can read it and act before you send it again"
     print_result(result if as_json else fields, as_json)
     would_fail = result.get("predicted_status") in ("abort", "inadmissible") or result.get("failures")
     if result.get("status") == "aborted" or would_fail:

@@ -6,7 +6,8 @@ import json
 import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from hashlib import sha256
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -16,10 +17,13 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
+from sequencer.api.genesis_file import read_genesis
+from sequencer.cli.light import get_payments_directory
 from sequencer.cli.main import main
+from sequencer.cli.sending import payments
 from sequencer.sdk.builder import DEFAULT_VALID_SECONDS
 from sequencer.sdk.evm import derive_key
-from sequencer.sdk.sending.journal import PaymentJournal
+from sequencer.sdk.sending.journal import PaymentJournal, Signed
 from sequencer.sdk.sending.submission import Submission
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call
@@ -99,6 +103,16 @@ def test_interrupted_command_continues_once_and_then_pays_again(devnet: Devnet, 
     assert (json.loads(repeated.stdout)["id"], payment.count()) == (item_id, 1)
     assert run_json(devnet, *payment.words)["id"] != item_id
     assert payment.count() == 2
+
+
+def test_another_spelling_of_the_same_payment_continues_it(devnet: Devnet) -> None:
+    accounts = {entry["name"]: entry for entry in devnet.ready["accounts"]}
+    words = ["account", "send", "--amount", "3"]
+    (item_id,) = interrupt(devnet, [*words, "--from", "carol", "--to", "dave"], "finish")
+    respelt = ["--from", accounts["carol"]["key_file"], "--to", accounts["dave"]["address"]]
+    assert run_json(devnet, *words, *respelt)["id"] == item_id
+    (item_id,) = interrupt(devnet, ["bundle", "publish", "log", "once", "--from", "carol"], "finish")
+    assert run_json(devnet, "bundle", "publish", "log", "once", "--from", respelt[1])["id"] == item_id
 
 
 def test_ctrl_c_after_the_outcome_leaves_the_exit_code(devnet: Devnet, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -202,3 +216,15 @@ def test_command_that_cannot_keep_a_journal_pays_nothing(devnet: Devnet, journal
     command = run_cli(devnet, *payment.words)
     assert "XDG_STATE_HOME" in command.stderr
     assert (command.returncode, payment.count()) == (2, 0)
+
+
+def test_journal_that_an_earlier_release_has_named_after_the_typed_arguments_is_found(devnet: Devnet) -> None:
+    genesis = read_genesis(Path(devnet.ready["genesis"]))
+    typed = ("deposit", None, "chain", 10**9, "bob")
+    path = get_payments_directory(genesis) / f"{sha256(repr(typed).encode()).hexdigest()}.json"
+    with PaymentJournal.open(path) as journal:
+        journal.add("deposit", Signed(b"id", b"raw"))
+    with ExitStack() as stack:
+        assert payments.Payment(stack, label="").open(genesis, "deposit", b"in one spelling", typed=typed).ids == [
+            b"id"
+        ]
