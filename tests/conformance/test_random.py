@@ -20,7 +20,7 @@ from sequencer.execution.atomicity.clock import advance_clock
 from sequencer.execution.engine.block_run import BlockRun
 from sequencer.protocol.pricing import PriceRule
 from sequencer.protocol.secured_rollups.window_clock import WindowClock
-from sequencer.testing.conformance import shrinking
+from sequencer.testing import shrinking
 from sequencer.testing.conformance.vectors import read_vectors
 from sequencer_spec.draws.catalogue import DRAWS, Draw
 from sequencer_spec.draws.sampler import Sampler
