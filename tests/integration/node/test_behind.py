@@ -22,7 +22,8 @@ PAYEE = make_address(0)
 PAYMENTS = 22
 OPEN_METHODS = {
     *("seq_status", "seq_votes", "seq_getEvidence", "seq_genesis", "seq_subscribe", "rpc.discover", "dev_accounts"),
-    *("seq_getBlock", "seq_getBlocks", "seq_validators", "seq_getEpochChanges", "seq_getClaims", "seq_getSolvency"),
+    *("seq_getBlock", "seq_getBlocks"),
+    *("seq_findBlocks", "seq_validators", "seq_getEpochChanges", "seq_getClaims", "seq_getSolvency"),
     *("dev_getRoots", "seq_getRollupState", "seq_getClientBlocks"),
 }
 

@@ -47,6 +47,8 @@ class FaultController:
         receives each verb as JSON.
         """
         self.faults: list[Fault] = []
+        self.starting: set[str] = set()
+        """The nodes whose new processes do not listen yet."""
         self._homes = homes
         self._children = children
         self._start_node = start_node
@@ -277,7 +279,11 @@ class FaultController:
         node = self._names[index]
         for kind in ("pause", "stall_writes"):  # A node whose writes are stalled could not start.
             self._remove(kind, node)
-        await self._start_node(index, self._get_node_faults(node))
+        self.starting.add(node)
+        try:
+            await self._start_node(index, self._get_node_faults(node))
+        finally:
+            self.starting.remove(node)
         for kind in ("kill", "power_cut"):
             self._remove(kind, node)
 

@@ -1,6 +1,7 @@
 // Shows calldata, results, errors and logs. Those that fit a signature from the server are decoded, and others appear in hex.
 
 import { addressLink, code, formatNumber, html } from "./dom.js";
+import { request } from "./rpc.js";
 
 const MAX_SHOWN_BYTES = 260;
 /** Offsets can point at the same data many times, so short data could otherwise decode to a huge value. */
@@ -12,7 +13,7 @@ let signatures = new Map();
 
 /** Fetches the signatures again, because a devnet's project may have compiled new contracts. */
 export async function loadSignatures() {
-  const response = await fetch("dashboard/signatures.json");
+  const response = await request("dashboard/signatures.json");
   if (response.ok) signatures = new Map(Object.entries(await response.json()));
 }
 

@@ -1,12 +1,12 @@
 // Describes an account of the sequencer, which is an Ed25519 key with a fee balance and assets on rollups.
 
 import { addressLink, code, formatNumber, html, listFields, note, table } from "./dom.js";
-import { call } from "./rpc.js";
+import { call, ifNotFound } from "./rpc.js";
 
 const formatAmount = (amount) => formatNumber(BigInt(amount));
 
 /** Returns the named accounts of a devnet. Any other network has none. */
-export const listNamedAccounts = () => call("dev_accounts").catch(() => []);
+export const listNamedAccounts = () => call("dev_accounts").catch(ifNotFound([]));
 
 export const accountLink = (address, name) => [name && `${name} `, addressLink(address)];
 

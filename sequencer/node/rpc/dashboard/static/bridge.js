@@ -6,9 +6,9 @@ import { call } from "./rpc.js";
 const GWEI_PER_ETHER = 1_000_000_000n;
 const PROBLEM_LABELS = { freeze_near: "Freeze is near", inbox_stuck: "Inbox stuck", checkpoints_stuck: "Checkpoints stuck" };
 
-export async function updateBridge() {
+export async function updateBridge({ status }) {
   const bridge = await call("seq_bridgeStatus");
-  const { problems } = await call("seq_status");
+  const { problems } = status;
   const own = Object.entries(problems).filter(([problem]) => problem in PROBLEM_LABELS);
   document.getElementById("bridge-section").hidden = false;
   const anchored = bridge.anchored_epochs > 0;

@@ -1,19 +1,23 @@
 // Follows the certified blocks of one node and keeps a bounded summary of them. Nothing here is verified.
 
 import { listChains } from "./evm.js";
-import { findFailedChain, isDiscarded, ranOnChains } from "./outcomes.js";
+import { findFailedChain, isDiscarded, mayBePublished, ranOnChains } from "./outcomes.js";
 import { explainAbortKind } from "./reasons.js";
 import { call, readHistogram } from "./rpc.js";
+import { describeStatus } from "./trace.js";
 
+/** Of older blocks, the page reads only the latest that have transactions. */
 const MAX_CATCH_UP_BLOCKS = 300;
-const MAX_DIGESTS = 20_000;
+/** The most heights that seq_findBlocks returns. */
+const MAX_FOUND_BLOCKS = 100;
+const MAX_DIGESTS = 2000;
 const MAX_VIEWS = 128;
 const MAX_ACTIVE_BLOCKS = 40;
 const MAX_TRANSACTIONS_PER_BLOCK = 8;
 const MAX_REASONS = 50;
 const MAX_REVERTIBLE_BLOCKS = 10_000;
-/** The node replays a transaction to find the chain that failed, so one update asks about only this many. */
-const MAX_EXPLAINED_ABORTS = 8;
+/** Explaining an outcome costs the node a trace or a replay, so one update asks about only this many. */
+const MAX_EXPLAINED = 8;
 const HISTORY_SECONDS = 60;
 const LATENCY_SAMPLES = 30;
 const OUTCOMES = { COMMIT: "committed", ABORT: "aborted" };
@@ -47,6 +51,12 @@ export function readTransactions(block) {
     .map((result) => ({ ...result, height: block.height, isDecrypted: result.index < block.plaintext_count, rollups: [...(rollupsById.get(result.id) ?? [])] }));
 }
 
+/** Returns a block's decisions on the bundles that earlier blocks have ordered, as {id, status, reason}. */
+export function readDecisions(block) {
+  const admitted = new Set(block.results.filter(({ status }) => status !== "inadmissible").map(({ id }) => id));
+  return block.outcomes.filter(({ id }) => !admitted.has(id)).map(({ id, outcome, reason }) => ({ id, status: OUTCOMES[outcome], reason }));
+}
+
 function pushBounded(list, entry, limit) {
   list.push(entry);
   if (list.length > limit) list.shift();
@@ -78,8 +88,9 @@ export class Chain {
   activeBlocks = [];
   /** The heights of the latest blocks by their hashes and commitments. The API cannot find a block by its hash. */
   heightsByDigest = new Map();
-  /** The number of aborts by the sentence that explains them. */
+  /** The number of aborts by the sentence that explains them, and the height from which none is missing. */
   abortReasons = new Map();
+  firstHeight = 1;
   /** The number of decided transactions in each second of block time, as {second, count}. */
   throughput = [];
   /** The mean block latency between readings of the metrics, in milliseconds. */
@@ -98,13 +109,35 @@ export class Chain {
     if (status.revert_count !== this.status?.revert_count) await this.#forgetDiscarded(status);
     this.status = status;
     const last = Math.min(status.height, status.certified_height);
-    const from = Math.max(this.height + 1, status.oldest_height, last - MAX_CATCH_UP_BLOCKS);
+    const next = this.height + 1;
+    const from = Math.max(next, status.oldest_height, last - MAX_CATCH_UP_BLOCKS);
     if (from > last) return;
+    if (from > next) await this.#skipTo(from);
     const { blocks } = await call("seq_getBlocks", { from, until: last + 1 });
-    // Blocks that were not read must not appear as idle seconds, and may have decided a pending bundle.
-    if (from > this.height + 1) [this.throughput, this.activeBlocks] = [[], []];
     for (const block of blocks) await this.#add(block);
-    await this.#nameFailedChains(from);
+    await this.#nameFailedChains(next);
+    await this.#markPublished().catch(() => {}); // A node that is behind refuses, and is asked again.
+  }
+
+  async #markPublished() {
+    const unchecked = this.activeBlocks.flatMap((block) => block.transactions).filter((each) => !each.isChecked && mayBePublished(this.status, each));
+    for (const transaction of unchecked.slice(-MAX_EXPLAINED)) {
+      const receipt = await call("seq_getBundleReceipt", { id: transaction.id });
+      transaction.isChecked = true;
+      if (receipt.status === "committed") transaction.status = describeStatus(receipt);
+    }
+  }
+
+  /** Reads the blocks with transactions below this height. If some are out of reach, the summary begins after them. */
+  async #skipTo(until) {
+    const heights = await call("seq_findBlocks", { from: this.height + 1, until });
+    const first = heights.length === MAX_FOUND_BLOCKS ? heights[0] : this.status.oldest_height;
+    if (first > this.height + 1) {
+      // Blocks that were not read must not appear as idle seconds, and may have decided a pending bundle.
+      [this.firstHeight, this.throughput, this.activeBlocks, this.#revertible] = [first, [], [], []];
+      this.abortReasons.clear();
+    }
+    for (const height of heights) await this.#add(await call("seq_getBlock", { height }));
   }
 
   /** A revert discards the newest blocks, so the search ends at the first block that has survived. */
@@ -127,7 +160,7 @@ export class Chain {
   async #nameFailedChains(fromHeight) {
     const transactions = this.activeBlocks.filter(({ height }) => height >= fromHeight).flatMap((block) => block.transactions);
     const aborted = transactions.filter((transaction) => transaction.status === "aborted" && ranOnChains(this.status, transaction));
-    for (const transaction of aborted.slice(-MAX_EXPLAINED_ABORTS)) {
+    for (const transaction of aborted.slice(-MAX_EXPLAINED)) {
       transaction.failedChain = await findFailedChain(listChains(this.status), transaction);
       if (!transaction.failedChain) continue;
       const { aborts } = this.#revertible.findLast(({ height }) => height === transaction.height);

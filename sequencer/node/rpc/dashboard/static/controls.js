@@ -5,26 +5,35 @@ import { call } from "./rpc.js";
 
 export const hasControls = !document.getElementById("controls").hidden;
 
+/** The devnet runs one fault command at a time, so a second click would only queue a surprise. */
+let isChangingFaults = false;
+
+const isFault = (method) => method.startsWith("fault_");
+
+/** A button that is `disabled` would lose the focus. */
 const button = (text, method, params = {}, isEnabled = true) =>
   html("button", {
     "data-method": method,
     "data-params": JSON.stringify(params),
     "aria-label": params.node ? `${text} ${params.node}` : false,
-    disabled: !isEnabled && "",
+    "aria-disabled": (!isEnabled || (isFault(method) && isChangingFaults)) && "true",
   }, text);
 
 /** Handles the clicks on all buttons of this module, and calls `onDone` after each. */
 export function startControls(onDone) {
   document.addEventListener("click", async ({ target }) => {
-    const { method, params } = target.closest("button")?.dataset ?? {};
-    if (!method) return;
+    const { method, params } = target.closest("button:not([aria-disabled])")?.dataset ?? {};
+    if (!method || (isFault(method) && isChangingFaults)) return;
     render("control-error");
-    await call(method, JSON.parse(params), method.startsWith("fault_") ? "control" : "./").catch((error) => render("control-error", error.message));
+    if (isFault(method)) isChangingFaults = true;
+    // A node can take long to start, and the devnet limits that time itself.
+    await call(method, JSON.parse(params), isFault(method) ? "control" : "./", null).catch((error) => render("control-error", error.message));
+    if (isFault(method)) isChangingFaults = false;
     await onDone();
   });
 }
 
-export function renderControls({ nodes }) {
+export function renderControls({ nodes } = { nodes: [] }) {
   const group = (title, ...buttons) => html("div", { class: "group" }, html("h2", {}, title), buttons);
   const validators = nodes.filter(({ role }) => role === "validator").map(({ name }) => name);
   const half = Math.ceil(validators.length / 2);
@@ -32,7 +41,7 @@ export function renderControls({ nodes }) {
   render(
     "controls",
     group("Send a bundle", button("That commits", "sample_send", { outcome: "commit" }), button("That aborts", "sample_send", { outcome: "abort" })),
-    group("Network", button("Partition", "fault_partition", { groups }, validators.length > 1), button("Heal", "fault_heal")),
+    group("Network", button("Partition", "fault_partition", { groups }, validators.length > 1), button("Heal", "fault_heal", {}, !nodes.some(({ state }) => state === "starting"))),
   );
 }
 
@@ -40,8 +49,8 @@ export function makeNodeButtons({ name, state }, hasPeers) {
   const isolate = button("Isolate", "fault_partition", { groups: [[name]] }, hasPeers);
   isolate.setAttribute("aria-label", `Isolate ${name}`);
   return [
-    state === "dead" ? button("Restart", "fault_restart", { node: name }) : button("Kill", "fault_kill", { node: name }),
-    state === "paused" ? button("Resume", "fault_resume", { node: name }) : button("Pause", "fault_pause", { node: name }, state !== "dead"),
+    state === "dead" ? button("Restart", "fault_restart", { node: name }) : button("Kill", "fault_kill", { node: name }, state !== "starting"),
+    state === "paused" ? button("Resume", "fault_resume", { node: name }) : button("Pause", "fault_pause", { node: name }, state === "running"),
     isolate,
   ];
 }

@@ -92,8 +92,8 @@ function drawBundle({ id, status, reason, failedChain }, x, ys) {
   );
 }
 
-/** Draws one validator's votes in the latest views, as the page's node has seen them. */
-export function drawVotes({ status, views, blocks, committee }, { index, name }) {
+/** Draws one validator's votes in the latest views, as the page's node has seen them. Only a peer `isHeard` directly. */
+export function drawVotes({ status, views, blocks, committee }, { index, name }, isHeard) {
   const { validators, leader_schedule: schedule } = committee;
   const last = Math.max(status.view, views.at(-1)?.view ?? 0);
   const first = Math.max(views[0]?.view ?? last, last - SHOWN_VIEWS + 1);
@@ -106,8 +106,9 @@ export function drawVotes({ status, views, blocks, committee }, { index, name })
     const kinds = VOTE_KINDS.filter((kind) => votes?.[kind].includes(index));
     const summary = `View ${view}, led by ${validators[leader].name}. Quorums: ${votes?.certificates.join(", ") || "none"}.`;
     const abstention = votes?.abstention ? ` ${status.name} ${votes.abstention}.` : "";
-    const title = svg("title", {}, `${summary} Votes of ${name}: ${kinds.join(", ") || "none"}.${abstention}`);
-    const cell = svg("rect", { class: `vote ${kinds.at(-1) ?? "absent"}`, x, width: size, height: size, rx: 3 }, title);
+    const seen = `Votes of ${name} that ${status.name} has ${isHeard ? "received" : "seen in certificates"}: ${kinds.join(", ") || "none"}.`;
+    const title = svg("title", {}, `${summary} ${seen}${abstention}`);
+    const cell = svg("rect", { class: `vote ${kinds.at(-1) ?? (isHeard ? "absent" : "unknown")}`, x, width: size, height: size, rx: 3 }, title);
     const dot = leader === index && svg("circle", { class: "leader", cx: x + size / 2, cy: size / 2, r: 2.5 });
     parts.push(svg("a", { href: height ? searchUrl(height) : false, tabindex: -1 }, cell, dot));
   }

@@ -32,6 +32,7 @@ function updateChildren(target, source) {
     else if (old.isEqualNode(node)) return;
     else if (old.nodeName !== node.nodeName || !(node instanceof Element)) old.replaceWith(node);
     else {
+      if (old instanceof HTMLDetailsElement) node.open = old.open; // The reader may have opened or closed it.
       for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
       for (const { name, value } of node.attributes) old.setAttribute(name, value);
       updateChildren(old, node);
@@ -39,7 +40,7 @@ function updateChildren(target, source) {
   });
 }
 
-const MAX_SHORTENED = 10_000;
+const MAX_SHORTENED = 2000;
 /** The latest values that the page has shortened. A node can complete an id, but it has no index of addresses. */
 export const shortened = new Set();
 
@@ -59,13 +60,18 @@ export const addressLink = (address, isShort = false) =>
   html("a", { href: searchUrl(address), title: address }, code(isShort ? shorten(address) : address));
 export const note = (...children) => html("p", { class: "note" }, children);
 
+export const noteOmitted = (shown, total, what, end = "first") =>
+  total > shown && note(`These are the ${end} ${shown} of ${formatNumber(total)} ${what}.`);
+
 /** Lists the fields that have a value. */
 export function listFields(fields) {
   const present = Object.entries(fields).filter(([, value]) => value || value === 0);
   return html("dl", {}, present.map(([name, value]) => [html("dt", {}, name), html("dd", {}, value)]));
 }
 
+/** Returns a table that scrolls if it is too wide. A layout that hides the headings can show each cell's `data-label`. */
 export function table(headings, rows) {
-  const row = (tag, cells) => html("tr", {}, cells.map((cell) => html(tag, {}, cell)));
-  return html("table", {}, html("thead", {}, row("th", headings)), html("tbody", {}, rows.map((cells) => row("td", cells))));
+  const row = (tag, cells) => html("tr", {}, cells.map((cell, index) => html(tag, { "data-label": headings[index] }, cell)));
+  const body = html("tbody", {}, rows.map((cells) => row("td", cells)));
+  return html("div", { class: "scroll" }, html("table", {}, html("thead", {}, row("th", headings)), body));
 }

@@ -1,7 +1,7 @@
 // Shows how the committee has changed in the latest epochs, and how it will change in the next.
 
 import { formatNumber, heightLink, render, renderCard, table } from "./dom.js";
-import { call } from "./rpc.js";
+import { call, ifNotFound } from "./rpc.js";
 
 const RECENT_EPOCHS = 6;
 
@@ -21,7 +21,7 @@ function describeChange(before, after) {
 async function listCommittees(current) {
   const committees = [current];
   while (committees[0].epoch > Math.max(0, current.epoch - RECENT_EPOCHS)) {
-    const found = await call("seq_validators", { epoch: committees[0].epoch - 1 }).catch(() => null);
+    const found = await call("seq_validators", { epoch: committees[0].epoch - 1 }).catch(ifNotFound(null));
     if (!found) break;
     committees.unshift(found);
   }

@@ -2,7 +2,7 @@
 
 import { isKnownCall, showBytes, showCustomError, showInput, showLog, showOutput } from "./abi.js";
 import { hasControls } from "./controls.js";
-import { addressLink, code, formatNumber, hashLink, html, listFields, note, searchUrl, statusLabel, table } from "./dom.js";
+import { addressLink, code, formatNumber, hashLink, html, listFields, note, noteOmitted, searchUrl, statusLabel, table } from "./dom.js";
 import { call } from "./rpc.js";
 
 const MAX_ADDRESS_TRANSACTIONS = 10;
@@ -19,7 +19,6 @@ export const callChain = (name, method, ...params) => call(method, params, `evm/
 export const blockLink = (name, number, text = Number(number)) => html("a", { href: searchUrl(`${name} ${Number(number)}`) }, text);
 
 const formatQuantity = (quantity) => formatNumber(BigInt(quantity));
-const noteOmitted = (shown, total, what) => total > shown && note(`These are the first ${shown} of ${formatNumber(total)} ${what}.`);
 
 function formatUnits(quantity, decimals, unit) {
   const [amount, scale] = [BigInt(quantity), 10n ** BigInt(decimals)];
@@ -37,7 +36,7 @@ function listTransactions(name, transactions, receipts) {
     formatEther(value),
     Number(receipts[index].status) ? statusLabel("committed", "succeeded") : statusLabel("aborted", "failed"),
   ]);
-  return html("div", { class: "scroll" }, table(["Transaction", "Block", "Sender", "Target", "Value", "Result"], rows));
+  return html("div", { class: "nowrap" }, table(["Transaction", "Block", "Sender", "Target", "Value", "Result"], rows));
 }
 
 /** Returns an account's state and latest transactions on one chain. */

@@ -7,38 +7,49 @@ import { searchUrl } from "./dom.js";
 import { updateEpochs } from "./epochs.js";
 import { renderOverview } from "./overview.js";
 import { call, repeat } from "./rpc.js";
-import { showSearchResult } from "./search.js";
+import { followSearchResult, showSearchResult } from "./search.js";
 import { updateSecurity } from "./security.js";
 import { updateSolvency } from "./solvency.js";
 import { refreshStaking } from "./staking.js";
 
 const BLOCKS_POLL_MS = 500;
 const CLUSTER_POLL_MS = 1000;
-const STAKING_POLL_MS = 2000;
-const METRICS_POLL_MS = 2000;
+const CARD_POLL_MS = 2000;
 
 const chain = new Chain();
 let failure;
 
 async function refresh() {
-  const previous = chain.status;
   failure = await chain.update().catch((error) => error);
-  if (previous && previous.revert_count !== chain.status.revert_count) showSearchResult(chain, { shouldScroll: false });
   renderOverview(chain, failure);
 }
 
 async function refreshCluster() {
-  chain.cluster = await call("cluster_status").catch(() => ({ summary: [], nodes: [] }));
-  chain.nodeUrl = chain.cluster.nodes.find(({ status }) => status)?.rpc;
+  chain.cluster = await call("cluster_status").catch(() => undefined); // The banner reports a devnet that has stopped.
+  chain.nodeUrl = chain.cluster?.nodes.find(({ status }) => status)?.rpc;
   renderControls(chain.cluster);
   renderOverview(chain, failure);
 }
 
-document.getElementById("search").addEventListener("submit", (event) => {
-  event.preventDefault();
-  const url = searchUrl(event.target.elements.query.value.trim());
+/** Keeps the card around the element with this id up to date, and marks it for as long as that fails. */
+function followCard(id, update, pauseMs = CARD_POLL_MS) {
+  const card = document.getElementById(id).closest("section");
+  const mark = (isOutdated) => void card.classList.toggle("outdated", isOutdated);
+  repeat(() => update(chain).then(() => mark(Boolean(failure)), () => mark(true)), pauseMs);
+}
+
+/** The browser reports no change if the fragment stays the same, but the reader still expects to see the result. */
+function navigate(url) {
   if (url === location.hash) showSearchResult(chain);
   else location.hash = url;
+}
+
+document.getElementById("search").addEventListener("submit", (event) => {
+  event.preventDefault();
+  navigate(searchUrl(event.target.elements.query.value.trim()));
+});
+document.addEventListener("click", ({ target }) => {
+  if (target.closest("a")?.getAttribute("href") === location.hash) showSearchResult(chain);
 });
 addEventListener("hashchange", () => showSearchResult(chain));
 addEventListener("resize", () => renderOverview(chain, failure));
@@ -53,12 +64,11 @@ if (hasControls) {
 await refresh();
 showSearchResult(chain);
 repeat(refresh, BLOCKS_POLL_MS);
-repeat(() => refreshStaking(chain).catch(() => {}), STAKING_POLL_MS); // The banner reports a node that is down.
-// The call fails on a network without an L1.
-repeat(() => updateBridge().catch(() => {}), METRICS_POLL_MS);
-// The banner already reports a failed request.
-repeat(() => updateEpochs(chain).catch(() => {}), BLOCKS_POLL_MS);
+followSearchResult(chain);
+followCard("slashings", refreshStaking);
+followCard("epochs", updateEpochs, BLOCKS_POLL_MS);
+followCard("bridge", updateBridge); // The call fails on a network without an L1, where the card stays hidden.
+followCard("security", updateSecurity);
+followCard("solvency", updateSolvency);
 // A proxy may hide the metrics. The latency then stays blank, and the banner reports a node that is down.
-repeat(() => chain.updateLatency().catch(() => {}), METRICS_POLL_MS);
-repeat(() => updateSecurity().catch(() => {}), METRICS_POLL_MS);
-repeat(() => updateSolvency().catch(() => {}), METRICS_POLL_MS);
+repeat(() => chain.updateLatency().catch(() => {}), CARD_POLL_MS);

@@ -4,7 +4,7 @@
 
 import { hasControls, makeNodeButtons } from "./controls.js";
 import { drawVotes, SHOWN_VIEWS } from "./diagrams.js";
-import { code, formatNumber, html, render, statusLabel, table } from "./dom.js";
+import { code, formatNumber, html, note, render, statusLabel, table } from "./dom.js";
 import { describeStake } from "./staking.js";
 
 export const SLOW_SECONDS = 5;
@@ -18,20 +18,34 @@ const MAX_NAMES_IN_BANNER = 5;
 /** The peer name of a validator that joined after the genesis ends in #ID. */
 export const isAmong = (connected, name) => connected.some((peer) => peer.split("#")[0] === name);
 
+/** A validator sends its votes to the validators that it reaches. Other nodes see only those in certificates. */
+const isHeard = (observer, name) => observer.role === "validator" && (observer.name === name || isAmong(observer.connected, name));
+
 /** Returns the nodes of the devnet, followed by the other validators and candidates. */
 function listNodes({ status, committee, stakes, cluster }) {
-  const known = cluster?.nodes ?? [{ name: status.name, role: status.role, state: "running", status }];
+  const own = status.problems ? { state: "running", status } : { state: "unreachable" };
+  const known = cluster?.nodes ?? (hasControls ? [] : [{ name: status.name, role: status.role, ...own }]);
   const nodes = new Map(known.map((node) => [node.name, node]));
   for (const { name } of [...committee.validators, ...stakes.slice(0, committee.validators.length + MAX_CANDIDATES)]) {
     if (!nodes.has(name)) nodes.set(name, { name, role: "validator" });
   }
+  const sides = findSides(cluster?.faults ?? []);
   const highest = Math.max(...known.map((node) => node.status?.height ?? 0));
   return [...nodes.values()].map((node) => {
     const member = committee.validators.find(({ name }) => name === node.name);
     const [tone, condition, symptoms] = assess(node, member, status, highest);
     const isExplained = symptoms?.every((symptom) => node.explained?.includes(symptom));
-    return { ...node, member, tone, condition, isExplained };
+    return { ...node, member, tone, condition, isExplained, side: sides.get(node.name) };
   });
+}
+
+/** Returns a number for each node that a partition affects. Nodes share it if no partition tells them apart. */
+function findSides(faults) {
+  const partitions = faults.filter(({ kind }) => kind === "partition");
+  const names = [...new Set(partitions.flatMap(({ nodes }) => nodes))];
+  const places = names.map((name) => String(partitions.map(({ groups }) => groups.findIndex((group) => group.includes(name)))));
+  const distinct = [...new Set(places)];
+  return new Map(names.map((name, index) => [name, distinct.indexOf(places[index]) + 1]));
 }
 
 /** Returns a tone, a phrase that can follow "val0 is", and its symptoms if a fault can cause them. */
@@ -47,19 +61,22 @@ function assess({ name, state, status, is_user_node: isUserNode }, member, obser
   if (state && !isUserNode) return ["slow", "not responding", ["unresponsive"]];
   if (isAmong(observer.connected, name)) return ["healthy", "connected"];
   // Only a validator connects to all other validators.
-  return member && observer.role === "validator" ? ["slow", "not connected", ["no_peers"]] : ["unknown", "unknown"];
+  return member && observer.problems && observer.role === "validator" ? ["slow", "not connected", ["no_peers"]] : ["unknown", "unknown"];
 }
 
 /** `error` is the reason why the last update failed, if it did. */
 export function renderNodes(chain, error) {
-  // The buttons must also appear if the page opens while every node is down.
-  const known = { ...chain, status: chain.status ?? { connected: [], rollups: [] }, committee: chain.committee ?? { validators: [] } };
+  // A node that has stopped answering vouches for nothing, but the buttons must appear even if every node is down.
+  const { name, role } = chain.status ?? {};
+  const status = chain.status && !error ? chain.status : { name, role, connected: [], rollups: [] };
+  const known = { ...chain, status, committee: chain.committee ?? { validators: [] } };
   const nodes = chain.status || chain.cluster ? listNodes(known) : [];
   const failure = error && [...(chain.cluster?.summary ?? []), `The last request failed: ${error.message}`].join(" ");
   const [tone, title, summary] = failure ? ["unhealthy", "Disconnected", failure] : summarize(known, nodes);
   render("health", html("div", { class: `banner ${tone}` }, statusLabel(tone, title), summary));
   const headings = ["Node", "State", "Height", "Votes by view", "Gossip in / out", ...(hasControls ? ["Actions"] : [])];
-  render("nodes", table(headings, nodes.map((node) => makeRow(chain, node))));
+  const unlisted = chain.stakes.filter((stake) => !nodes.some((node) => node.name === stake.name)).length;
+  render("nodes", table(headings, nodes.map((node) => makeRow(chain, node))), unlisted > 0 && note(`Candidates that are not listed: ${formatNumber(unlisted)}.`));
   const reports = listReports(nodes);
   const problems = mergeReports(reports.filter(({ isExplained }) => !isExplained));
   const symptoms = mergeReports(reports.filter(({ isExplained }) => isExplained));
@@ -105,13 +122,13 @@ export function describeRole({ role, rollup, status }) {
 }
 
 function makeRow(chain, node) {
-  const { name, state, status, member, tone, condition } = node;
+  const { name, state, status, member, tone, condition, side } = node;
   const stake = chain.stakes.find((each) => each.name === name);
   const cells = [
     [html("b", {}, name), " ", stake ? describeStake(stake) : html("span", { class: "muted role" }, describeRole(node))],
-    statusLabel(tone, condition),
+    [statusLabel(tone, condition), side && html("span", { class: "muted role side" }, `side ${side}`)],
     status ? formatNumber(status.height) : "–",
-    member && chain.status && drawVotes(chain, member),
+    member && chain.status && drawVotes(chain, member, isHeard(chain.status, name)),
     status ? `${formatNumber(status.gossip.received)} / ${formatNumber(status.gossip.published)}` : "–",
   ];
   if (!hasControls) return cells;

@@ -1,4 +1,4 @@
-// Asks a node what the sequencer's blocks do not say about the outcome of an Ethereum transaction.
+// Asks a node what the sequencer's blocks do not say about the outcome of a transaction.
 
 import { callChain, listChains } from "./evm.js";
 import { call } from "./rpc.js";
@@ -8,6 +8,10 @@ export function ranOnChains(status, transaction) {
   const names = listChains(status).map(({ name }) => name);
   return !["inadmissible", "duplicate"].includes(transaction.status) && transaction.rollups.length > 0 && transaction.rollups.every((name) => names.includes(name));
 }
+
+/** Returns whether a commit may have needed no verdict, which only its receipt tells. Such a bundle has one, external rollup. */
+export const mayBePublished = (status, { status: outcome, rollups }) =>
+  outcome === "committed" && rollups.length === 1 && status.rollups.some(({ name, kind }) => name === rollups[0] && kind === "external");
 
 /** Returns whether evm_revert or a reset has discarded such a transaction. It may since have run again at another height. */
 export async function isDiscarded(status, { id, height }) {

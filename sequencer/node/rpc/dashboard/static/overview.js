@@ -2,6 +2,7 @@
 
 import { drawBlocks, drawSparkline } from "./diagrams.js";
 import { formatNumber, hashLink, heightLink, html, note, render, renderCard, searchUrl, statusLabel, table } from "./dom.js";
+import { listChains } from "./evm.js";
 import { describeRole, isAmong, renderNodes, SLOW_SECONDS } from "./nodes.js";
 import { reasonLabel } from "./reasons.js";
 
@@ -16,15 +17,18 @@ export function renderOverview(chain, error) {
   const { name, role, network } = chain.status;
   const widthOf = (id) => document.getElementById(id).clientWidth;
   render("node", `${network} · ${name} (${describeRole({ role, status: chain.status })}${chain.status.archive_first_height === null ? "" : ", archive"})`);
-  render("figures", makeFigures(chain));
+  render("figures", makeFigures(chain, error));
+  for (const id of ["blocks", "transactions", "aborts"]) document.getElementById(id).closest("section").classList.toggle("outdated", Boolean(error));
+  document.querySelector("#search input").placeholder = `Account, id${listChains(chain.status).length ? ", height, or rollup and block number" : " or height"}`;
   renderEndpoints(chain);
   const waiting = chain.listWaiting();
   render("blocks", drawBlocks(chain, waiting, widthOf("blocks")));
-  render("blocks-note", explainBlocks(waiting.length));
+  render("blocks-note", explainBlocks(waiting.length), chain.cluster?.sample_errors.map((text) => html("span", { class: "failure reason" }, text)));
   const recent = chain.activeBlocks.flatMap((block) => block.transactions).slice(-RECENT_TRANSACTIONS).reverse();
   renderCard("transactions", recent.length, listTransactions(recent));
   const reasons = [...chain.abortReasons].sort((a, b) => b[1] - a[1]).slice(0, TOP_REASONS);
-  renderCard("aborts", reasons.length, reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × ${reason}`)));
+  const counts = reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × ${reason}`));
+  renderCard("aborts", reasons.length, counts, note(`Counted from height ${formatNumber(chain.firstHeight)}.`));
 }
 
 function explainBlocks(waitingCount) {
@@ -55,9 +59,9 @@ export function listTransactions(transactions) {
   );
 }
 
-function makeFigures({ status, committee, throughput, latencies, advancedAt }) {
+function makeFigures({ status, committee, throughput, latencies, advancedAt }, error) {
   const figure = (title, value, unit, footer) =>
-    html("div", { class: "figure" }, html("h2", {}, title), html("strong", {}, value), html("span", { class: "muted" }, unit), footer);
+    html("div", { class: "figure" }, html("h2", {}, title), html("strong", {}, error ? "–" : value), !error && [html("span", { class: "muted" }, unit), footer]);
   // Block time stops during a stall, so the seconds since the last block are added as idle ones.
   const idle = Math.min(throughput.length, Math.floor((performance.now() - advancedAt) / 1000));
   const counts = [...throughput.map(({ count }) => count), ...Array(idle).fill(0)].slice(idle, -1);
@@ -65,11 +69,13 @@ function makeFigures({ status, committee, throughput, latencies, advancedAt }) {
   const rate = latest.reduce((sum, count) => sum + count, 0) / Math.max(1, latest.length);
   const reachable = committee.validators.filter(({ name }) => isAmong(status.connected, name)).length + (status.role === "validator");
   const upgrade = status.upgrade ? `, upgrade after epoch ${formatNumber(status.upgrade.last_epoch)}` : "";
-  const hasLatency = latencies.length > 0 && idle < SLOW_SECONDS;
+  // Without new blocks, the node cannot tell whether the others have stopped or go on without it.
+  const isAdvancing = performance.now() - advancedAt < 1000 * SLOW_SECONDS;
+  const hasLatency = latencies.length > 0 && isAdvancing;
   return [
     figure("Height", formatNumber(status.height), "", note(`Epoch ${formatNumber(status.epoch)}, view ${formatNumber(status.view)}, certified ${formatNumber(status.certified_height)}${upgrade}`)),
     figure("Validators connected", reachable, `of ${committee.validators.length}`, note(`Quorum: power ${committee.quorum_power} of ${committee.total_power}`)),
-    figure("Throughput", formatNumber(rate), "tx/s", drawSparkline(counts)),
+    figure("Throughput", isAdvancing ? formatNumber(rate) : "–", "tx/s", drawSparkline(counts)),
     figure("Latency, proposal to disk", hasLatency ? formatNumber(Math.round(latencies.at(-1))) : "–", "ms", drawSparkline(latencies)),
   ];
 }

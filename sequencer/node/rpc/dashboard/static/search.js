@@ -2,57 +2,100 @@
 
 import { loadSignatures, showCustomError } from "./abi.js";
 import { accountLink, describeSequencerAccount, listNamedAccounts } from "./account.js";
-import { readTransactions } from "./chain.js";
-import { addressLink, code, formatNumber, hashLink, html, listFields, note, render, shortened, statusLabel } from "./dom.js";
+import { readDecisions, readTransactions } from "./chain.js";
+import { addressLink, code, formatNumber, hashLink, html, listFields, note, noteOmitted, render, searchUrl, shortened, statusLabel, table } from "./dom.js";
 import { blockLink, describeAccount, describeAttempt, describeEvmBlock, describeEvmTransaction, listAllChains, listChains } from "./evm.js";
-import { findFailedChain, isDiscarded, ranOnChains } from "./outcomes.js";
+import { findFailedChain, isDiscarded, mayBePublished, ranOnChains } from "./outcomes.js";
 import { listTransactions } from "./overview.js";
-import { explainReason } from "./reasons.js";
-import { call } from "./rpc.js";
-import { describeTrace, fetchTrace, listLegLines } from "./trace.js";
+import { explainReason, reasonLabel } from "./reasons.js";
+import { call, ifNotFound, NotFound, repeat } from "./rpc.js";
+import { describeStatus, describeTrace, fetchTrace, listLegLines } from "./trace.js";
 
 /** A search that takes longer than this says that it is running. */
 const PATIENCE_MS = 400;
 const PARTIAL_RESULT_MS = 1000;
+/** The pause between the updates of a result grows with the time that one takes, so that a costly result loads no node. */
+const MIN_PAUSE_MS = 1000;
+const MAX_PAUSE_MS = 10_000;
+const PAUSE_FACTOR = 20;
 const MAX_LISTED_TRANSACTIONS = 50;
 const MAX_TRACED_TRANSACTIONS = 16;
 const ETHEREUM_ADDRESS_LENGTH = 42;
 const HASH_LENGTH = 66;
 
-export async function showSearchResult(chain, { shouldScroll = true } = {}) {
-  const fragment = location.hash;
-  const panel = document.getElementById("details");
-  if (fragment.length < 2) {
+/** Names a result by a query that needs nothing from the page's memory, so that its link survives a reload. */
+class Redirect {
+  constructor(query) {
+    this.url = searchUrl(query);
+  }
+}
+
+const panel = document.getElementById("details");
+/** The search that is running. An earlier one must not replace its result. */
+let running;
+
+/** Opens the result that the fragment names, and moves the focus to it. */
+export async function showSearchResult(chain) {
+  running = undefined;
+  if (location.hash.length < 2) {
     panel.hidden = true;
     return;
   }
-  const show = (title, ...content) => {
-    if (fragment !== location.hash) return;
-    render("details", html("div", { class: "title" }, html("h2", {}, title), html("a", { href: "#" }, "Close")), content);
+  let isShown = false;
+  await runSearch(chain, PATIENCE_MS, (...content) => {
+    if (!isShown) render("details"); // Nothing that the reader has collapsed carries over from the previous result.
+    renderResult(...content);
+    if (isShown) return;
+    isShown = true;
     panel.hidden = false;
-    if (shouldScroll) panel.scrollIntoView({ block: "nearest" });
-  };
-  const timer = setTimeout(show, PATIENCE_MS, "Searching…");
-  const showPartial = (content) => show("Searching…", content);
-  const result = await find(chain, fragment, showPartial).catch((error) => ["Not found", error.message]);
-  clearTimeout(timer);
-  show(...result);
+    panel.focus({ preventScroll: true });
+    panel.scrollIntoView({ block: "nearest" });
+  });
 }
 
-/** Returns a title followed by the content, or throws an Error that explains why there is no result. */
-async function find(chain, fragment, showPartial) {
-  const query = decodeURIComponent(fragment.slice(1)).trim();
+/** Repeats the search of the open result forever. */
+export function followSearchResult(chain) {
+  repeat(async () => {
+    const startedAt = performance.now();
+    if (!panel.hidden && !running) await runSearch(chain, MAX_PAUSE_MS, renderResult);
+    return Math.min(MAX_PAUSE_MS, Math.max(MIN_PAUSE_MS, PAUSE_FACTOR * (performance.now() - startedAt)));
+  }, MIN_PAUSE_MS);
+}
+
+function renderResult(title, ...content) {
+  render("details", html("div", { class: "title" }, html("h2", {}, title), html("a", { href: "#" }, "Close")), content);
+}
+
+/** Passes a title and the content to `show`. After `patienceMs`, it first passes what it has so far. */
+async function runSearch(chain, patienceMs, show) {
+  const search = (running = {});
+  const startedAt = performance.now();
+  const showPartial = (content) => running === search && performance.now() - startedAt >= patienceMs && show("Searching…", content);
+  const timer = setTimeout(showPartial, patienceMs + 1);
+  const query = new URLSearchParams(`query=${location.hash.slice(1)}`).get("query").trim();
+  const result = await find(chain, query, showPartial).catch((error) =>
+    error instanceof NotFound ? ["Not found", error.message] : ["Unavailable", `The request failed: ${error.message}.`]);
+  clearTimeout(timer);
+  if (running !== search) return;
+  running = undefined;
+  if (result instanceof Redirect) location.replace(result.url);
+  else show(...result);
+}
+
+/** Returns a title followed by the content, or a `Redirect`. Throws a `NotFound` that explains why there is no result. */
+async function find(chain, query, showPartial) {
   const status = chain.status ?? (await call("seq_status"));
   const names = listChains(status).map(({ name }) => name);
-  if (/^\d{1,15}$/.test(query)) return findHeight(chain, names, Number(query));
-  const [, name, number] = query.match(/^([^\s:]+)[\s:]+(\d{1,15}|latest)$/) ?? [];
+  const text = query.toLowerCase().replace(/(?<=\d),(?=\d{3}\b)/g, ""); // The page groups the digits of numbers.
+  if (/^\d{1,15}$/.test(text)) return findHeight(chain, names, Number(text));
+  const [, name, number] = text.match(/^([^\s:]+)[\s:]+(\d{1,15}|latest)$/) ?? [];
   if (name) return findEvmBlock(names, name, number);
-  const digits = query.toLowerCase().match(/^(?:0x)?([0-9a-f]{4,64})(?:…|\.\.\.)?$/)?.[1];
+  const digits = text.match(/^(?:0x)?([0-9a-f]{4,64})(?:…|\.\.\.)?$/)?.[1];
   if (digits) return findHex(chain, status, `0x${digits}`, showPartial);
-  const account = (await listNamedAccounts()).find((each) => each.name === query);
+  const account = (await listNamedAccounts()).find((each) => each.name === text);
   if (account) return findHash(chain, status, account.address);
   const example = names.length ? `, or a rollup and a block number such as “${names[0]} 7”` : "";
-  throw new Error(`“${query}” is not a valid search. Enter an address, an id or its first digits, a height${example}.`);
+  throw new NotFound(`“${query}” is not a valid search. Enter an address, an id or its first digits, a height${example}.`);
 }
 
 /** Finds an address or a hash, which may be shortened. */
@@ -62,29 +105,32 @@ async function findHex(chain, status, hex, showPartial) {
   const [stored, named] = await Promise.all([call("seq_findIds", { prefix: hex }), listNamedAccounts()]);
   const known = [...stored, ...shortened, ...chain.heightsByDigest.keys(), ...named.map(({ address }) => address)];
   const matches = [...new Set(known.filter((each) => each.startsWith(hex)))];
-  if (!matches.length) throw new Error(`The node has no id that starts with ${hex}. Enter an address in full.`);
-  if (matches.length === 1) return findHex(chain, status, matches[0], showPartial);
-  return ["Several matches", matches.slice(0, MAX_LISTED_TRANSACTIONS).map((match) => html("div", {}, addressLink(match)))];
+  if (!matches.length) throw new NotFound(`The node has no id that starts with ${hex}. Enter an address in full.`);
+  if (matches.length === 1) return new Redirect(matches[0]);
+  const links = matches.slice(0, MAX_LISTED_TRANSACTIONS).map((match) => html("div", {}, addressLink(match)));
+  return ["Several matches", links, note("There may be others. Enter more digits to narrow the search.")];
 }
 
 /** A height is easily mistaken for the number of an EVM block, so both the result and the error point to those. */
 async function findHeight(chain, names, height) {
   const links = names.map((name, index) => [index > 0 && ", ", blockLink(name, height, `${name} ${height}`)]);
   const hint = names.length > 0 && note("EVM chains number their blocks separately: ", links, ".");
-  return [...(await describeBlock(chain, height).catch((error) => ["Not found", error.message])), hint];
+  if (height === 0) return ["Not found", "The first block of the sequencer has height 1.", hint];
+  const found = await describeBlock(chain, height).catch((error) => ifNotFound(["Not found", error.message])(error));
+  return [...found, hint];
 }
 
 async function findEvmBlock(names, name, number) {
-  if (!names.includes(name)) throw new Error(`“${name}” is not an embedded EVM rollup. This network has ${names.join(", ") || "none"}.`);
+  if (!names.includes(name)) throw new NotFound(`“${name}” is not an embedded EVM rollup. This network has ${names.join(", ") || "none"}.`);
   const found = await describeEvmBlock(name, number === "latest" ? number : Number(number));
-  if (!found) throw new Error(`${name} has no block ${number} yet.`);
+  if (!found) throw new NotFound(`${name} has no block ${number} yet.`);
   return found;
 }
 
 /** Describes an address on all chains. While one is slow to answer, `showPartial` receives the others. */
 async function findAddress(status, address, showPartial) {
   const chains = listAllChains(status);
-  if (!chains.length) throw new Error("This network has no EVM rollup, and so no Ethereum addresses.");
+  if (!chains.length) throw new NotFound("This network has no EVM rollup, and so no Ethereum addresses.");
   const describe = ({ name }) => describeAccount(name, address).catch((error) => note(`The account on ${name} is missing: ${error.message}.`));
   const sections = chains.map(({ name }) => note(`Waiting for ${name}…`));
   // Rendering moves the children of its elements, so it gets copies.
@@ -100,7 +146,7 @@ async function findHash(chain, status, hash) {
   }
   const chains = listChains(status);
   const height = chain.heightsByDigest.get(hash);
-  if (height) return describeBlock(chain, height);
+  if (height) return new Redirect(height);
   await loadSignatures();
   // This method also finds a bundle by the hash of a leg or of a system transaction.
   const report = status.rollups.some((each) => each.evm_chain_id) ? await call("seq_getRawBundle", [hash]) : null;
@@ -120,27 +166,28 @@ async function findHash(chain, status, hash) {
   }
   const account = await describeSequencerAccount(status, hash);
   if (account) return account;
-  throw new Error(`The node has no transaction, block or funded account ${hash}. Search for older blocks of the sequencer by height.`);
+  if (chain.listWaiting().some(({ id }) => id === hash)) return ["Bundle", "The devnet is sending this bundle, and no node that answers has it yet."];
+  throw new NotFound(`The node has no transaction, block or funded account ${hash}. Search for older blocks of the sequencer by height.`);
 }
 
 async function describeBlock(chain, height) {
   const block = await call("seq_getBlock", { height });
   chain.rememberDigests(block);
   // The node may not know a committee from before an upgrade, and a recovery can replace one within its epoch.
-  const committee = await call("seq_validators", { epoch: block.epoch }).catch(() => null);
+  const committee = await call("seq_validators", { epoch: block.epoch }).catch(ifNotFound(null));
   const isKnown = committee?.validators_hash === block.commitment.validators_hash;
   const getName = (index) => (isKnown ? committee.validators[index].name : `validator ${index}`);
   const leader = isKnown && getName(committee.leader_schedule[block.view % committee.leader_schedule.length]);
   const transactions = readTransactions(block);
-  for (const pending of transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter(({ status }) => status === "pending")) {
-    const { status, reason } = await call("seq_getBundleReceipt", { id: pending.id }); // A later block may have decided it.
-    Object.assign(pending, { status, reason });
+  const nodeStatus = await call("seq_status");
+  for (const open of transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter((each) => each.status === "pending" || mayBePublished(nodeStatus, each))) {
+    const receipt = await call("seq_getBundleReceipt", { id: open.id }); // A later block may have decided it.
+    Object.assign(open, { status: describeStatus(receipt), reason: receipt.reason });
   }
   for (const refused of transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter(({ status }) => status === "inadmissible")) {
     const { status } = await call("seq_getBundleReceipt", { id: refused.id }); // It describes the admitted copy, if there is one.
     if (["pending", "committed", "aborted"].includes(status)) Object.assign(refused, { status: "duplicate", reason: "" });
   }
-  const nodeStatus = await call("seq_status");
   const onChains = transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter((transaction) => ranOnChains(nodeStatus, transaction));
   const isReverted = onChains.length > 0 && (await isDiscarded(nodeStatus, onChains[0]));
   for (const transaction of onChains) {
@@ -155,19 +202,38 @@ async function describeBlock(chain, height) {
     "Signed by": block.certificate?.signers.map(getName).join(", "),
     Transactions: formatNumber(transactions.length),
   });
-  return [`Sequencer block ${height}`, fields, transactions.length > 0 && listTransactions(transactions.slice(0, MAX_LISTED_TRANSACTIONS))];
+  const list = transactions.length > 0 && listTransactions(transactions.slice(0, MAX_LISTED_TRANSACTIONS));
+  const omitted = noteOmitted(MAX_LISTED_TRANSACTIONS, transactions.length, "transactions");
+  return [`Sequencer block ${height}`, fields, list, omitted, listDecisions(readDecisions(block))];
+}
+
+function listDecisions(decisions) {
+  const rows = decisions.slice(0, MAX_LISTED_TRANSACTIONS).map(({ id, status, reason }) => [hashLink(id), [statusLabel(status), reason && reasonLabel(status, reason)]]);
+  const heading = html("h4", {}, "Decisions on bundles of earlier blocks");
+  return rows.length > 0 && [heading, table(["Id", "Outcome"], rows), noteOmitted(rows.length, decisions.length, "decisions")];
+}
+
+/** Says what an undecided bundle waits for. Behind another bundle, those are the rollups that the other one awaits. */
+function describeWait({ ordered_at: ordered, awaited_rollups: awaited, deadline, legs }) {
+  if (!ordered) return "a place in a block";
+  if (!awaited.length) return "a verdict";
+  const isOwn = deadline !== null && awaited.every((name) => legs?.some(({ rollup }) => rollup === name));
+  return `a verdict from ${awaited.join(" and ")}${isOwn ? "" : " on an earlier bundle"}`;
 }
 
 async function describeTransaction(chains, receipt, report) {
   const failedChain = await findFailedChain(chains, receipt);
+  const isPending = receipt.status === "pending";
   const fields = listFields({
     Id: code(report?.bundleHash ?? receipt.id),
     Wrapper: report?.wrapperId && report.wrapperId !== report.bundleHash && code(report.wrapperId),
-    Status: [statusLabel(receipt.status), receipt.is_final && !Object.values(receipt.steps).includes("provisional") && " and final"],
+    Status: [statusLabel(describeStatus(receipt)), receipt.is_final && !Object.values(receipt.steps).includes("provisional") && " and final"],
     Steps: Object.entries(receipt.steps).map(([name, status]) => `${status ?? "no longer known"} on ${name}`).join(", "),
     Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason, failedChain, receipt.late_rollups)),
-    Deadline: receipt.deadline,
-    Fee: (!report || report.wrapperId) && receipt.fee, // Ethereum transactions pay for gas instead.
+    "Waiting for": isPending && describeWait(receipt),
+    Timeout: isPending && receipt.deadline && `not before height ${formatNumber(receipt.deadline)}`,
+    // Ethereum transactions pay for gas instead.
+    [isPending ? "Fee held" : "Fee"]: (!report || report.wrapperId) && receipt.fee && formatNumber(BigInt(receipt.fee)),
     Plaintext: receipt.plaintext_id && hashLink(receipt.plaintext_id),
     Origin: receipt.is_decrypted && "decrypted after its block was finalized",
   });
@@ -184,12 +250,17 @@ function describeLegs(chains, receipt, transactions) {
     const count = receipt.legs.length > 1 ? 1 : remaining.length; // Plain transactions share one leg.
     return remaining.splice(0, count).map((transaction) => describeEvmLeg(chains, receipt, transaction, leg.index));
   });
-  return Promise.all(descriptions);
+  return Promise.all([...descriptions, noteOmitted(MAX_TRACED_TRANSACTIONS, transactions.length, "Ethereum transactions")]);
 }
 
 function describeLeg(receipt, leg) {
-  const results = { committed: statusLabel("committed", "executed"), aborted: statusLabel("skipped", "no effect") };
-  const result = leg.lines.some((line) => line.is_failure) ? statusLabel("aborted", "failed") : results[receipt.status];
+  const results = {
+    committed: statusLabel("committed", "executed"),
+    published: statusLabel("published"),
+    aborted: statusLabel("skipped", "no effect"),
+    pending: receipt.awaited_rollups.includes(leg.rollup) && statusLabel("pending", "awaits a verdict"),
+  };
+  const result = leg.lines.some((line) => line.is_failure) ? statusLabel("aborted", "failed") : results[describeStatus(receipt)];
   const heading = html("h3", {}, `Leg ${leg.index} on ${leg.rollup}`, result);
   return html("article", {}, heading, listFields({ Signer: accountLink(leg.signer, leg.signer_name) }), listLegLines(leg));
 }

@@ -10,6 +10,9 @@ const step = (name, ...content) => html("li", {}, html("b", {}, name), " ", html
 /** Returns a result of `seq_getBundleReceipt`. A devnet adds the failures that only its executors have seen. */
 export const fetchTrace = (id) => call(hasControls ? "cluster_trace" : "seq_getBundleReceipt", { id });
 
+/** A commit that needed no verdict proves only that the bundle was published (A21). */
+export const describeStatus = ({ status, no_verdict: noVerdict }) => (noVerdict && status === "committed" ? "published" : status);
+
 /** Shows the lines in which the node has described a leg's conditions, operations and failure. */
 export function listLegLines({ lines }) {
   const showLine = ({ label, text, is_failure: isFailure }) =>
@@ -35,7 +38,7 @@ export async function describeTrace(receipt) {
     ordered && step("Order", `index ${ordered.index} at height `, heightLink(ordered.height), author && `, in a batch of ${author}`),
     [...embedded.values()].map((leg) => step("Verdict", describeVerdict(leg), ", computed by the validators")),
     receipt.certificates.map(describeCertificate),
-    decided && step("Decision", statusLabel(receipt.status), " at height ", heightLink(decided.height)),
+    decided && step("Decision", statusLabel(describeStatus(receipt)), " at height ", heightLink(decided.height)),
   );
 }
 

@@ -1,11 +1,10 @@
-"""The dashboard in Chromium, against one devnet."""
+"""The overview, the search and the buttons of the dashboard."""
 
 from __future__ import annotations
 
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -21,24 +20,23 @@ from sequencer.testing.checker.checker import Checker
 
 pytest.importorskip("playwright", reason="needs `uv sync --group browser`")
 
-from playwright.sync_api import Browser, Page, expect, sync_playwright
+from playwright.sync_api import Page, expect
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_key
-from sequencer.cli.commands.bundle import EXAMPLE_DRAFT
 from sequencer.cli.main import main
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
+from tests.support.browser import search
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess, start_devnet
 from tests.support.repository import ROOT
 from tests.support.tools import SOLC, TOOL_PATH, needs_chromium, needs_foundry, needs_node
 
 pytestmark = needs_chromium
 
-TIMEOUT_MS = 45_000
 PAYEE = b"\xbb" * 20
 ORDERS = {"name": "orders", "type": "tuple[]", "components": [{"type": "string"}, {"type": "int8[2]"}]}
 ORDERS_ABI = [{"type": "function", "name": "place", "inputs": [ORDERS, {"type": "bytes2"}, {"type": "bool"}]}]
@@ -49,30 +47,6 @@ HOSTILE_TEXT = '<img id="injected" src=x onerror=alert(1)>'
 def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevnetProcess]:
     with start_devnet(tmp_path_factory.mktemp("dashboard"), "--evm", "--validators", "2") as devnet:
         yield devnet
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    expect.set_options(timeout=TIMEOUT_MS)
-    with sync_playwright() as playwright:
-        yield playwright.chromium.launch(executable_path=shutil.which("chromium"))
-
-
-@pytest.fixture
-def page(browser: Browser) -> Iterator[Page]:
-    """A page that must log no error. Chromium also logs failed requests and violations of the security policy."""
-    errors: list[str] = []
-    with browser.new_context() as context:
-        page = context.new_page()
-        page.on("console", lambda message: errors.append(message.text) if message.type == "error" else None)
-        page.on("pageerror", lambda error: errors.append(str(error)))
-        yield page
-    assert errors == []
-
-
-def search(page: Page, query: str) -> None:
-    page.get_by_role("searchbox").fill(query)
-    page.get_by_role("button", name="Search").click()
 
 
 def count_copies(devnet: Devnet) -> int:
@@ -149,23 +123,6 @@ def test_search_finds_a_block_by_height_and_by_hash(network: DevnetProcess, page
     expect(page.locator("#details h2")).to_have_text("Not found")
     search(page, digest)
     expect(page.locator("#details h2")).to_have_text("Sequencer block 1")
-
-
-@pytest.mark.release
-def test_encrypted_bundle_is_listed_once_and_links_to_its_plaintext(
-    network: DevnetProcess, page: Page, tmp_path: Path
-) -> None:
-    (file := tmp_path / "bundle.json").write_text(EXAMPLE_DRAFT)
-    result = network.run_json("bundle", "send", str(file), "--encrypt")
-    page.goto(network.ready["dashboard"])
-    expect(page.locator("#transactions tr", has_text=result["id"][:10])).to_contain_text("(decrypted)")
-    expect(page.locator("#transactions")).not_to_contain_text(result["encrypted_id"][:10])
-    search(page, result["encrypted_id"])
-    expect(page.get_by_role("heading", name="Encrypted bundle")).to_be_visible()
-    expect(page.locator("#details .lines")).to_contain_text("decrypt(")
-    page.locator("#details").get_by_role("link", name=result["id"][:10]).click()
-    expect(page.locator("#details .lines").first).to_contain_text('transfer("gold", bob, 7)')
-    expect(page.locator("#details")).to_contain_text("decrypted after its block was finalized")
 
 
 @pytest.mark.release
@@ -364,7 +321,6 @@ def test_project_compiled_later_is_decoded_and_its_discarded_transactions_disapp
         )
         search(page, send(PAYEE, data[:100]))
         expect(details).to_contain_text(to_hex(data[:100]))
-        page.goto("about:blank")
 
 
 @pytest.mark.release
@@ -420,7 +376,6 @@ def test_bundle_waits_below_the_buttons_during_a_partition_and_then_appears_once
         search(page, str(height))
         expect(page.locator("#details .status", has_text="duplicate").first).to_be_visible()
         expect(page.locator("#details")).not_to_contain_text("inadmissible")
-        page.goto("about:blank")
 
 
 @pytest.mark.release
@@ -433,7 +388,6 @@ def test_crash_and_stall_that_the_active_fault_does_not_explain_are_shown(page: 
         expect(page.locator("#health")).to_contain_text("val1 is dead")
         expect(page.locator("#problems")).to_contain_text("val0: stalled")
         expect(page.locator("#symptoms li")).to_have_count(0)
-        page.goto("about:blank")
 
 
 @pytest.mark.release
@@ -459,7 +413,6 @@ def test_network_stays_live_and_no_button_moves_when_the_first_validator_is_cut_
         expect(page.locator("#nodes tbody tr").first).to_contain_text(re.compile(r"\d+ blocks behind"))
         expect(page.locator("#health")).to_have_text("LiveA partition separates val0 from the other nodes.")
         assert [button.bounding_box() for button in page.get_by_role("button").all()] == places
-        page.goto("about:blank")
 
 
 @pytest.mark.release
@@ -479,4 +432,3 @@ def test_labels_of_rollup_nodes_follow_the_seat(page: Page) -> None:
         expect(labels).to_have_text(["gamma-0 gamma node, no seat", "standby gamma executor"])
         devnet.kill("gamma-0")
         expect(labels).to_have_text(["gamma-0 gamma node", "standby gamma executor"])
-        page.goto("about:blank")
