@@ -32,6 +32,7 @@ from sequencer.node.store.store_format import FORMAT_FILE, STORE_FORMAT
 from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.extensions.evm_bundle import encode_evm_item
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -107,8 +108,10 @@ class ContinuedNode:
         """Execute a block with bob's first transaction, a transfer on beta, and with a second payment of ether."""
         genesis = self.engine.state.amended_genesis
         bob = self.accounts["bob"]
-        builder = BundleBuilder(genesis).add_leg("beta", bob, [operation("transfer", "gold", make_address(0), 1)])
-        bundle = replace(builder.build(bob, 0, 0), valid_until=2**48)
+        # The recorded commitments cover this recipient, which `add_leg` refuses because nobody can own it.
+        transfer = operation("transfer", "gold", bytes(32), 1)
+        leg = Leg(genesis.get_rollup_by_name("beta").id, bob.address, (), (transfer,), None)
+        bundle = replace(BundleBuilder(genesis).add_legs([leg]).build(bob, 0, 0), valid_until=2**48)
         payment = Transaction(
             chain_id=genesis.get_rollup_by_name("chain").chain_id,
             sender=get_address(derive_key(0)),
