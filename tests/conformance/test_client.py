@@ -93,7 +93,7 @@ def test_client_that_does_not_start_ends_the_run_with_its_output(
     assert main(["conformance", "--client", "echo no genesis", "--samples", str(samples)]) == 2
     error = capsys.readouterr().err
     assert "no case could run" in error
-    assert error.endswith("last output was:\n  no genesis\n")
+    assert error.endswith("last output was:\n      no genesis\n")
 
 
 @pytest.mark.parametrize("options", [[], ["--samples", "absent.json"], ["--samples", __file__]])

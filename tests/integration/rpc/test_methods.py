@@ -179,7 +179,8 @@ async def test_blocks_are_paginated_with_an_exclusive_end(server: RunningServer)
 
 async def test_latest_blocks_with_transactions_are_found_in_a_range(server: RunningServer) -> None:
     for sequence in range(102):
-        server.node.advance([make_transfer(server.node.amended_genesis, sequence).item_bytes])
+        await server.node.submit_items([make_transfer(server.node.amended_genesis, sequence).item_bytes])
+        server.node.advance()
         server.node.advance()
     assert await get(server, "seq_findBlocks") == list(range(5, 205, 2))
     assert await get(server, "seq_findBlocks", **{"from": 2, "until": 7}) == [3, 5]

@@ -5,23 +5,26 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 import trio
 
 from sequencer.api import methods
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.sdk.connection.transport import Endpoint
-from sequencer.sdk.errors import LocalError
 from sequencer.sdk.evm import EvmClient, SignedItem
 from sequencer.testing.devnet.accounts import HOT_ACCOUNT, SAMPLE_KEY
 from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender, TrafficItem, TrafficPayer, TrafficSigner
+
+if TYPE_CHECKING:
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 _NONCE_KEY = 1
 """The hot account's nonce key for samples. No other tool uses it, so a sample does not disturb a run."""
@@ -56,7 +59,7 @@ class SampleSender:
         return [first] if first is second and takes_one_payment(first) else [first, second]
 
     async def send(
-        self, urls: Sequence[str], should_commit: bool, task_status: trio.TaskStatus[Digest] = trio.TASK_STATUS_IGNORED
+        self, urls: Sequence[str], should_commit: bool, task_status: TaskStatus[Digest] = trio.TASK_STATUS_IGNORED
     ) -> Digest:
         """Send a bundle until it has an outcome or is lost, and return its id. The task starts once a node has it.
 
