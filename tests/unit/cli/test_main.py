@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from sequencer import __version__
-from sequencer.cli.common import run_guarded
+from sequencer.cli.common import get_reason, run_guarded
 from sequencer.cli.main import main
 from sequencer.cli.output import print_result
-from sequencer.protocol.errors import LocalError, SequencerError, StoreError, VerificationError
+from sequencer.protocol.errors import DecodeError, LocalError, SequencerError, StoreError, VerificationError
 from tests.support.cli import list_commands
 
 SLOW_IMPORTS = {"trio", "libp2p", "httpx", "starlette", "h11", "nacl", "cryptography", "pyrsistent", "psutil"}
@@ -67,6 +67,10 @@ def test_help_begins_with_local_networks_conformance_and_faults(
     main([*path, "--help"])
     listed = re.findall(r"(?m)^  (\S+)", capsys.readouterr().out.partition("Options:")[2])
     assert [entry for entry in listed if entry in entries] == entries
+
+
+def test_error_whose_reason_is_a_sentence_still_has_a_code():
+    assert get_reason(DecodeError("rollup", "must name a rollup of this network")) == "failed"
 
 
 def test_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
