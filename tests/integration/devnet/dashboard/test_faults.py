@@ -99,6 +99,17 @@ def test_only_a_validator_says_that_it_has_received_no_vote(devnet, page):
     expect(page.locator("#node")).to_contain_text("(validator")
 
 
+def test_node_that_is_cut_off_speaks_only_of_itself_and_shows_its_old_state_on_request(devnet, page):
+    url = f"{devnet.get_url('val0')}/dashboard"
+    devnet.partition("val0")
+    page.goto(f"{url}#alice")
+    expect(page.locator("#details")).to_contain_text("allow_stale=true")
+    search(page, str(devnet.get_height("val0") + 1))
+    expect(page.locator("#details")).to_contain_text("above this node's latest height")
+    page.goto(f"{url}?allow_stale=true#alice")
+    expect(get_field(page, "Name")).to_have_text("alice")
+
+
 def test_slow_restart_is_shown_as_starting_and_cannot_be_repeated(devnet, page):
     page.goto(devnet.ready["dashboard"])
     row = get_row(page, "val3")
@@ -146,4 +157,5 @@ def test_outage_is_reported_as_one_and_the_open_result_returns(page, browser, tm
         expect(get_row(page, "val0")).to_contain_text("unknown")
         expect(page.locator(".figure strong")).to_have_text(["–"] * 4)
         expect(page.locator("section.outdated #blocks")).to_be_visible()
+        expect(page.locator("#nodes .vote")).to_have_count(0)
         expect(page.locator("#details h2")).to_have_text("Unavailable")

@@ -81,7 +81,7 @@ def test_search_takes_what_it_offers_and_moves_the_focus(devnet, page):
     expect(page.get_by_role("searchbox")).to_have_attribute("placeholder", "Account, id or height")
     page.get_by_role("searchbox").fill("123,456,789")
     page.keyboard.press("Enter")
-    expect(page.locator("#details")).to_contain_text("height 123456789 does not exist yet")
+    expect(page.locator("#details")).to_contain_text("height 123456789 is above this node's latest height")
     expect(page.locator("#details")).to_be_focused()
 
 

@@ -45,14 +45,14 @@ export function drawBlocks(chain, waiting, width) {
     if (right - BLOCK_WIDTH - (empty && GAP_WIDTH) < LABEL_WIDTH) break;
     if (empty) {
       right -= GAP_WIDTH;
-      const title = svg("title", {}, `${empty} blocks without transactions`);
+      const title = svg("title", {}, `${empty} blocks without new bundles`);
       columns.unshift(svg("text", { x: right + GAP_WIDTH / 2, y: 11 }, `+${empty}`, title));
     }
     right -= BLOCK_WIDTH;
     columns.unshift(drawBlock(block, right + BLOCK_WIDTH / 2, rows));
     next = block.height;
   }
-  if (!columns.length) columns.push(svg("text", { x: (width + LABEL_WIDTH) / 2, y: 11 }, "The latest blocks are empty."));
+  if (!columns.length) columns.push(svg("text", { x: (width + LABEL_WIDTH) / 2, y: 11 }, "The latest blocks have no new bundles."));
   return svg("svg", { width, height: AXIS_HEIGHT + rollups.length * ROLLUP_HEIGHT }, parts, columns);
 }
 

@@ -76,7 +76,8 @@ export function renderNodes(chain, error) {
   render("health", html("div", { class: `banner ${tone}` }, statusLabel(tone, title), summary));
   const headings = ["Node", "State", "Height", "Votes by view", "Gossip in / out", ...(hasControls ? ["Actions"] : [])];
   const unlisted = chain.stakes.filter((stake) => !nodes.some((node) => node.name === stake.name)).length;
-  render("nodes", table(headings, nodes.map((node) => makeRow(chain, node))), unlisted > 0 && note(`Candidates that are not listed: ${formatNumber(unlisted)}.`));
+  document.getElementById("next-epoch").hidden = Boolean(error);
+  render("nodes", table(headings, nodes.map((node) => makeRow(chain, node, !error))), unlisted > 0 && note(`Candidates that are not listed: ${formatNumber(unlisted)}.`));
   const reports = listReports(nodes);
   const problems = mergeReports(reports.filter(({ isExplained }) => !isExplained));
   const symptoms = mergeReports(reports.filter(({ isExplained }) => isExplained));
@@ -121,14 +122,14 @@ export function describeRole({ role, rollup, status }) {
   return rollup ? `${rollup} node` : role.replace("_", " ");
 }
 
-function makeRow(chain, node) {
+function makeRow(chain, node, hasVotes) {
   const { name, state, status, member, tone, condition, side } = node;
   const stake = chain.stakes.find((each) => each.name === name);
   const cells = [
     [html("b", {}, name), " ", stake ? describeStake(stake) : html("span", { class: "muted role" }, describeRole(node))],
     [statusLabel(tone, condition), side && html("span", { class: "muted role side" }, `side ${side}`)],
     status ? formatNumber(status.height) : "–",
-    member && chain.status && drawVotes(chain, member, isHeard(chain.status, name)),
+    member && chain.status && hasVotes && drawVotes(chain, member, isHeard(chain.status, name)),
     status ? `${formatNumber(status.gossip.received)} / ${formatNumber(status.gossip.published)}` : "–",
   ];
   if (!hasControls) return cells;

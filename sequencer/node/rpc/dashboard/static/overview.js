@@ -32,7 +32,7 @@ export function renderOverview(chain, error) {
 }
 
 function explainBlocks(waitingCount) {
-  if (!waitingCount) return "Each column is a block, and a line joins the legs of a bundle. “+3” stands for three empty blocks.";
+  if (!waitingCount) return "Each column is a block, and a line joins the legs of a bundle. “+3” stands for three blocks without new bundles.";
   const text = waitingCount === 1 ? "1 bundle waits for the validators to order it." : `${waitingCount} bundles wait for the validators to order them.`;
   return html("span", { class: "waiting" }, text);
 }

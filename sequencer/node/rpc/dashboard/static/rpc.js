@@ -12,7 +12,8 @@ export const ifNotFound = (value) => (error) => (error instanceof NotFound ? val
 
 /** Like `fetch`, with an error that names the cause. A `timeoutMs` of null lets the server take its time. */
 export function request(url, options = {}, timeoutMs = TIMEOUT_MS) {
-  return fetch(url, { ...options, signal: timeoutMs && AbortSignal.timeout(timeoutMs) }).catch(({ name }) => {
+  // A node that is behind advises its reader to add `allow_stale` to the URL.
+  return fetch(url + location.search, { ...options, signal: timeoutMs && AbortSignal.timeout(timeoutMs) }).catch(({ name }) => {
     throw new Error(`${location.host} ${name === "TimeoutError" ? `has not answered for ${timeoutMs / 1000} s` : "cannot be reached"}`);
   });
 }

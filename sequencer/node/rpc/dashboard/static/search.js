@@ -17,7 +17,7 @@ const PARTIAL_RESULT_MS = 1000;
 /** The pause between the updates of a result grows with the time that one takes, so that a costly result loads no node. */
 const MIN_PAUSE_MS = 1000;
 const MAX_PAUSE_MS = 10_000;
-const PAUSE_FACTOR = 20;
+const PAUSE_FACTOR = 4;
 const MAX_LISTED_TRANSACTIONS = 50;
 const MAX_TRACED_TRANSACTIONS = 16;
 const ETHEREUM_ADDRESS_LENGTH = 42;
