@@ -42,6 +42,8 @@ def draw_native_reads(generator: random.Random, blocks: Sequence[dict[str, Any]]
     until = page[-1]["height"] + 1
     parameters = {"from": page[0]["height"], "until": until, "items": generator.random() < 0.5}
     reads.append(Read("seq_getBlocks", parameters, {"blocks": page, "next": until}, varying=_CERTIFICATE))
+    heights = [block["height"] for block in page if _has_content(block)]
+    reads.append(Read("seq_findBlocks", {"from": page[0]["height"], "until": until}, heights))
     for item in draw_by_shape(generator, _list_items(blocks), _get_item_shape, SAMPLED_ITEMS):
         reads += _read_item(generator, item)
     for block, successor in pairwise(blocks):
@@ -74,6 +76,10 @@ def draw_proof_requests(
     for receipt in generator.sample(linked, min(len(linked), 1)):
         requests.append({"kind": "effects", "id": receipt["transactionHash"]})
     return requests
+
+
+def _has_content(block: dict[str, Any]) -> bool:
+    return bool(block["outcomes"]) or any(result["status"] == "pending" for result in block["results"])
 
 
 def _get_block_shape(block: dict[str, Any]) -> tuple[object, ...]:
