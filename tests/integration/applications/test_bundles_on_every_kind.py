@@ -17,7 +17,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.protocol.errors import VerificationError
-from sequencer.sdk import Account
+from sequencer.sdk import Account, DroppedError
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, SyncEvmClient
 from sequencer.sdk.evm.signing import read_version
@@ -129,7 +129,7 @@ def test_printed_id_works_in_every_command_and_receipts_name_the_bundle(
     if kind == "geth":
         for given in (sent["id"], leg_hash):
             assert main(["proof", "get", "effects", "--id", given, "--rpc", url, *out]) != 0
-            assert f"proof get outcome --id {given}" in capsys.readouterr().err
+            assert "prove its outcome" in capsys.readouterr().err
             run("proof", "get", "outcome", "--id", given, *out)
     assert DevnetProcess.call(url, "seq_getProof", kind="outcome", id=sent["id"])["proof"]
     rollup = f"{kind}-a"
@@ -163,6 +163,12 @@ async def test_A30_wait_finds_the_outcome_after_another_signer_has_changed_the_h
         item = await evm.sign_bundle([theirs, own])
         changed = await evm.sign_bundle([replace(theirs, max_fee_per_gas=10**12), own], valid_until=item.valid_until)
         await evm.submit(changed)
+        if item.wrapper is not None:  # Only its payer can replace a wrapper, and a leg's hash then finds the version.
+            await evm.wait(changed)
+            with pytest.raises(DroppedError, match="replaced"):
+                await evm.wait(item)
+            assert (await evm.find_report(item, item.hashes[1])).status == "committed"
+            return
         outcome = await evm.wait(item)
     assert outcome.is_committed
     assert outcome.item is not None
@@ -200,19 +206,15 @@ def test_dashboard_decodes_calls_and_errors_on_every_kind(network: DevnetProcess
 
 
 @needs_node
-def test_scripts_of_the_template_send_bundles_to_external_rollups_and_say_that_calls_need_embedded_ones(
-    url: str, tmp_path: Path
-) -> None:
+def test_scripts_of_the_template_say_what_bundles_and_calls_on_external_rollups_need(url: str, tmp_path: Path) -> None:
     (tmp_path / "node_modules").symlink_to(NODE_MODULES)
     for path in (ROOT / "sequencer/cli/template/script").glob("*.mjs"):
         (tmp_path / path.name).write_text(path.read_text().replace("evm-a", "geth-a").replace("evm-b", "attested-b"))
-    # geth's base fee falls with each block, to less than half of the other rollup's.
     program = """import { rejects } from "node:assert/strict";
         import { sendBundle } from "./bundle.mjs";
         import { a, account, b, send } from "./chains.mjs";
         const legs = [a, b].map((client) => ({ client, account, to: account.address }));
-        while (2n * await a.getGasPrice() >= await b.getGasPrice()) await send(legs, "committed");
-        await send(legs, "committed");
+        await rejects(send(legs, "committed"), /needs a payer/);
         await rejects(sendBundle(legs, { conditions: [] }), /conditions is not supported/);
         await rejects(sendBundle([{ ...legs[0], nonce: 0 }]), /nonce is not supported/);"""
     run_node(tmp_path, "--input-type=module", "--eval", program, SEQUENCER_RPC=url)
