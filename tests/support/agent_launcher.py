@@ -18,7 +18,6 @@ import trio
 
 from examples.markets.rebalancer import Policy, Progress, open_agent
 from examples.markets.routing import Holding
-from sequencer.api import methods
 from sequencer.sdk import Account, Client
 from sequencer.sdk.connection.transport import Params
 
@@ -50,12 +49,15 @@ async def run_agent(url: str, path: Path, fatal_point: str, remaining: int) -> N
 
     class ObservedClient(Client):
         async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any:
-            is_send = method == methods.SEND_TRANSACTION.name
-            if is_send:
-                print(f"sending {parameters}", flush=True)
             result = await super().call(method, parameters, path, rollup=rollup)
-            reach("sent" if is_send else "response")
+            reach("response")
             return result
+
+        async def send(self, signed):
+            print(f"sending {signed.id.hex()}", flush=True)
+            status = await super().send(signed)
+            reach("sent")
+            return status
 
     with trio.fail_after(60), patch("os.replace", replace):
         async with ObservedClient(url) as client:

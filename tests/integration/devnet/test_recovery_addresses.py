@@ -14,7 +14,7 @@ from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.bundle import REGISTER
 from sequencer.testing import Devnet, wait_until
 from tests.support.devnet import run_cli
-from tests.support.tools import needs_engine, needs_foundry
+from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 
 STRANGER = "0x" + sdk.Account(b"\x77" * 32).address.hex()
 RECOVERY = "0x" + "11" * 20
@@ -33,6 +33,7 @@ def test_S2_ether_without_a_payee_is_neither_registered_nor_deposited_nor_sent(
         assert result.returncode == 0 or "recovery" in result.stderr, result
         return result.returncode == 2
 
+    monkeypatch.setenv("PATH", TOOL_PATH)
     options = ["--l1", "anvil", "--epoch-seconds", "5"]
     with Devnet(1, "alpha,evm-a:evm", options=options, strict=False) as devnet, devnet.client() as client:
         monkeypatch.setenv("SEQUENCER_L1_URL", devnet.ready["l1"]["rpc"])

@@ -17,7 +17,7 @@ from sequencer.testing import Devnet, wait_until
 from tests.support.browser import get_field, get_row, search
 from tests.support.devnet import start_devnet
 from tests.support.repository import ROOT
-from tests.support.tools import needs_chromium, needs_engine, needs_foundry
+from tests.support.tools import TOOL_PATH, needs_chromium, needs_engine, needs_foundry
 
 pytestmark = [needs_chromium, pytest.mark.release]
 
@@ -71,7 +71,8 @@ def test_evm_chains(page, tmp_path):
 
 
 @needs_foundry
-def test_bridge(page, tmp_path):
+def test_bridge(page, tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", TOOL_PATH)
     with open_devnet(page, tmp_path, "--validators", "1", "--rollups", "alpha", "--l1", "anvil") as (process, devnet):
         cells = page.locator("#bridge tbody tr").first.locator("td")
         expect(cells.first).to_have_text("Open")
