@@ -71,7 +71,7 @@ export const MUTANTS: [module: string, handlers: string, ...Mutant[]][] = [
     ["does not tie a trusted epoch to the genesis", "closing.genesisHash === this.genesis.genesisHash", "true"],
     ["assumes that epoch 1 starts with the genesis", "?? earliestMs", "?? this.genesis.timeMs"],
     ["counts a continuation's trusting period from epoch 0", "(epoch - genesis.firstEpoch)", "epoch"],
-    ["lets a continuation sign for earlier epochs", "epoch < firstEpoch", "false"],
+    ["lets a continuation sign for earlier epochs", "if (epoch < firstEpoch)", "if (false)"],
   ],
   ["light", "successor",
     ["follows a recovery", " && !predecessor.isRecovery", ""],
