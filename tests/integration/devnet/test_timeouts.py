@@ -106,7 +106,10 @@ def test_R1_used_ticks_survive_a_power_cut_of_all_nodes(devnet: Devnet) -> None:
 
 
 def test_R2g_node_learns_the_used_ticks_by_state_sync(devnet: Devnet) -> None:
+    for node in ("val0", "full0"):  # They would otherwise keep the blocks of the waiting bundles, and replay them.
+        devnet.change_setting(node, "storage.abandoned_rollups", ["dead", "gamma"])
     devnet.kill("full0")
+    devnet.restart("val0")
     queue = Queue(devnet)
     devnet.restart("full0")
     devnet.wait_until_synced("full0", ["val0"])
