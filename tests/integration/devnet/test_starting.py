@@ -54,7 +54,7 @@ def fail_to_start(directory: Path, rollups: str, *options: str, ready_seconds: i
 
 @pytest.mark.parametrize(
     ("source", "last_lines"),
-    [(FAILING_CLIENT, "Reading the genesis.\nThe genesis is damaged."), (UNREACHABLE_CLIENT, "listening on")],
+    [(FAILING_CLIENT, "Reading the genesis.\n    The genesis is damaged."), (UNREACHABLE_CLIENT, "listening on")],
     ids=["exits", "does not listen"],
 )
 def test_failing_client_ends_the_devnet_although_another_is_still_starting(
@@ -95,12 +95,12 @@ def test_geth_that_refuses_its_genesis_ends_the_devnet(tmp_path: Path, monkeypat
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
     error = fail_to_start(tmp_path, "outer:geth:executors=1")
     assert error.startswith("error: outer-0: the client failed to start: ")
-    assert error.endswith("last log lines of the client:\nFatal: bad genesis\n")
+    assert error.endswith("last log lines of the client:\n    Fatal: bad genesis\n")
 
 
 def test_script_gets_the_last_lines_of_a_failing_client() -> None:
     devnet = Devnet(1, "alpha,book:client:executors=1", clients={"book": make_command(FAILING_CLIENT)})
-    with pytest.raises(DevnetError, match=r"Reading the genesis\.\nThe genesis is damaged") as failure, devnet:
+    with pytest.raises(DevnetError, match=r"Reading the genesis\.\n +The genesis is damaged") as failure, devnet:
         pass
     assert "sequencer-devnet-" not in str(failure.value)
 

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 PID_FILE = "pid"
 SECRET_FILE = "jwt.hex"
 LOG_FILE = "output.log"
+LOG_HINT = "; its output is in "
+"""Introduces the end of an error that names the log. A devnet quotes the log there instead."""
 MAX_LOG_BYTES = 10 << 20
 """The size at which the log replaces the previous one."""
 SILENT_START_SECONDS = 120
@@ -109,4 +111,4 @@ class ClientProcess(ABC):
 
     def _make_start_error(self) -> LocalError:
         """Return an error for the public status, which must not quote the client's output."""
-        return LocalError(f"read {self.directory.name}/{LOG_FILE} in the home, and {self.remedy}")
+        return LocalError(f"{self.remedy}{LOG_HINT}{self.directory.name}/{LOG_FILE} in the home")

@@ -240,7 +240,7 @@ async def test_A60_client_that_exits_at_its_start_has_its_output_in_a_file_and_n
     with closing(Executor(tmp_path / "blocks", client, process)) as executor:
         for _ in range(2):
             error = await executor.get_public_error(api.OpenClient())
-            assert ("failed to start: read client/output.log" in error, "genesis" in error) == (True, False)
+            assert ("its output is in client/output.log" in error, "genesis" in error) == (True, False)
     assert "no such genesis" in (tmp_path / "client/output.log").read_text()
 
 
