@@ -9,7 +9,7 @@ import math
 import random
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from cachetools import LRUCache
 
@@ -25,10 +25,8 @@ MAX_BACKOFFS: Final = 1_024
 MAX_OFFERED_IDS: Final = 256
 """The message ids in one IHAVE, whether sent or received."""
 
-Peer = TypeVar("Peer", bound=Hashable)
 
-
-class Mesh(Generic[Peer]):
+class Mesh[Peer: Hashable]:
     """One topic's mesh. The caller passes the time in seconds, and sends the GRAFT, PRUNE and IHAVE that result."""
 
     def __init__(self, is_known: Callable[[Peer], bool]) -> None:

@@ -15,7 +15,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 import anyio
 
@@ -32,9 +32,6 @@ NEXT_ADDRESS_SECONDS: Final = 0.25
 
 class _Stream(Protocol):
     async def aclose(self) -> None: ...
-
-
-_StreamT = TypeVar("_StreamT", bound=_Stream)
 
 
 class _Answer(NamedTuple):
@@ -105,14 +102,16 @@ async def look_up(host: str, flags: int = 0) -> tuple[str, ...]:
     return await _get_name(host, flags).look_up()
 
 
-async def connect_first(addresses: Sequence[str], connect: Callable[[str], Awaitable[_StreamT]]) -> _StreamT:
+async def connect_first[StreamT: _Stream](
+    addresses: Sequence[str], connect: Callable[[str], Awaitable[StreamT]]
+) -> StreamT:
     """Return the first stream that `connect` opens to any of the addresses, or raise the first error.
 
     The libraries do this only together with a lookup of their own.
     """
     if len(addresses) == 1:
         return await connect(addresses[0])
-    streams: list[_StreamT] = []
+    streams: list[StreamT] = []
     errors: list[Exception] = []
 
     async def attempt(address: str, failed: anyio.Event) -> None:

@@ -12,7 +12,7 @@ import time
 import types
 from collections.abc import Coroutine, Generator
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import trio
 
@@ -28,8 +28,6 @@ Work is charged afterwards, so each new identity gets some on credit.
 MIN_PAUSE_SECONDS: Final = 0.05
 """The shortest pause of a peer. Waking a peer costs CPU time too, so a flood is paused rarely and for longer."""
 MAX_BUSY_PEERS: Final = 256
-
-_T = TypeVar("_T")
 
 
 class WorkBudget:
@@ -98,7 +96,7 @@ class Quota:
 
 
 @types.coroutine
-def measure_cpu(coroutine: Coroutine[Any, Any, _T]) -> Generator[Any, Any, tuple[_T, float]]:
+def measure_cpu[T](coroutine: Coroutine[Any, Any, T]) -> Generator[Any, Any, tuple[T, float]]:
     """Await a trio coroutine, and return its result and its CPU seconds, excluding those of other tasks."""
     seconds = 0.0
     resumed_with = None

@@ -284,8 +284,8 @@ def find_difference(program: Program, calls: Json, state: Json) -> str | None:
     expected = calls | {"gas": hex(int(calls["gas"], 16) + program.transaction.intrinsic_gas)}
     for index, frames in enumerate(zip(walk(json.loads(traced.trace)), walk(expected), strict=False)):
         ours, theirs = (frame | {"calls": len(frame.get("calls", ()))} for frame, _ in frames)
-        if theirs.get("error") in ANVIL_ERRORS:
-            theirs["error"] = ANVIL_ERRORS[theirs["error"]]
+        if (error := str(theirs.get("error"))) in ANVIL_ERRORS:
+            theirs["error"] = ANVIL_ERRORS[error]
         pairs |= {f"{key} of call {index}": (ours.get(key), theirs.get(key)) for key in sorted(ours | theirs)}
     return next((f"{name}: ours is {a}, anvil's is {b}" for name, (a, b) in pairs.items() if a != b), None)
 

@@ -22,7 +22,7 @@ jobs:
     timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 90 || 240 }}
     # The script installs Debian packages as root. Ubuntu has Chromium only as a snap, which a test cannot drive.
     container:
-      image: rust:1.94.1-trixie
+      image: rust:1.100-trixie
       # Fault injection creates network namespaces, and Chromium needs more shared memory than the default.
       options: --init --privileged --shm-size 1g
     steps:
@@ -38,8 +38,11 @@ jobs:
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.25"
+          go-version: "1.27"
           cache: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: "26"
       - name: Keep the builds of Rust, geth and wasmd
         uses: actions/cache@v4
         with:

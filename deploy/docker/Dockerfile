@@ -1,8 +1,8 @@
 # Build from the repository root: docker build -f deploy/docker/Dockerfile -t sequencer .
 # See "Containers" in docs/guides/deployment.md.
 
-ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
-ARG RUST_IMAGE=docker.io/library/rust:1.95-slim-bookworm
+ARG BASE_IMAGE=docker.io/library/debian:trixie-slim
+ARG RUST_IMAGE=docker.io/library/rust:1.100-slim-trixie
 
 FROM $RUST_IMAGE AS rust
 RUN cp -a "$(rustc --print sysroot)" /toolchain

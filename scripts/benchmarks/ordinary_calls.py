@@ -32,7 +32,7 @@ from contextlib import AbstractContextManager, AsyncExitStack, contextmanager, n
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import repeat
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import trio
 
@@ -70,7 +70,6 @@ PRICE_FACTOR = 100
 
 AddLegs: TypeAlias = Callable[[BundleBuilder, Account], BundleBuilder]
 Call: TypeAlias = Callable[[], Awaitable[None]]
-Signed = TypeVar("Signed")
 
 
 def add_transfer(builder: BundleBuilder, payer: Account) -> BundleBuilder:
@@ -276,7 +275,7 @@ async def _repeat(callers: Sequence[Iterable[Call]], seconds: float) -> Outcomes
     return outcomes
 
 
-async def _generate_load(
+async def _generate_load[Signed](
     url: str,
     send: Callable[[Caller, Signed], Awaitable[None]],
     transactions: Sequence[Sequence[Signed]],

@@ -26,7 +26,7 @@ MOUNT_POINT = Path("root")
 _SETTINGS = shlex.quote(str(Path(__file__).with_name("etc")))
 _PACKAGES = (
     "systemd,systemd-sysv,dbus,iproute2,procps,curl,ca-certificates,"
-    "python3-venv,docker.io,containerd,runc,containernetworking-plugins,iptables,conntrack,prometheus"
+    "python3-venv,docker.io,docker-cli,containerd,runc,containernetworking-plugins,iptables,conntrack,prometheus"
 )
 _UNUSED_UNITS = "getty.target timers.target prometheus systemd-{logind,networkd,networkd-wait-online}"
 _NSPAWN = (
@@ -40,7 +40,7 @@ _EXT4_GOING_FLAGS_NOLOGFLUSH = 2
 def install_system() -> None:
     """Install Debian's packages into the directory `system`, unless an earlier run has done so."""
     if not Path("system").exists():
-        shell.run(f"rm -rf partial && {DEBOOTSTRAP} --include={_PACKAGES} bookworm partial && mv partial system")
+        shell.run(f"rm -rf partial && {DEBOOTSTRAP} --include={_PACKAGES} trixie partial && mv partial system")
 
 
 def create_disk() -> None:

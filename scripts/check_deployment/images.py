@@ -52,7 +52,7 @@ def _build_base_images() -> None:
     """Create the substitutes for the Debian and Rust images, unless an earlier run has done so."""
     if "localhost/rust " in run(f"{_BUILDAH} images"):
         return
-    run(f"rm -rf base && {DEBOOTSTRAP} --include=ca-certificates bookworm base")
+    run(f"rm -rf base && {DEBOOTSTRAP} --include=ca-certificates trixie base")
     container = run(f"{_BUILDAH} from scratch")
     run(f"{_BUILDAH} copy {container} base /")
     # A package mirror may need the host's certificate authorities.

@@ -21,7 +21,6 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Generic, TypeVar
 
 import structlog
 import trio
@@ -54,8 +53,6 @@ from sequencer.replica.sync.recent_chain import RecentChain
 from sequencer.replica.sync.servers import make_response
 from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_verify_us
 from sequencer.testing.simulation.runtime.store import StoreHarness
-
-_Entry = TypeVar("_Entry")
 
 SYNC_SECONDS = 0.001
 """The duration of a disk sync."""
@@ -370,19 +367,19 @@ class Node:
                 pass
 
 
-class Outbox(Generic[_Entry]):
+class Outbox[EntryT]:
     """Models how an executor collects what it publishes on one gossip topic, and sends it in paced batches."""
 
     def __init__(
-        self, network: ModelNetwork, interval_seconds: float, send: Callable[[tuple[_Entry, ...]], None]
+        self, network: ModelNetwork, interval_seconds: float, send: Callable[[tuple[EntryT, ...]], None]
     ) -> None:
         self._network = network
         self._interval_seconds = interval_seconds
         self._send = send
-        self._entries: list[_Entry] = []
+        self._entries: list[EntryT] = []
         self._pace = TokenBucket(1, gossip.BURST_SECONDS)
 
-    def publish(self, entries: Sequence[_Entry]) -> None:
+    def publish(self, entries: Sequence[EntryT]) -> None:
         if not self._entries:
             self._network.call_after(self._pace.get_delay(self._network.now), self._flush)
         self._entries += entries

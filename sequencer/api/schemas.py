@@ -13,6 +13,7 @@ import sys
 from collections.abc import Iterator
 from functools import cache
 from itertools import pairwise
+from types import get_original_bases
 from typing import Any, TypeAlias
 
 from msgspec import NODEFAULT
@@ -188,27 +189,13 @@ class SchemaBuilder:
 
 
 def _get_field_docstring(cls: type, field: str) -> str | None:
-    """Return the docstring of a field, which may be inherited, or None if it has none.
-
-    This searches the module, because a TypedDict does not record its base classes in Python 3.11.
-    """
-    owners = [cls.__name__]
-    definitions = _read_bases(cls.__module__)
+    """Return the docstring of a field, which may be inherited, or None if it has none."""
+    owners = [cls]
     for owner in owners:
-        if text := get_docstring(cls.__module__, f"{owner}.{field}"):
+        if text := get_docstring(owner.__module__, f"{owner.__name__}.{field}"):
             return text
-        owners += definitions.get(owner, ())
+        owners += [base for base in get_original_bases(owner) if base.__module__ == cls.__module__]
     return None
-
-
-@cache
-def _read_bases(module: str) -> dict[str, list[str]]:
-    body = ast.parse(inspect.getsource(sys.modules[module])).body
-    return {
-        statement.name: list(map(ast.unparse, statement.bases))
-        for statement in body
-        if isinstance(statement, ast.ClassDef)
-    }
 
 
 def _describe_enum(cls: Any) -> Schema:

@@ -10,16 +10,14 @@ import dataclasses
 import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 MAX_ELEMENTS = 16
 MAX_UNSHORTENED_BYTES = 8
 DIGEST_BYTES = 32
 
-_Class = TypeVar("_Class", bound=type)
 
-
-def readable(*first: str, hidden: Sequence[str] = ()) -> Callable[[_Class], _Class]:
+def readable[ClassT: type](*first: str, hidden: Sequence[str] = ()) -> Callable[[ClassT], ClassT]:
     """Return a class decorator that adds a `repr` with shortened bytes and collections, including nested ones.
 
     Args:

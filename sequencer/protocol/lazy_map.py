@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
-from typing import TypeVar
-
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
 
 
-class LazyMap(Mapping[_Key, _Value]):
+class LazyMap[KeyT, ValueT](Mapping[KeyT, ValueT]):
     """A mapping with fixed keys, which calls `create` for a key's value on first access and then keeps it."""
 
-    def __init__(self, keys: Collection[_Key], create: Callable[[_Key], _Value]) -> None:
+    def __init__(self, keys: Collection[KeyT], create: Callable[[KeyT], ValueT]) -> None:
         self._keys = keys
         self._create = create
-        self.created: dict[_Key, _Value] = {}
+        self.created: dict[KeyT, ValueT] = {}
         """The values so far. One that is deleted here is created again on demand."""
 
-    def __getitem__(self, key: _Key) -> _Value:
+    def __getitem__(self, key: KeyT) -> ValueT:
         if key not in self.created:
             if key not in self._keys:
                 raise KeyError(key)
@@ -28,7 +24,7 @@ class LazyMap(Mapping[_Key, _Value]):
     def __contains__(self, key: object) -> bool:
         return key in self._keys
 
-    def __iter__(self) -> Iterator[_Key]:
+    def __iter__(self) -> Iterator[KeyT]:
         return iter(self._keys)
 
     def __len__(self) -> int:

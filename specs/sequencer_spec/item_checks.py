@@ -140,8 +140,7 @@ def _check_certificate_item(value: Any, genesis: Genesis) -> ExecutorCertificate
 
 def _check_accusation_item(value: Any, genesis: Genesis) -> Accusation:
     """Return the accusation in an unsigned item's array, after checking its offence (K3)."""
-    accusation: Accusation
-    _, accusation, _ = convert(value, tuple[U64, Accusation, tuple[()]])
+    accusation: Accusation = convert(value, tuple[U64, Accusation, tuple[()]])[1]
     _check_offence(accusation.offence, genesis)
     return accusation
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Annotated, Any, ClassVar, TypeAlias, TypeVar
+from typing import Annotated, Any, ClassVar, TypeAlias
 
 from sequencer_spec.encoding import U32, U64, Range, decode, encode, is_ascending, require
 from sequencer_spec.execution.dependencies import (
@@ -36,17 +36,16 @@ CHUNK_LENGTH = 4_096
 MAX_INLINE_STATE_BYTES = 2 << 20
 Entries: TypeAlias = tuple[Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(1, CHUNK_LENGTH)], ...]
 """The entries of a state, in chunks."""
-_T = TypeVar("_T")
 
 
-def split_chunks(values: Sequence[_T]) -> tuple[tuple[_T, ...], ...]:
+def split_chunks[T](values: Sequence[T]) -> tuple[tuple[T, ...], ...]:
     """Return a list in the chunked form that a snapshot holds ("SnapshotManifest")."""
     return tuple(tuple(values[start : start + CHUNK_LENGTH]) for start in range(0, len(values), CHUNK_LENGTH))
 
 
-def join_chunks(chunks: Iterable[Iterable[_T]]) -> list[_T]:
+def join_chunks[T](chunks: Iterable[Iterable[T]]) -> list[T]:
     """Return the elements of a snapshot's chunked list ("SnapshotManifest")."""
-    values: list[_T] = []
+    values: list[T] = []
     for chunk in chunks:
         values.extend(chunk)
     return values

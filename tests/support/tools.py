@@ -54,8 +54,9 @@ needs_prover = pytest.mark.skipif(
 
 
 def make_empty_cache(directory: Path) -> None:
-    """Prepare a value for XDG_CACHE_HOME that holds nothing but the compiled EVM engine."""
-    engine = native.locate_engine()
-    cache = directory / engine.parent.name
+    """Prepare a value for XDG_CACHE_HOME that holds nothing but the compiled EVM engines of all releases."""
+    source = native.get_cache_directory()
+    cache = directory / source.name
     cache.mkdir(parents=True)
-    (cache / engine.name).symlink_to(engine)
+    for engine in source.glob("*.so"):
+        (cache / engine.name).symlink_to(engine)

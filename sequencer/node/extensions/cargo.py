@@ -139,7 +139,7 @@ def _require_compilers() -> None:
     c_compiler = (os.environ.get("CC") or "cc").split()[0]
     for program in ("cargo", c_compiler):
         if shutil.which(program) is None:
-            remedy = "install Rust 1.94.1 or later (https://rustup.rs) and a C compiler, and repeat the command"
+            remedy = "install Rust 1.100 or later (https://rustup.rs) and a C compiler, and repeat the command"
             raise BuildError(f"{program} is not on PATH; {remedy}")
 
 

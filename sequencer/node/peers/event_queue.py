@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import count
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import trio
 
@@ -39,8 +39,6 @@ OLDEST_FIRST_INTERVAL = 8
 """One in this many events is taken in arrival order, so that a flood of votes cannot starve the other events."""
 MAX_ENTRIES_PER_EVENT = 100
 """The replica takes about 10 ms to admit this many transactions or executor votes."""
-
-_T = TypeVar("_T")
 
 
 class _Priority(enum.IntEnum):
@@ -69,7 +67,7 @@ def _get_entries_per_event() -> int:
     return get_limit("entries_per_event", MAX_ENTRIES_PER_EVENT)
 
 
-def divide_entries(entries: Sequence[_T]) -> list[tuple[_T, ...]]:
+def divide_entries[T](entries: Sequence[T]) -> list[tuple[T, ...]]:
     """Divide transactions or votes into consecutive parts, each of which is small enough for one event."""
     size = _get_entries_per_event()
     return [tuple(entries[start : start + size]) for start in range(0, len(entries), size)]

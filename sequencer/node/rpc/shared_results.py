@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 import trio
 from cachetools import LRUCache
@@ -13,8 +13,6 @@ from sequencer.node.http.cpu_budget import hold_worker_thread, without_cpu_waits
 
 MAX_RESULTS = 512
 MAX_BYTES = 8 << 20
-
-_T = TypeVar("_T")
 
 
 class _Result(NamedTuple):
@@ -39,15 +37,17 @@ class SharedResults:
         self._results: LRUCache[Hashable, _Result] = LRUCache(max_bytes, lambda result: max(result.size, min_size))
         self._running: dict[Hashable, _Computation] = {}
 
-    async def compute(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int]) -> _T:
+    async def compute[T](self, key: Hashable, work: Callable[[], Awaitable[T]], measure: Callable[[Any], int]) -> T:
         """Return the cached result for `key`, or compute it with `work` once the client is within its CPU budget."""
         while (result := await self._find(key)) is None:
             async with hold_worker_thread():
                 if key not in self._results and key not in self._running:
                     return await self._run(key, work, measure)
-        return cast(_T, result.value)
+        return cast(T, result.value)
 
-    async def fetch(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int] | None) -> _T:
+    async def fetch[T](
+        self, key: Hashable, work: Callable[[], Awaitable[T]], measure: Callable[[Any], int] | None
+    ) -> T:
         """Return the result for `key`, which callers must not modify. Concurrent callers share one call of `work`.
 
         `measure` returns the size of a result in bytes. Without it, the result is not kept for later callers. An
@@ -56,7 +56,7 @@ class SharedResults:
         result = await self._find(key)
         if result is None:
             return await self._run(key, work, measure)
-        return cast(_T, result.value)
+        return cast(T, result.value)
 
     async def _find(self, key: Hashable) -> _Result | None:
         while (computation := self._running.get(key)) is not None:
@@ -67,7 +67,7 @@ class SharedResults:
                 return computation.result
         return self._results.get(key)
 
-    async def _run(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int] | None) -> _T:
+    async def _run[T](self, key: Hashable, work: Callable[[], Awaitable[T]], measure: Callable[[Any], int] | None) -> T:
         computation = _Computation()
         self._running[key] = computation
         try:

@@ -21,7 +21,6 @@ from dataclasses import dataclass
 from hashlib import sha256
 from itertools import islice
 from struct import Struct
-from typing import TypeVar
 from weakref import WeakSet
 
 from sequencer.node.limits import get_limit
@@ -58,7 +57,6 @@ _CACHE_ENTRY_BYTES = 250
 """The average memory of a cached node in addition to its preimage."""
 ROOTS_KEY = b"roots"
 _ROOT = Struct(">I32s")
-_T = TypeVar("_T")
 
 
 class StateStore:
@@ -317,6 +315,6 @@ def _make_key(namespace: RollupId, path: bytes, digest: Digest) -> bytes:
     return b"".join((namespace.to_bytes(4), path, b"\xff", digest))
 
 
-def _split(values: Iterator[_T]) -> Iterator[list[_T]]:
+def _split[T](values: Iterator[T]) -> Iterator[list[T]]:
     while part := list(islice(values, get_limit("database_records_per_write", RECORDS_PER_WRITE))):
         yield part

@@ -7,7 +7,7 @@ some may be pending when their network upgrades.
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct, structs
 
@@ -18,8 +18,6 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.item import peek_client_item_id
 from sequencer.protocol.primitives import Digest
-
-_T = TypeVar("_T")
 
 
 class Bundle22(Bundle, frozen=True):
@@ -43,7 +41,7 @@ def encode_as_signed(bundle: Bundle) -> bytes:
     return encode(bundle)
 
 
-def decode_stored(data: bytes, schema: type[_T], path: str) -> _T:
+def decode_stored[T](data: bytes, schema: type[T], path: str) -> T:
     """Like `decode`, but each `Bundle` within the value may also be one of version 22.
 
     Such a bundle gets `no_verdict` if it has no timeout, which is also true of one that touches no external rollup.
@@ -56,7 +54,7 @@ def decode_stored(data: bytes, schema: type[_T], path: str) -> _T:
             current = _convert_bundles(untyped)
         except (DecodeError, RecursionError):
             raise error from None
-    restored: _T = _restore_bundles(convert(current, schema, path), untyped)
+    restored: T = _restore_bundles(convert(current, schema, path), untyped)
     return restored
 
 

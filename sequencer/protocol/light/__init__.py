@@ -24,7 +24,7 @@ The genesis defines the committees of epochs 0 and 1. For later ones, pass a `Li
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from sequencer.protocol.chain.evidence import EVIDENCE_FORMAT
 from sequencer.protocol.chain.genesis import Genesis
@@ -95,8 +95,7 @@ VerifiedFile: TypeAlias = (
     | EvidenceSummary
 )
 
-_Verified = TypeVar("_Verified", bound=VerifiedFile)
-FileVerifier: TypeAlias = Callable[[bytes, Genesis, Verifier, CommitteeSource | None], _Verified]
+type FileVerifier[VerifiedT: VerifiedFile] = Callable[[bytes, Genesis, Verifier, CommitteeSource | None], VerifiedT]
 
 _VERIFIERS: dict[str, FileVerifier[VerifiedFile]] = {
     RECEIPT_FORMAT: verify_receipt,
@@ -122,7 +121,9 @@ def verify_file(
     raise VerificationError(f"file: unknown format, expected one of {', '.join(_VERIFIERS)}", check="format")
 
 
-def verify_trusted(verify: FileVerifier[_Verified], data: bytes, light: LightClient, now_ms: int) -> _Verified:
+def verify_trusted[VerifiedT: VerifiedFile](
+    verify: FileVerifier[VerifiedT], data: bytes, light: LightClient, now_ms: int
+) -> VerifiedT:
     """Call a `verify_*` function, and check that the signers can be trusted. Raises like `LightClient.accept`."""
     proven = verify(data, light.genesis, light.verifier, light)
     if isinstance(proven, VerifiedBlock):

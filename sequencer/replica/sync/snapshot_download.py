@@ -13,7 +13,6 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from sequencer.protocol.chain.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotManifest, compute_chunk_digest
 from sequencer.protocol.errors import PeerError
@@ -33,12 +32,10 @@ DOWNLOAD_BASE_MS = 10_000
 """The initial time allowance of a download. Each received chunk adds `DOWNLOAD_MS_PER_CHUNK`."""
 DOWNLOAD_MS_PER_CHUNK = 500
 
-_R = TypeVar("_R", bound=GetSnapshotChunk | GetStateNodes)
-
 
 @dataclass(slots=True)
-class _OpenRequest(Generic[_R]):
-    request: _R
+class _OpenRequest[R: GetSnapshotChunk | GetStateNodes]:
+    request: R
     sent_ms: int
     until_ms: int
     """The link time at which the request expires, unless more bytes arrive."""
@@ -54,7 +51,7 @@ class _OpenRequest(Generic[_R]):
         return self.is_arriving or not self.is_overtaken
 
 
-class Download(ABC, Generic[_R]):
+class Download[R: GetSnapshotChunk | GetStateNodes](ABC):
     """Assigns requests to providers, and drops the providers that do not respond."""
 
     def __init__(
@@ -74,7 +71,7 @@ class Download(ABC, Generic[_R]):
         self._timeouts = dict.fromkeys(self.providers, 0)
         """The number of consecutive timeouts of each remaining provider."""
         self._idle: deque[ValidatorId] = deque(self.providers)
-        self._open: dict[ValidatorId, _OpenRequest[_R]] = {}
+        self._open: dict[ValidatorId, _OpenRequest[R]] = {}
         self._link_ms = 0
         self._counted_ms = now_ms
         """The monotonic time at which the link time was `_link_ms`."""
@@ -186,11 +183,11 @@ class Download(ABC, Generic[_R]):
         """The progress in units of `SNAPSHOT_CHUNK_BYTES`."""
 
     @abstractmethod
-    def _take_request(self) -> _R | None:
+    def _take_request(self) -> R | None:
         """Return a request for missing data that no open request covers, if there is any."""
 
     @abstractmethod
-    def _requeue(self, request: _R) -> None:
+    def _requeue(self, request: R) -> None:
         """Mark the data of a failed request as missing again, so that it is requested once more."""
 
 

@@ -11,7 +11,7 @@ import math
 import random
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import anyio
 from anyio.abc import AsyncResource
@@ -44,7 +44,6 @@ HEAD_ATTEMPTS = 16
 ARITHMETIC_PANIC = f"0x4e487b71{0x11:064x}"
 """The revert data of an overflow or underflow in Solidity."""
 
-_T = TypeVar("_T")
 _RATE_LIMIT = re.compile(r"rate.?limit|too many requests|request (rate|count|limit)|per second|capacity|quota")
 
 
@@ -207,7 +206,7 @@ class L1Client(AsyncResource):
         self._chain_id = chain_id
         self._checked.clear()
 
-    async def retry(self, attempt: Callable[[], Awaitable[_T]]) -> _T:
+    async def retry[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Call `attempt` until it succeeds, with growing delays and on the next endpoint after each failure.
 
         Raises:
@@ -244,11 +243,11 @@ class L1Client(AsyncResource):
         """Call a method that may safely run twice, and return its result as JSON values. Raises like `retry`."""
         return await self.retry(lambda: self.query_once(Any, method, *parameters))
 
-    async def query(self, result: type[_T], method: str, *parameters: object) -> _T:
+    async def query[T](self, result: type[T], method: str, *parameters: object) -> T:
         """Like `call`, but decode the result. One that is malformed or unexpectedly null counts as a failure."""
         return await self.retry(lambda: self.query_once(result, method, *parameters))
 
-    async def query_once(self, result: type[_T], method: str, *parameters: object) -> _T:
+    async def query_once[T](self, result: type[T], method: str, *parameters: object) -> T:
         """Make a single attempt of `query`, for use within `retry`."""
         index = self._current
         await self._check_chain(index)
@@ -264,7 +263,7 @@ class L1Client(AsyncResource):
             self._checked.add(index)
         return self._chain_id
 
-    async def _send(self, index: int, result: type[_T], method: str, parameters: list[Any]) -> _T:
+    async def _send[T](self, index: int, result: type[T], method: str, parameters: list[Any]) -> T:
         endpoint = self._endpoints[index]
 
         def clean(text: str, is_data: bool = False) -> str:

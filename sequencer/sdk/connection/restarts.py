@@ -6,7 +6,6 @@ import math
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TypeVar
 
 import anyio
 
@@ -18,7 +17,6 @@ from sequencer.sdk.connection.transport import Backoff
 from sequencer.sdk.errors import ResponseError, UnreachableError
 
 _deadline: ContextVar[float] = ContextVar("restart_deadline", default=-math.inf)
-_T = TypeVar("_T")
 
 
 @contextmanager
@@ -45,7 +43,9 @@ def _is_temporary(error: SequencerError) -> bool:
     return error.code in (ErrorCode.UNAVAILABLE, ErrorCode.OTHER_GENESIS) or error.data.get("reason") == "future"
 
 
-async def retry_during_restart(router: Router, call: Callable[[], Awaitable[_T]], *, is_submission: bool = False) -> _T:
+async def retry_during_restart[T](
+    router: Router, call: Callable[[], Awaitable[T]], *, is_submission: bool = False
+) -> T:
     """Make a call, and inside `tolerate_restarts` repeat it while the nodes are unreachable, unavailable or busy.
 
     It fails at once if no node has ever responded, because the URLs are then probably wrong.

@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Generic, TypeVar
 
 import anyio
 
@@ -26,9 +25,6 @@ GATHER_SECONDS = 0.02
 """How long after its start an unanswered request holds back the next one, unless that one is full."""
 _SIZE_LIMITS = ("max_body_bytes", "body_budget_bytes", "max_request_seconds", "rate_burst")
 """The limits of a node that refuse a request before it has any effect, and that a smaller one may meet."""
-
-_Argument = TypeVar("_Argument")
-_Result = TypeVar("_Result")
 
 
 class GroupLimit:
@@ -71,20 +67,20 @@ class _Request:
 
 
 @dataclass(slots=True, eq=False)
-class _Call(Generic[_Argument, _Result]):
-    argument: _Argument
-    answer: _Result | Exception = field(init=False)
+class _Call[ArgumentT, ResultT]:
+    argument: ArgumentT
+    answer: ResultT | Exception = field(init=False)
     ended: anyio.Event = field(default_factory=anyio.Event)
     """Set once the call has its answer or is cancelled."""
     request: _Request | None = None
 
 
-class CallQueue(Generic[_Argument, _Result]):
+class CallQueue[ArgumentT, ResultT]:
     """Sends calls of one kind in groups, in the order of their arrival."""
 
     def __init__(
         self,
-        send: Callable[[list[_Argument]], Awaitable[Sequence[_Result]]],
+        send: Callable[[list[ArgumentT]], Awaitable[Sequence[ResultT]]],
         *,
         tasks: BackgroundTasks,
         limit: GroupLimit,
@@ -95,14 +91,14 @@ class CallQueue(Generic[_Argument, _Result]):
         self._tasks = tasks
         self._limit = limit
         self._slots = anyio.Semaphore(max_requests, fast_acquire=True)
-        self._queued: dict[_Call[_Argument, _Result], None] = {}
+        self._queued: dict[_Call[ArgumentT, ResultT], None] = {}
         self._is_gathering = False
         self._latest: _Request | None = None
 
-    async def call(self, argument: _Argument) -> _Result:
+    async def call(self, argument: ArgumentT) -> ResultT:
         """Return the result for `argument` from a request that starts after this call, or raise its error."""
         await anyio.lowlevel.checkpoint_if_cancelled()
-        call: _Call[_Argument, _Result] = _Call(argument)
+        call: _Call[ArgumentT, ResultT] = _Call(argument)
         self._queued[call] = None
         self._start_gathering()
         try:
@@ -114,7 +110,7 @@ class CallQueue(Generic[_Argument, _Result]):
             raise _copy_error(call.answer)
         return call.answer
 
-    def _withdraw(self, call: _Call[_Argument, _Result]) -> None:
+    def _withdraw(self, call: _Call[ArgumentT, ResultT]) -> None:
         call.ended.set()
         self._queued.pop(call, None)
         if call.request is not None:
@@ -157,7 +153,7 @@ class CallQueue(Generic[_Argument, _Result]):
                 with anyio.CancelScope(deadline=previous.started_at + GATHER_SECONDS):
                     await previous.ended.wait()
 
-    async def _send_group(self, group: list[_Call[_Argument, _Result]]) -> None:
+    async def _send_group(self, group: list[_Call[ArgumentT, ResultT]]) -> None:
         try:
             results = await self._send([call.argument for call in group])
             if len(results) != len(group):
@@ -175,7 +171,7 @@ class CallQueue(Generic[_Argument, _Result]):
             self._limit.on_success(len(group))
             self._answer(group, results)
 
-    def _answer(self, group: list[_Call[_Argument, _Result]], answers: Sequence[_Result | Exception]) -> None:
+    def _answer(self, group: list[_Call[ArgumentT, ResultT]], answers: Sequence[ResultT | Exception]) -> None:
         for call, answer in zip(group, answers, strict=True):
             call.answer = answer
             call.ended.set()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import anyio
 
@@ -19,8 +18,6 @@ ANSWER_SHARE = 1 / 3
 """The further part of a turn for which a client awaits the answer to a call that was held for the whole turn."""
 MAX_PAUSE_SECONDS = 2.0
 RETRY_GRID_SECONDS = 0.05
-
-_Outcome = TypeVar("_Outcome", OutcomeResponse, ReceiptResponse)
 
 
 async def sleep_until_retry(due_at: float) -> None:
@@ -74,9 +71,9 @@ class Turns:
             self.seconds = min(2 * self.seconds, self._max_seconds)
 
 
-async def wait_for_outcome(
-    ask: Callable[[], Awaitable[_Outcome]], deadline: float, pacer: WaitPacer
-) -> _Outcome | None:
+async def wait_for_outcome[OutcomeT: (OutcomeResponse, ReceiptResponse)](
+    ask: Callable[[], Awaitable[OutcomeT]], deadline: float, pacer: WaitPacer
+) -> OutcomeT | None:
     """Return a node's answer once it is conclusive, or its latest one at `deadline`, or None if it was too busy.
 
     `ask` makes a call that the node may hold until `deadline`. Its errors pass through, unless the node is only busy.

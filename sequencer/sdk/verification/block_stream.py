@@ -40,7 +40,7 @@ class _Lag:
 
 async def follow_blocks(
     router: Router, upgrades: UpgradeFollower, verifier: FinalityVerifier, failover_seconds: float
-) -> AsyncGenerator[FinalBlock, None]:
+) -> AsyncGenerator[FinalBlock]:
     """Yield every block from the verifier's next height exactly once. `Client.follow_final` lists the errors."""
     backoff = Backoff()
     stall_seconds = failover_seconds

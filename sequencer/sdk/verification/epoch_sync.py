@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import anyio
 
@@ -19,7 +18,6 @@ from sequencer.sdk.connection.transport import Backoff, RpcCaller
 from sequencer.sdk.errors import ResponseError
 
 MAX_RETRIES = 5
-_T = TypeVar("_T")
 
 
 def get_time_ms() -> int:
@@ -57,7 +55,7 @@ async def fetch_epoch_changes(node: RpcCaller, first: Epoch) -> list[EpochChange
     return await node.request(methods.GET_EPOCH_CHANGES, params)
 
 
-async def verify_with_sync(light: LightClient, node: RpcCaller, verify: Callable[[], _T]) -> _T:
+async def verify_with_sync[T](light: LightClient, node: RpcCaller, verify: Callable[[], T]) -> T:
     """Call `verify`. If it needs a committee that is not known yet, fetch the proofs and call it again."""
     if light.trust is not None:
         await sync_epochs(light, node, 0)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Protocol, TypeAlias, TypeVar, cast
+from typing import Any, Protocol, TypeAlias, cast
 
 from msgspec import structs
 
@@ -37,7 +37,6 @@ from sequencer.sdk.verification.proof_requests import check_matches_request
 
 SystemReader: TypeAlias = Callable[[str, Height], Awaitable[int]]
 """Returns the proven amount under a key of the system state at a height."""
-_Verified = TypeVar("_Verified", bound=VerifiedFile)
 
 
 class VerifyingClient(Protocol):
@@ -54,14 +53,14 @@ class VerifyingClient(Protocol):
 
     async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any: ...
 
-    async def verify(self, verify: FileVerifier[_Verified], data: bytes) -> _Verified: ...
+    async def verify[VerifiedT: VerifiedFile](self, verify: FileVerifier[VerifiedT], data: bytes) -> VerifiedT: ...
 
     async def sync_rollups(self, max_age_seconds: float | None = None) -> Genesis: ...
 
 
-async def fetch_proof(
-    client: VerifyingClient, verify: FileVerifier[_Verified], request: methods.ProofParams
-) -> _Verified:
+async def fetch_proof[VerifiedT: VerifiedFile](
+    client: VerifyingClient, verify: FileVerifier[VerifiedT], request: methods.ProofParams
+) -> VerifiedT:
     """Fetch and verify a proof that includes the requested height, or by default the known outcomes (E11)."""
     name = getattr(request, "rollup", SYSTEM_NAME)
     if isinstance(request, methods.VerdictProofParams):
@@ -71,7 +70,7 @@ async def fetch_proof(
     if isinstance(request, methods.StateProofParams):
         request = _resolve_key(request, client.genesis)
     if isinstance(request, methods.StateProofParams) and (external := find_external_rollup(client.genesis, name)):
-        proven = cast(_Verified, await _prove_external_state(client, request, external))
+        proven = cast(VerifiedT, await _prove_external_state(client, request, external))
     else:
         min_height = client.min_heights.get()
         if (height := getattr(request, "height", None)) is not None:
@@ -91,13 +90,13 @@ def _resolve_key(request: methods.StateProofParams, genesis: Genesis) -> methods
     return request
 
 
-async def _request_proof(
+async def _request_proof[VerifiedT: VerifiedFile](
     client: VerifyingClient,
-    verify: FileVerifier[_Verified],
+    verify: FileVerifier[VerifiedT],
     request: methods.ProofParams,
     min_height: Height,
     rollup: str | None = None,
-) -> _Verified:
+) -> VerifiedT:
     result = await client.call(methods.GET_PROOF.name, request, add_min_height("", min_height), rollup=rollup)
     proven = await client.verify(verify, from_json(result, methods.GET_PROOF.result).proof)
     check_matches_request(proven, request, client.genesis)

@@ -7,7 +7,6 @@ proven heights count, because one false claim would otherwise block all later re
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
-from typing import TypeVar
 
 import anyio
 
@@ -19,8 +18,6 @@ from sequencer.sdk.errors import ResponseError
 
 MAX_CATCH_UP_SECONDS = 15.0
 """How long a read is repeated while the nodes are behind its minimum height."""
-
-_T = TypeVar("_T")
 
 
 class MinHeights:
@@ -49,7 +46,7 @@ class MinHeights:
         return max(self._on_all_rollups, self._by_rollup.get(external_rollup, 0))
 
 
-async def retry_while_behind(read: Callable[[], Awaitable[_T]]) -> _T:
+async def retry_while_behind[T](read: Callable[[], Awaitable[T]]) -> T:
     """Make a read, and repeat it for up to `MAX_CATCH_UP_SECONDS` while no node has reached its minimum height."""
     deadline = anyio.current_time() + MAX_CATCH_UP_SECONDS
     backoff = Backoff()

@@ -14,7 +14,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import ClassVar, Literal, TypeVar
+from typing import ClassVar, Literal
 
 from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.protocol.chain.block import BlockHeader, Proposal
@@ -27,8 +27,6 @@ from sequencer.protocol.host.peer_messages import PeerMessage, get_message_epoch
 from sequencer.protocol.primitives import Digest, Instant, Position, ValidatorId, ValidatorIndex, View
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.byzantine.host import BehaviourHost, BoundedDict, Effect, Event, FollowerRequest
-
-MessageT = TypeVar("MessageT", bound=PeerMessage)
 
 
 class Behaviour:
@@ -112,7 +110,7 @@ class Behaviour:
         """Count one occasion on which this behaviour affected a correct validator."""
         self.node.adversary.record_fired(self.name)
 
-    def track(self, message: MessageT) -> MessageT:
+    def track[MessageT: PeerMessage](self, message: MessageT) -> MessageT:
         """Return `message`, and count the behaviour as fired whenever a correct validator receives it."""
         self.node.adversary.track(message, self.name)
         return message

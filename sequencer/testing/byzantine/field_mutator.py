@@ -26,7 +26,7 @@ from sequencer.protocol.host.peer_messages import PeerMessage, decode_message, e
 from sequencer.protocol.items.extensions.inbox import RangeVote
 from sequencer.protocol.primitives import Tip, ValidatorIndex
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
-from sequencer.testing.byzantine.behaviour import MessageT, RewritingLeader, get_own_proposal, make_child_header
+from sequencer.testing.byzantine.behaviour import RewritingLeader, get_own_proposal, make_child_header
 from sequencer.testing.byzantine.host import Effect, Event
 
 MESSAGE_SHARE = 0.1
@@ -79,7 +79,7 @@ class FieldMutator(RewritingLeader):
             return (replace(effect, message=self.track(self.change_message(effect.message))),)
         return (effect,)
 
-    def change_message(self, message: MessageT, *path: str) -> MessageT:
+    def change_message[MessageT: PeerMessage](self, message: MessageT, *path: str) -> MessageT:
         """Return the message with one changed field below `path`, unless no attempt gives one that peers can decode."""
         for _ in range(MAX_ATTEMPTS):
             changed: MessageT = self._change(message, "", *path)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from sequencer.protocol.host import effects, events
 from sequencer.protocol.host.peer_messages import PeerMessage
@@ -21,9 +21,6 @@ MILLISECOND = 1_000
 """One millisecond in microseconds, the unit of the behaviours' delays."""
 SECOND = 1_000_000
 MAX_TABLE_ENTRIES = 1_024
-
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +46,10 @@ Effect: TypeAlias = effects.Effect | FollowerResponse
 """What a behaviour can replace: the replica's effects, and the messages to followers."""
 
 
-class BoundedDict(OrderedDict[_Key, _Value]):
+class BoundedDict[KeyT, ValueT](OrderedDict[KeyT, ValueT]):
     """A dictionary that keeps its newest `MAX_TABLE_ENTRIES` keys, because a devnet can run indefinitely."""
 
-    def __setitem__(self, key: _Key, value: _Value) -> None:
+    def __setitem__(self, key: KeyT, value: ValueT) -> None:
         super().__setitem__(key, value)
         if len(self) > MAX_TABLE_ENTRIES:
             self.popitem(last=False)

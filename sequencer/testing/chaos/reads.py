@@ -6,12 +6,10 @@ import random
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 UNKNOWN: Any = object()
 """Stands for a result that the blocks do not determine. It is only compared between nodes."""
-
-_T = TypeVar("_T")
 
 
 @dataclass(slots=True)
@@ -35,11 +33,11 @@ class Read:
         return f"{self.method}({self.parameters})"
 
 
-def draw_by_shape(
-    generator: random.Random, candidates: Iterable[_T], get_shape: Callable[[_T], Hashable], count: int
-) -> list[_T]:
+def draw_by_shape[T](
+    generator: random.Random, candidates: Iterable[T], get_shape: Callable[[T], Hashable], count: int
+) -> list[T]:
     """Return up to `count` candidates with different shapes, so that a rare shape is as likely as a common one."""
-    groups: defaultdict[Hashable, list[_T]] = defaultdict(list)
+    groups: defaultdict[Hashable, list[T]] = defaultdict(list)
     for candidate in candidates:
         groups[get_shape(candidate)].append(candidate)
     return [generator.choice(group) for group in generator.sample(list(groups.values()), min(count, len(groups)))]

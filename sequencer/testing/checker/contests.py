@@ -13,7 +13,7 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations
-from typing import Literal, TypeAlias, TypeVar, get_args
+from typing import Literal, TypeAlias, get_args
 
 from sequencer.api.contracts import compute_create2_address
 from sequencer.protocol.chain.genesis import Rollup
@@ -48,7 +48,6 @@ RECENT_MS = 3_600_000
 """A window that is meant to hold begins this long ago, which allows for the clock skews of a chaos run."""
 
 Resource: TypeAlias = Literal["ticket", "counter", "nonce", "balance"]
-_T = TypeVar("_T")
 
 
 @dataclass(slots=True)
@@ -103,7 +102,7 @@ class Contests:
         self._remaining: dict[tuple[str, int], list[int]] = {}
         self._contest = _Contest(Account(generator.randbytes(32)))
 
-    def choose(self, subject: str, choices: Sequence[_T]) -> _T:
+    def choose[T](self, subject: str, choices: Sequence[T]) -> T:
         """Draw without replacement among the calls with one subject, so that even a short run makes every choice."""
         remaining = self._remaining.setdefault((subject, len(choices)), [])
         if not remaining:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from random import Random
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
-T = TypeVar("T")
 PartId: TypeAlias = tuple[int, ...]
 """The position of a part. It begins with the position of the part that contains it."""
 
@@ -60,11 +59,11 @@ class Sampler(Random):
         """Return the value or one of its neighbours, but no negative number."""
         return max(0, value + self.choice((-1, 0, 0, 1)))
 
-    def subset(self, values: Sequence[T], probability: float) -> list[T]:
+    def subset[T](self, values: Sequence[T], probability: float) -> list[T]:
         """Keep each value with this probability, as a part."""
         kept = [value for value in values if self.chance(probability)]
         return [kept[index] for index in self.parts(len(kept))]
 
-    def shuffled(self, values: Sequence[T]) -> list[T]:
+    def shuffled[T](self, values: Sequence[T]) -> list[T]:
         """Return the values in a random order."""
         return self.sample(values, len(values))

@@ -46,8 +46,8 @@ class History(Network):
         ]
 
     def commit(self, epoch: int, height: int, **changes: Any) -> Commitment:
-        names = {"genesis_hash": self.genesis.hash, "validators_hash": self.committees[epoch].digest}
-        return replace(FIRST, epoch=epoch, height=height, **names | changes)
+        changes = {"genesis_hash": self.genesis.hash, "validators_hash": self.committees[epoch].digest, **changes}
+        return replace(FIRST, epoch=epoch, height=height, **changes)
 
     def ask(
         self,

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import fields, replace
 from functools import partial
 from itertools import count, islice
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import rlp
 from eth_hash.auto import keccak
@@ -90,7 +90,6 @@ from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.steps import Applied, Void
 
 Leaves: TypeAlias = Mapping[int, Sequence[bytes]]
-FileT = TypeVar("FileT", Receipt, InclusionProof, EffectsProof)
 
 EMPTY_ROOT = compute_root([])
 SINGLE_PATH = MerklePath(index=0, count=1, siblings=())
@@ -279,7 +278,7 @@ def prove_outcome(index: int, decided_after: int = 0) -> Receipt:
     )
 
 
-def move_to_evm_network(file: FileT) -> FileT:
+def move_to_evm_network[FileT: (Receipt, InclusionProof, EffectsProof)](file: FileT) -> FileT:
     """Return a file of one commitment as the network with EVM rollups certifies it."""
     (commitment,) = file.chain.commitments
     return replace(file, chain=_certify([replace(commitment, genesis_hash=EVM_GENESIS.hash)], genesis=EVM_GENESIS))

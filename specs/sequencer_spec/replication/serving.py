@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.peer_messages import (
@@ -23,7 +22,6 @@ from sequencer_spec.types.epoch_change import EpochChange
 
 MAX_EPOCH_CHANGES = 32
 """A message has at most this many epoch changes."""
-_T = TypeVar("_T")
 
 
 def serve_blocks(node: Node, peer: int, request: SyncRequest) -> None:
@@ -93,7 +91,7 @@ def serve_batches(node: Node, peer: int, request: GetBatches) -> None:
         node.send(peer, Batches(request.lane, tuple(_take_fitting_prefix(batches))))
 
 
-def _take_fitting_prefix(values: list[_T]) -> list[_T]:
+def _take_fitting_prefix[T](values: list[T]) -> list[T]:
     """Return the longest prefix that fits a message, ignoring its few other fields (messages.md, "Batches")."""
     total_bytes = 0
     for index, value in enumerate(values):

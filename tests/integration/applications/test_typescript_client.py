@@ -141,7 +141,6 @@ def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(
     urls = {executor["name"]: executor["rpc"] for executor in ready["executors"]}
     run_node(
         package,
-        "--experimental-websocket",
         "dist/test/devnet.test.js",
         RPC=rpc_url,
         GAMMA_RPC=urls["gamma-0"],

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import shlex
-import shutil
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -31,7 +30,6 @@ NULLIFY_INSTEAD_OF_NOTARIZE = "body[0] === NOTARIZE_KIND ? body.with(0, 3).with(
 def make_devnet(directory: Path, right: str, wrong: str) -> Devnet:
     """Return a devnet in which val3 is the example program, with one piece of its source replaced."""
     (directory / "node_modules").symlink_to(ROOT / "node_modules")
-    shutil.copy(SOURCES / "polyfill.mjs", directory)
     source = (SOURCES / "voter.mjs").read_text()
     assert right in source
     program = directory / "voter.mjs"

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from msgspec import structs
 
@@ -28,7 +28,6 @@ GAS_PRICE = 10**11
 """Above every base fee in these tests. As both the tip and the maximum fee, it gives all chains the same price."""
 
 Json: TypeAlias = dict[str, Any]
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True)
@@ -104,7 +103,7 @@ def make_reader(*opcodes: int) -> bytes:
     return b"".join(stores) + op("RETURN", 0, 32 * len(opcodes))
 
 
-def poll(read: Callable[[], _T]) -> _T:
+def poll[T](read: Callable[[], T]) -> T:
     """Return the first true result of `read`."""
     results = []
 
@@ -116,10 +115,10 @@ def poll(read: Callable[[], _T]) -> _T:
     return results[-1]
 
 
-def run_on_each(chains: Sequence[Chain], function: Callable[[Chain], _T]) -> list[_T]:
+def run_on_each[T](chains: Sequence[Chain], function: Callable[[Chain], T]) -> list[T]:
     """Return a function's result for each chain. The calls run concurrently, because they mostly wait for blocks."""
 
-    def run(chain: Chain) -> _T:
+    def run(chain: Chain) -> T:
         try:
             return function(chain)
         except Exception as error:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from sequencer.ordering.lanes.batch_fetcher import MAX_DELIVERY_ATTEMPTS
 from sequencer.ordering.lanes.lanes import Lanes
@@ -21,7 +20,6 @@ HAVE_MS = PARAMETERS.have_interval_ms
 BATCH_MS = PARAMETERS.batch_interval_ms
 FETCH_MS = PARAMETERS.fetch_retry_ms
 NO_FLOORS: tuple[Position, ...] = (0, 0, 0, 0)
-_M = TypeVar("_M", bound=PeerMessage)
 
 
 class LanesHarness:
@@ -152,7 +150,7 @@ class LanesHarness:
             if isinstance(effect, Broadcast) and isinstance(effect.message, Have)
         ]
 
-    def sent(self, peer: int, kind: type[_M]) -> list[_M]:
+    def sent[M: PeerMessage](self, peer: int, kind: type[M]) -> list[M]:
         """Return the messages of one type that the last action sent to a peer."""
         return [
             effect.message

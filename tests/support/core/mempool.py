@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Concatenate, ParamSpec
+from typing import Concatenate
 
 from sequencer.ordering.mempool.invariants import check_mempool
 from sequencer.ordering.mempool.mempool import Mempool
@@ -139,11 +139,8 @@ class FakeAccounts:
         return None
 
 
-_P = ParamSpec("_P")
-
-
-def _checked(method: Callable[Concatenate[Mempool, _P], None]) -> Callable[Concatenate[CheckedMempool, _P], None]:
-    def run(mempool: CheckedMempool, /, *arguments: _P.args, **keywords: _P.kwargs) -> None:
+def _checked[**P](method: Callable[Concatenate[Mempool, P], None]) -> Callable[Concatenate[CheckedMempool, P], None]:
+    def run(mempool: CheckedMempool, /, *arguments: P.args, **keywords: P.kwargs) -> None:
         method(mempool, *arguments, **keywords)
         mempool.unchecked_events += 1
         if mempool.size <= 64 or mempool.unchecked_events * 4 >= mempool.size:  # A large one takes long to check.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.store.interface import list_header_only_heights
@@ -42,7 +42,6 @@ from sequencer.replica.replica import Replica
 from tests.support.core.committee import TOKEN_SCHEME, VERIFY, at, make_genesis, make_signer
 from tests.support.core.encryption import get_decryption_key
 
-_E = TypeVar("_E")
 HOP_MS = 2
 """The latency of every message."""
 
@@ -311,7 +310,7 @@ class ReplicaCluster:
         """The executed heights of the running replicas."""
         return [self.replicas[index].engine.state.height for index in sorted(self.replicas)]
 
-    def find(self, index: int, kind: type[_E]) -> list[_E]:
+    def find[E](self, index: int, kind: type[E]) -> list[E]:
         """Return all effects of one type that a replica has produced."""
         effects = (effect for step in self.steps if step.replica == index for effect in step.effects)
         return [effect for effect in effects if isinstance(effect, kind)]

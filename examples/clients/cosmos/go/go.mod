@@ -1,6 +1,6 @@
 module example.com/sequencer-cosmos
 
-go 1.25.9
+go 1.27
 
 require (
 	cosmossdk.io/log/v2 v2.1.0

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, closing
-from typing import TypeVar
 from weakref import WeakValueDictionary
 
 import trio
@@ -20,7 +19,6 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.vm.extensions.ethereum.upstream import NotLoadedError, Upstream
 
 RETRY_SECONDS = 0.5
-_T = TypeVar("_T")
 
 
 class RemoteUpstream(Upstream):
@@ -82,7 +80,7 @@ async def load_missing(missing: NotLoadedError) -> None:
         raise missing from error
 
 
-async def run_loading(attempt: Callable[[], Awaitable[_T]]) -> _T:
+async def run_loading[T](attempt: Callable[[], Awaitable[T]]) -> T:
     """Return the result of `attempt`, loading each upstream value that it lacks and then running it again.
 
     `attempt` must have no side effect before it misses a value. Raises `ProviderError` if a value cannot be loaded.

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from urllib.parse import urlsplit
 
 import trio
@@ -33,7 +33,6 @@ ATTEMPTS = 8
 MAX_CONCURRENT_CALLS = 8
 MAX_REFUSED_HASHES = 3
 """A provider is asked only by block number once it has refused this many block hashes in a row."""
-_T = TypeVar("_T")
 _ORIGIN = r"(?i)https?://\S*[^\s:;]|(?<=connecting to )\(.*?\)"
 """What `L1Client` leaves of a URL, also in errors of TCP. Some providers put the secret in the host name."""
 _QUERY_CODES = ErrorCode.METHOD_NOT_FOUND, ErrorCode.INVALID_PARAMS, ErrorCode.LIMIT_EXCEEDED
@@ -98,7 +97,7 @@ class Provider:
     async def aclose(self) -> None:
         await self._client.aclose()
 
-    async def query(self, result: type[_T], method: str, *parameters: object) -> _T:
+    async def query[T](self, result: type[T], method: str, *parameters: object) -> T:
         """Return the decoded result of a call, which is repeated if it fails."""
         try:
             async with self._limiter:
@@ -106,7 +105,7 @@ class Provider:
         except SequencerError as error:
             raise self._explain(error) from None
 
-    async def query_state(self, pin: Pin, result: type[_T], method: str, *parameters: object) -> _T:
+    async def query_state[T](self, pin: Pin, result: type[T], method: str, *parameters: object) -> T:
         """Call a method on the state at the pinned block, which is appended as its last parameter."""
         try:
             async with self._limiter:
@@ -119,7 +118,7 @@ class Provider:
             await self._check_pin(pin)
         return value
 
-    async def _query_state_once(self, pin: Pin, result: type[_T], method: str, *parameters: object) -> tuple[_T, bool]:
+    async def _query_state_once[T](self, pin: Pin, result: type[T], method: str, *parameters: object) -> tuple[T, bool]:
         """Return a value, and whether the provider was asked by number, because not all accept a hash (EIP-1898)."""
         if self._refused_hashes < MAX_REFUSED_HASHES:
             try:
@@ -154,7 +153,7 @@ class Provider:
             raise errors[0]
         return results
 
-    async def forward(self, pin: Pin, result: type[_T], method: str, *parameters: object) -> _T:
+    async def forward[T](self, pin: Pin, result: type[T], method: str, *parameters: object) -> T:
         """Pass on a client's call about the blocks up to the pin, and return the result or raise `RevertError`.
 
         `result` must consist of plain JSON types. A repeated call is answered from memory.
@@ -170,9 +169,9 @@ class Provider:
                     self._answers[key] = json.encode(answer)
         if answer.revert is not None:
             raise RevertError(*answer.revert)
-        return cast("_T", answer.result)
+        return cast("T", answer.result)
 
-    async def _ask_history(self, result: type[_T], method: str, *parameters: object) -> _Answer:
+    async def _ask_history[T](self, result: type[T], method: str, *parameters: object) -> _Answer:
         try:
             async with self._limiter:
                 return _Answer(await self._client.query(result, method, *parameters))

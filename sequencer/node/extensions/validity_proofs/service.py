@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import trio
 
@@ -52,10 +52,9 @@ BALANCE_ATTEMPTS = 20
 
 Report = Callable[[str, dict[str, object]], None]
 """Takes a sentence about the prover's progress, and the same facts as fields."""
-_T = TypeVar("_T")
 
 
-async def run_in_thread(work: Callable[[], _T]) -> _T:
+async def run_in_thread[T](work: Callable[[], T]) -> T:
     """Run blocking work that an interrupt need not wait for."""
     options: dict[str, Any] = {"abandon_on_cancel": True}  # libp2p installs outdated trio stubs.
     return await trio.to_thread.run_sync(work, **options)

@@ -13,12 +13,13 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Annotated, ClassVar, NamedTuple, Protocol, TypeAlias
 
 from msgspec import Meta
 
 from sequencer.protocol.chain.genesis import ItemRules
-from sequencer.protocol.codec import U64, WireStruct, cached_property, decode, encode
+from sequencer.protocol.codec import U64, WireStruct, decode, encode
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.binding import NO_EXTRA, check_markers, check_nonce_order, compute_binding, get_markers
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE

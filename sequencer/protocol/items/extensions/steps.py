@@ -7,11 +7,12 @@ amount that leaves the rollup once the step is final.
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import Annotated, TypeAlias
 
 from msgspec import Meta
 
-from sequencer.protocol.codec import U64, WireStruct, cached_property, encode
+from sequencer.protocol.codec import U64, WireStruct, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import MAX_REFERENCES_PER_LEG, Bundle, Identifier

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -33,7 +33,6 @@ from sequencer.testing.conformance.results import CaseFailed
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
-T = TypeVar("T")
 NODE_NAME = "node"
 POLL_SECONDS = 0.005
 MAX_RECEIVED_MESSAGES = 4_096
@@ -125,13 +124,13 @@ class ScriptedPeer(events.EventHandler):
         self._exchange.record(self.name, NODE_NAME, f"{len(data)} bytes of gossip")
         await self.network.publish(data, topic)
 
-    def find(self, kind: type[T], condition: Callable[[T], bool] = lambda _: True) -> T | None:
+    def find[T](self, kind: type[T], condition: Callable[[T], bool] = lambda _: True) -> T | None:
         """Return the oldest matching message from the node, or None if none has arrived."""
         return next(
             (message for message, _ in self._received if isinstance(message, kind) and condition(message)), None
         )
 
-    async def wait_for(
+    async def wait_for[T](
         self,
         subject: str,
         get: Callable[[], T | None],
@@ -150,7 +149,7 @@ class ScriptedPeer(events.EventHandler):
             await trio.sleep(POLL_SECONDS)
         raise CaseFailed(self._exchange.violation)
 
-    async def expect(self, subject: str, kind: type[T], condition: Callable[[T], bool] = lambda _: True) -> T:
+    async def expect[T](self, subject: str, kind: type[T], condition: Callable[[T], bool] = lambda _: True) -> T:
         """Wait for a matching message, which may have arrived already."""
         return await self.wait_for(subject, lambda: self.find(kind, condition))
 

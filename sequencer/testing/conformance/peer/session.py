@@ -7,7 +7,6 @@ import sys
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 
@@ -38,7 +37,6 @@ from sequencer.testing.devnet.ports import find_free_addresses
 from sequencer.testing.devnet.process import spawn_node, wait_until_listening
 from sequencer.testing.devnet.user_node import START_SECONDS, assign_seats
 
-T = TypeVar("T")
 ANY_PORT = "/ip4/127.0.0.1/tcp/0"
 REPUBLISH_SECONDS = 0.3
 _RUN_USER_NODE = (
@@ -202,7 +200,7 @@ class PeerTestSession:
         await self.propose(header := self.chain.make_header())
         await self.finalize(header)
 
-    async def gossip_until(
+    async def gossip_until[T](
         self,
         peer: ScriptedPeer,
         make_item: Callable[[], bytes],

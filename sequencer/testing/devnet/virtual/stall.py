@@ -14,11 +14,9 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextvars import copy_context
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
-
-_T = TypeVar("_T")
 
 
 class _ThreadState(threading.local):
@@ -82,7 +80,7 @@ class Stall:
         self._suspended: deque[Worker] = deque()
         self._ended = trio.Event()
 
-    async def run(self, job: Callable[[], _T]) -> _T:
+    async def run[T](self, job: Callable[[], T]) -> T:
         """Do a job. If it is suspended, return its result once the period has ended."""
         worker = Worker(self, job)
         self._give_turn(worker)
@@ -90,7 +88,7 @@ class Stall:
             self._complete_jobs()
         if not worker.outcome.done():
             await self._ended.wait()
-        result: _T = worker.outcome.result()
+        result: T = worker.outcome.result()
         return result
 
     def wait(self) -> None:

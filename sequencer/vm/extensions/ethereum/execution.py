@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Generator, Mapping
 from types import MappingProxyType
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias
 
 from sequencer.protocol.ethereum.block import DEFAULT_COINBASE, MIN_BASE_FEE, Header, Log
 from sequencer.protocol.ethereum.console import ConsoleOutput
@@ -19,8 +19,7 @@ WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
 """The work of one slice of an item that can pause. Most Ethereum transactions end in their first slice."""
 PRECOMPILES = frozenset(number.to_bytes(ADDRESS_BYTES) for number in (*range(1, 0x12), 0x100))
 
-_T = TypeVar("_T")
-Sliced: TypeAlias = Generator[NotLoadedError | None, None, _T]
+type Sliced[T] = Generator[NotLoadedError | None, None, T]
 """A computation that yields after each bounded slice of work and finally returns its result.
 
 On a fork, a slice can end at a value that has not been loaded, and then yields the error. A caller that loads the value
@@ -107,11 +106,11 @@ class Execution(NamedTuple):
 REVERTED = "execution reverted"
 
 
-def run_to_end(computation: Generator[object, None, _T]) -> _T:
+def run_to_end[T](computation: Generator[object, None, T]) -> T:
     """Run all slices without a pause and return the result."""
     while True:
         try:
             next(computation)
         except StopIteration as stop:
-            result: _T = stop.value
+            result: T = stop.value
             return result

@@ -43,7 +43,7 @@ OPEN = RegistrationRules(accounts=None, call_groups=(1,), gas_per_second=20_000_
 CLOSED = RegistrationRules()
 """Nobody can register, so a node needs none of the extensions that add a kind of rollup (N1)."""
 OPTIMISTIC: dict[str, Any] = {"seats": (BOB,), "gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
-VALIDITY = OPTIMISTIC | {"security": Security.VALIDITY}
+VALIDITY: dict[str, Any] = OPTIMISTIC | {"security": Security.VALIDITY}
 SECURED: dict[str, Any] = {"executor_bond": 1_000_000, "challenge_ms": 1_000}
 REFUSED = "NO:system:NOT_ALLOWED@*"
 CONTRACT = bytes(19) + b"\x01"
@@ -476,8 +476,9 @@ def _assert_false_yes(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     other = NEW + 1
     names = {NEW: "new", other: "other"}
+    options: dict[str, Any] = OPTIMISTIC | {"seats": (BOB, BOB, ALICE)}
     for rollup, name in names.items():
-        register(scenario, name, vm="transfer", **OPTIMISTIC | {"seats": (BOB, BOB, ALICE)})
+        register(scenario, name, vm="transfer", **options)
         set_executor(scenario, rollup, seat=0, key=f"{name}-a")
         set_executor(scenario, rollup, seat=1, key=f"{name}-b")
         set_executor(scenario, rollup, seat=2, key=f"{name}-d", payer=ALICE)

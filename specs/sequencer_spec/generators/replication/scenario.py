@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello, write_message
@@ -181,9 +181,6 @@ class Scenario(ObligationRecorder):
             assert fnmatchcase(description, f"{prefix}*"), actual
 
 
-ScenarioT = TypeVar("ScenarioT", bound=Scenario)
-
-
 class _Entry(NamedTuple):
     name: str
     rules: str
@@ -196,7 +193,9 @@ class Suite:
     def __init__(self) -> None:
         self._entries: list[_Entry] = []
 
-    def case(self, name: str, rules: str, scenario: ScenarioT, *, is_negative: bool = False) -> ScenarioT:
+    def case[ScenarioT: Scenario](
+        self, name: str, rules: str, scenario: ScenarioT, *, is_negative: bool = False
+    ) -> ScenarioT:
         """Make a scenario the next case, and return it so that the caller can add its steps."""
         scenario.is_negative |= is_negative
         self._entries.append(_Entry(name, rules, scenario))

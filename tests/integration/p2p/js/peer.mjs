@@ -1,6 +1,5 @@
 // A stock js-libp2p peer for test_js_libp2p.py. It echoes the bytes of a stream and answers each gossip message.
 // Usage: node peer.mjs SEED_HEX PROTOCOL TOPIC [ADDRESS_TO_DIAL]. It prints its address and exits when stdin closes.
-import './polyfill.mjs'
 import { createHash } from 'node:crypto'
 import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'

@@ -1,6 +1,5 @@
 // Greets a node with stock js-libp2p, and prints the verified address of each peer record in its answer.
 // Usage: node records.mjs PROTOCOL ADDRESS_TO_DIAL ADDRESS_TO_ADVERTISE
-import './polyfill.mjs'
 import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
 import { generateKeyPair } from '@libp2p/crypto/keys'

@@ -1,7 +1,6 @@
 // Takes a validator's seat with stock js-libp2p: sequencer devnet --node 'val1=node voter.mjs'
 // It repeats its peers' votes, unless they conflict with its own. It never proposes or checks a block, and a restart
 // makes it forget its votes, so it exercises the wire protocol but is no complete validator.
-import './polyfill.mjs'
 import { readFileSync } from 'node:fs'
 import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'

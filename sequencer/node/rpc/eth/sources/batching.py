@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 import trio
 
@@ -15,21 +14,19 @@ from sequencer.protocol.errors import SequencerError
 
 MAX_GATHER_SECONDS = 0.05
 """The longest time for which a batch waits for the previous one, which may be slow or have a long way to go."""
-_Request = TypeVar("_Request")
-_Result = TypeVar("_Result")
 
 
 @dataclass
-class _Batch(Generic[_Request, _Result]):
-    requests: list[_Request]
+class _Batch[RequestT, ResultT]:
+    requests: list[RequestT]
     is_open: bool = True
-    results: Sequence[_Result] | None = None
+    results: Sequence[ResultT] | None = None
     abandoned_after: float = 0.0
     """The seconds for which the batch was unanswered when its sender was cancelled."""
     done: trio.Event = field(default_factory=trio.Event)
 
 
-class Batcher(Generic[_Request, _Result]):
+class Batcher[RequestT, ResultT]:
     """Sends a request at once if none is under way, and otherwise together with those that arrive meanwhile.
 
     The first caller of a batch sends it. If that fails or is cancelled, each caller sends its request alone, so that
@@ -37,12 +34,12 @@ class Batcher(Generic[_Request, _Result]):
     than a cancelled batch has taken gets `UnavailableError`, because its request would only slow the server further.
     """
 
-    def __init__(self, send: Callable[[Sequence[_Request]], Awaitable[Sequence[_Result]]]) -> None:
+    def __init__(self, send: Callable[[Sequence[RequestT]], Awaitable[Sequence[ResultT]]]) -> None:
         """Use `send`, which must return one result for each request, in order."""
         self._send = send
-        self._latest: _Batch[_Request, _Result] | None = None
+        self._latest: _Batch[RequestT, ResultT] | None = None
 
-    async def call(self, request: _Request) -> _Result:
+    async def call(self, request: RequestT) -> ResultT:
         """Return the result of a request, or raise what `send` raises for that request alone."""
         batch = self._latest
         if batch is not None and batch.is_open and len(batch.requests) < MAX_SIMULATED_BUNDLES:
@@ -60,7 +57,7 @@ class Batcher(Generic[_Request, _Result]):
         (result,) = await self._send([request])
         return result
 
-    async def _gather_and_send(self, batch: _Batch[_Request, _Result]) -> None:
+    async def _gather_and_send(self, batch: _Batch[RequestT, ResultT]) -> None:
         started_at = trio.current_time()
         previous = self._latest
         self._latest = batch
