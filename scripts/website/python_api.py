@@ -161,6 +161,8 @@ def list_named_definitions(entry: griffe.Object) -> Iterator[griffe.Object]:
         for name in expression.iterate(flat=True):
             if not isinstance(name, griffe.ExprName) or not name.canonical_path.startswith(("sequencer.", "p2p.")):
                 continue
+            if "[" in name.canonical_path:  # This is how griffe names a type parameter.
+                continue
             scope = resolve(entry.modules_collection[name.canonical_path.rpartition(".")[0]])
             if scope.is_module:
                 yield resolve(entry.modules_collection[name.canonical_path])

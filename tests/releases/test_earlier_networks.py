@@ -15,8 +15,9 @@ from pathlib import Path
 import pytest
 
 from scripts.next_release import make_release
-from sequencer.node.extensions.upgrades.earlier_release import LAST_COMMITS
+from sequencer.node.extensions.upgrades.earlier_release import LAST_COMMITS, EarlierRelease
 from sequencer.node.extensions.upgrades.preparation import reserve_home
+from sequencer.protocol import native
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.version import OLDEST_PROTOCOL_VERSION, PROTOCOL_VERSION, read_protocol_version
 from sequencer.testing import wait_until
@@ -86,6 +87,18 @@ def get_protocol_version(program: Program) -> int:
 
 def test_every_earlier_protocol_version_has_a_commit() -> None:
     assert sorted(LAST_COMMITS) == list(range(OLDEST_PROTOCOL_VERSION, PROTOCOL_VERSION))
+
+
+@needs_history
+@needs_engine
+def test_earlier_release_runs_on_the_current_engine_and_compiles_none(tmp_path, monkeypatch):
+    engine = native.locate_engine()
+    (tmp_path / engine.parent.name).mkdir()
+    (tmp_path / engine.parent.name / engine.name).symlink_to(engine)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    release = EarlierRelease(OLDEST_PROTOCOL_VERSION, tmp_path)
+    arguments = ["simulate", "--evm", "--seeds", "1:2"]
+    assert release.start(arguments, {}, cwd=tmp_path).wait(120) == 0
 
 
 @needs_history

@@ -11,7 +11,7 @@ PLAIN = "3.0 pause('val1')\n7.5 heal()\n"
 
 @pytest.fixture(autouse=True)
 def list_nodes(monkeypatch):
-    monkeypatch.setattr(Devnet, "states", {"val0": "running", "val1": "running"})
+    monkeypatch.setattr(Devnet, "nodes", ["val0", "val1"])
 
 
 def choose(tmp_path, text):
