@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import shutil
 import subprocess
 import time
@@ -97,8 +98,11 @@ def test_earlier_release_runs_on_the_current_engine_and_compiles_none(tmp_path, 
     (tmp_path / engine.parent.name / engine.name).symlink_to(engine)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     release = EarlierRelease(OLDEST_PROTOCOL_VERSION, tmp_path)
-    arguments = ["simulate", "--evm", "--seeds", "1:2"]
-    assert release.start(arguments, {}, cwd=tmp_path).wait(120) == 0
+    python = shlex.split(release.format_command([]))[:-2]
+    program = "from sequencer.protocol import native; print(native.__file__, native.extension.__file__)"
+    module, library = subprocess.check_output([*python, "-c", program], cwd=tmp_path, text=True).split()
+    assert LAST_COMMITS[OLDEST_PROTOCOL_VERSION] in module
+    assert Path(library).samefile(engine)
 
 
 @needs_history
