@@ -116,7 +116,7 @@ fn describe_change(address: Address, account: &Account) -> AccountChange {
     AccountChange {
         address,
         account: (*after != before).then(|| (after.nonce, after.balance.into(), after.code_hash)),
-        code: code.map(Bytecode::original_bytes).unwrap_or_default(),
+        code: code.map_or_default(Bytecode::original_bytes),
         storage,
     }
 }
