@@ -56,7 +56,7 @@ class PeerConnection:
         """Queue an inbound stream for `accept_stream`, or return False if the queue is full or closed."""
         try:
             self._pending_streams_send.send_nowait(stream)
-        except (trio.WouldBlock, trio.ClosedResourceError):
+        except trio.WouldBlock, trio.ClosedResourceError:
             return False
         return True
 

@@ -195,7 +195,7 @@ class PeerExchange:
             greeting = msgspec.msgpack.decode(stream.consume(size), type=Greeting)
             if is_same_network and self._get_admission(connection) != "banned":
                 await self._store(connection, greeting.records, quota)
-        except (msgspec.DecodeError, UnicodeDecodeError, ProtocolViolation):
+        except msgspec.DecodeError, UnicodeDecodeError, ProtocolViolation:
             self._counters["greetings_invalid"] += 1
             self._report_misbehaviour(connection.peer_id, "invalid greeting")
             return None

@@ -29,7 +29,7 @@ def render(name: str, value: bytes) -> str:
 
 
 def render_module(keys: VerifierKeys) -> str:
-    return HEADER + "".join(map(render, ("FOLD_KEY", "FOLD_KEY_DIGEST", "AGGREGATE_KEY"), keys))
+    return HEADER + "".join(map(render, ("FOLD_KEY", "FOLD_KEY_DIGEST", "AGGREGATE_KEY"), keys, strict=True))
 
 
 if __name__ == "__main__":

@@ -41,7 +41,7 @@ def find_first_process() -> int | None:
         if parent.cmdline() != shlex.split(_COMMAND) or Path(parent.cwd()) != Path.cwd():
             return None  # Another process has got the id since.
         return next((child.pid for child in parent.children()), None)
-    except (FileNotFoundError, psutil.NoSuchProcess):
+    except FileNotFoundError, psutil.NoSuchProcess:
         return None
 
 

@@ -165,7 +165,7 @@ def _convert_union(value: Any, alternatives: tuple[Any, ...]) -> Any:
 def _convert_array(value: tuple[Any, ...], annotations: tuple[Any, ...]) -> tuple[Any, ...]:
     """Return a decoded array with each element as its own type, or raise `DecodeError` ("Encoding")."""
     require(len(value) == len(annotations), "wrong number of elements", DecodeError)
-    return tuple(map(convert, value, annotations))
+    return tuple(map(convert, value, annotations, strict=True))
 
 
 def _convert_object(value: Any, cls: Any) -> Any:

@@ -252,7 +252,7 @@ def check_mined_item(item: bytes, genesis: Genesis) -> CheckedItem | None:
     try:
         check(read_item_kind(item) == EvmBundle.KIND, Reason.UNKNOWN_KIND)
         return _check_by_kind(decode_value(item), genesis, payer_marker=None)
-    except (DecodeError, RejectedError):
+    except DecodeError, RejectedError:
         return None
 
 
@@ -624,7 +624,7 @@ def judge_entries(bundle: Bundle, genesis: Genesis) -> FailureReason:
 
     try:
         _check_bound_wrapper(bundle, genesis)
-    except (DecodeError, RejectedError):
+    except DecodeError, RejectedError:
         first = next(index for index, leg in enumerate(bundle.legs) if leg.gas > 0)
         return f"INVALID_WRAPPER@legs[{first}]"
     return NO_FAILURE

@@ -40,7 +40,7 @@ class MerklePath:
     siblings: Annotated[tuple[Digest, ...], Range(0, 40)]
 
     @classmethod
-    def build(cls, elements: Sequence[bytes], index: int) -> "MerklePath":
+    def build(cls, elements: Sequence[bytes], index: int) -> MerklePath:
         """Return the path of `elements[index]` ("Merkle lists")."""
         siblings = []
         position = index

@@ -66,7 +66,7 @@ def verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
     """Return whether libsodium accepts the signature (G3)."""
     try:
         VerifyKey(public_key).verify(message, signature)
-    except (BadSignatureError, ValueError):
+    except BadSignatureError, ValueError:
         return False
     return True
 

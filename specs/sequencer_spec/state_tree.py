@@ -79,7 +79,7 @@ class TreeProof:
     levels: Annotated[tuple[tuple[U16, tuple[Digest, ...]], ...], Range(0, MAX_DEPTH)]
 
     @classmethod
-    def build(cls, state: Mapping[str, StateValue], key: str) -> "TreeProof":
+    def build(cls, state: Mapping[str, StateValue], key: str) -> TreeProof:
         """Return the proof of the key's value or absence ("State tree")."""
         levels: list[tuple[int, tuple[Digest, ...]]] = []
         depth = 0

@@ -76,7 +76,7 @@ class ValidityState:
     void_steps: list[int] = field(default_factory=list)
 
     @classmethod
-    def from_genesis(cls, network_id: bytes, rollup: int, state: Mapping[str, int | bytes]) -> "ValidityState":
+    def from_genesis(cls, network_id: bytes, rollup: int, state: Mapping[str, int | bytes]) -> ValidityState:
         """Return the state before the first step, whose leaves are the genesis balances in order of key (Z2, Z4)."""
         balances = {NOBODY: 0}
         for key, value in state.items():

@@ -82,7 +82,7 @@ def reader(terminal: Terminal) -> Terminal:
     """A terminal in a directory with the previous release's documents and examples, but none of its other code."""
     try:
         run_git("cat-file", "-e", f"{PREVIOUS_RELEASE}^{{commit}}")
-    except (FileNotFoundError, subprocess.CalledProcessError):
+    except FileNotFoundError, subprocess.CalledProcessError:
         pytest.skip(f"needs the commit {PREVIOUS_RELEASE}; use a git clone, and run `git fetch --unshallow`")
     Path("docs").unlink()  # The terminal links to the working tree's documents.
     # An example of the guides is a symbolic link into the template of new projects.

@@ -214,6 +214,6 @@ class FreezableProxy:
             async for data in source:
                 await self._thawed.wait()
                 await sink.send_all(data)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         scope.cancel()

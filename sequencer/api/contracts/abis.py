@@ -56,7 +56,7 @@ def read_signatures(path: Path) -> list[AbiMember]:
     try:
         content: Any = read_json(path, MAX_ARTIFACT_BYTES)
         return list(parse_abi(content if isinstance(content, list) else content["abi"]))
-    except (OSError, ValueError, LookupError, TypeError, AttributeError):
+    except OSError, ValueError, LookupError, TypeError, AttributeError:
         return []
 
 

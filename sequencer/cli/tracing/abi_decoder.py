@@ -140,7 +140,7 @@ def _is_hashed(kind: str) -> bool:
 def _decode(parameters: Sequence[_Parameter], data: bytes) -> tuple[Any, ...] | None:
     try:
         return decode([parameter.type for parameter in parameters], data)
-    except (DecodingError, ABITypeError, ParseError, OverflowError, ValueError):
+    except DecodingError, ABITypeError, ParseError, OverflowError, ValueError:
         return None
 
 
@@ -158,7 +158,7 @@ def _format_value(value: object, kind: str) -> str:
             kinds = [kind.rpartition("[")[0]] * len(value)
         else:
             kinds = [component.to_type_str() for component in parse(kind).components]
-        items = ", ".join(map(_format_value, value, kinds))
+        items = ", ".join(map(_format_value, value, kinds, strict=True))
         return f"[{items}]" if kind.endswith("]") else f"({items})"
     if isinstance(value, bytes):
         return format_bytes(value)

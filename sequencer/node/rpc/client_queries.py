@@ -72,7 +72,7 @@ class ClientQueries:
                     return self._reads.make_behind_error()
                 # A client that its operator runs can restart and lose blocks before the executor notices.
                 head = from_json(await self._connection.query(execution.HEAD, []), execution.ExecutionHead)
-            except (UnreachableError, ResponseError, DecodeError, LocalError):
+            except UnreachableError, ResponseError, DecodeError, LocalError:
                 raise self._reads.make_behind_error() from None
             if head.number != period.number or period.client_hash not in (None, head.hash):
                 return self._reads.make_behind_error()

@@ -217,6 +217,6 @@ class MempoolJournal(TransactionJournal):
     async def _submit_again(self, items: Sequence[bytes]) -> Sequence[bytes]:
         try:
             results = zip(items, await self._driver.submit(items), strict=True)
-        except (TooManyRequests, StoreError):
+        except TooManyRequests, StoreError:
             return items
         return [item for item, result in results if result.rejection and result.rejection.reason is Reason.QUEUE_FULL]

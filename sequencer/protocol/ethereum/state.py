@@ -84,7 +84,7 @@ def is_well_formed(key: str, value: int | bytes) -> bool:
         return True
     try:
         header = Header.from_bytes(value)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False
     is_flat = all(isinstance(field, int | bytes) for field in header)
     return is_flat and header.to_bytes() == value and max(header.number, header.timestamp, header.gas_limit) < 2**63

@@ -52,7 +52,7 @@ def decode_stored[T](data: bytes, schema: type[T], path: str) -> T:
         try:
             untyped = decode_untyped(data, path)
             current = _convert_bundles(untyped)
-        except (DecodeError, RecursionError):
+        except DecodeError, RecursionError:
             raise error from None
     restored: T = _restore_bundles(convert(current, schema, path), untyped)
     return restored
@@ -92,8 +92,9 @@ def _restore_bundles(value: Any, untyped: Any) -> Any:
         return value if split is None else Bundle22(*structs.astuple(value), split[1])  # type: ignore[call-arg]
     if isinstance(value, Struct):
         fields = structs.astuple(value)
-        return type(value)(*map(_restore_bundles, fields, untyped[-len(fields) :]))  # A tag precedes the fields.
+        untyped_fields = untyped[-len(fields) :]  # A tag precedes the fields.
+        return type(value)(*map(_restore_bundles, fields, untyped_fields, strict=False))
     if isinstance(value, tuple):
-        elements = map(_restore_bundles, value, untyped)
+        elements = map(_restore_bundles, value, untyped, strict=False)
         return type(value)(*elements) if hasattr(value, "_fields") else tuple(elements)
     return value

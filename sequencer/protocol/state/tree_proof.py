@@ -72,7 +72,7 @@ class TreeProof(WireStruct, frozen=True):
 def prove(tree: StateTree, key: str) -> TreeProof:
     """Return a proof of the key's value or absence."""
     branches, entries = tree.get_path(key)
-    return TreeProof(entries, tuple(map(_make_level, branches, compute_key_path(key))))
+    return TreeProof(entries, tuple(map(_make_level, branches, compute_key_path(key), strict=False)))
 
 
 def _make_level(digests: Sequence[Digest], child_index: int) -> TreeLevel:

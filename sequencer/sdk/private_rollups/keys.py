@@ -53,7 +53,7 @@ def encrypt(plaintext: bytes, public_key: bytes, info: bytes) -> bytes:
         mlkem = MLKEM768PublicKey.from_public_bytes(public_key[:-_X25519_BYTES])
         x25519 = X25519PublicKey.from_public_bytes(public_key[-_X25519_BYTES:])
         return _SUITE.encrypt(plaintext, hpke.MLKEM768X25519PublicKey(mlkem, x25519), info=info)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise LocalError("public_key: is invalid; pass the 1,216 bytes whose hex is in the .pub file") from None
 
 

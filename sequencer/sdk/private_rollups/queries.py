@@ -61,7 +61,7 @@ class SealedQuery:
         try:
             data = read_hex(response, "response", min_bytes=_NONCE_BYTES)
             padded = ChaCha20Poly1305(self._answer_key).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None)
-        except (DecodeError, InvalidTag):
+        except DecodeError, InvalidTag:
             raise VerificationError("response: does not answer this query; ask another node", check="answer") from None
         answer = json.loads(unpad(padded))
         if "error" in answer:

@@ -69,7 +69,7 @@ class ValidatorActivity:
     """The mean time per core that a hypervisor has given to other machines."""
 
     def __sub__(self, earlier: ValidatorActivity) -> ValidatorActivity:
-        return ValidatorActivity(*map(operator.sub, astuple(self), astuple(earlier)))
+        return ValidatorActivity(*map(operator.sub, astuple(self), astuple(earlier), strict=True))
 
 
 @dataclass(frozen=True, slots=True)

@@ -179,7 +179,7 @@ class SandwichingValidator(Behaviour):
             if (plan := plan_sandwich(reserves[0], reserves[1], amount_in, min_out, funds)) is None:
                 continue
             # The conditions make the purchase abort if it comes too late, so that a failed attack costs only fees.
-            unchanged = tuple(map(Equals, keys, reserves))
+            unchanged = tuple(map(Equals, keys, reserves, strict=True))
             buy = self._sign_swap(rollup, (asset_in, asset_out, plan.spent, plan.bought), conditions=unchanged)
             sell = self._sign_swap(rollup, (asset_out, asset_in, plan.bought, 1), deps=(buy.id,))
             for item in (buy, victim, sell):  # The mempool would refuse to replay a plaintext.

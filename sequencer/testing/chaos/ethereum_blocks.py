@@ -101,7 +101,7 @@ def read_blocks(node: NodeReader, rollup: str, last: int, after_seconds: int) ->
     receipts = node.ask_all([("eth_getBlockReceipts", [fields["number"]]) for fields in newer], rollup)
     if None in receipts:
         raise CallError(f"{node.name} lacks the receipts of a block of {rollup}")
-    blocks = list(map(SealedBlock, newer, receipts))
+    blocks = list(map(SealedBlock, newer, receipts, strict=True))
     for block in blocks:
         subject = f"block {block.number} of {rollup}"
         node.compare_fields(subject, _derive_fields(block), block.fields)

@@ -47,7 +47,11 @@ def matches(pattern: Json, value: Json) -> bool:
         case dict():
             return isinstance(value, dict) and all(_has_member(value, name, pattern[name]) for name in pattern)
         case list():
-            return isinstance(value, list) and len(value) == len(pattern) and all(map(matches, pattern, value))
+            return (
+                isinstance(value, list)
+                and len(value) == len(pattern)
+                and all(map(matches, pattern, value, strict=True))
+            )
         case str():
             return isinstance(value, str) and fnmatchcase(value, pattern)
         case _:

@@ -31,7 +31,7 @@ def explain_changes(case: VectorCase, output: Json, path: str) -> str | None:
         wanted = read(SPECIFICATION, expected["changes"], actual["changes"])
         found = read("the implementation", actual["changes"], expected["changes"])
         divergence = find_divergence(expected["height"], wanted, found, genesis)
-    except (AttributeError, KeyError, TypeError, SequencerError):
+    except AttributeError, KeyError, TypeError, SequencerError:
         return None  # The changes are malformed, which the path and the two values show.
     if divergence is None:
         return None

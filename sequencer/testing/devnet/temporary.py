@@ -61,6 +61,6 @@ def _is_running(pid: int) -> bool:
         os.kill(pid, 0)
     except ProcessLookupError:
         return False
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         pass  # The pid is invalid or belongs to another user, so leave its directory alone.
     return True

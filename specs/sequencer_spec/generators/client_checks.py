@@ -94,7 +94,7 @@ class _Exchange(NamedTuple):
     file: Any
     genesis: Genesis = GENESIS
 
-    def with_request(self, **changes: Json) -> "_Exchange":
+    def with_request(self, **changes: Json) -> _Exchange:
         return self._replace(request=self.request | changes)
 
     def to_input(self) -> Json:

@@ -93,5 +93,7 @@ def read_shares(block: Json) -> ShareSource:
 
 def check_outcomes(outcomes: Sequence[str], patterns: str) -> None:
     """Fail unless each outcome matches its glob pattern, so that a case cannot miss its point."""
-    is_expected = len(outcomes) == len(patterns.split()) and all(map(fnmatchcase, outcomes, patterns.split()))
+    is_expected = len(outcomes) == len(patterns.split()) and all(
+        map(fnmatchcase, outcomes, patterns.split(), strict=True)
+    )
     assert is_expected, f"expected {patterns}, but got {' '.join(outcomes)}"

@@ -53,7 +53,7 @@ def viem_fails_only_the_listed_compatibility_checks(project: Project, chain: Cha
     failed = re.findall("^FAIL +(.*)", output, re.MULTILINE)
     expected = list_failing_checks(chain.kind)
     assert output.endswith(f"{28 - len(expected)} passed, {len(expected)} failed"), failed
-    assert all(map(str.startswith, sorted(failed), sorted(expected))), failed
+    assert all(map(str.startswith, sorted(failed), sorted(expected), strict=True)), failed
 
 
 @cache

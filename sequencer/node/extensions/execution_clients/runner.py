@@ -95,7 +95,7 @@ def _read_secret(home: Home) -> bytes:
     path = home.path / home.config.executor.jwt_secret_file
     try:
         return read_hex_secret(path)
-    except (OSError, FileError):
+    except OSError, FileError:
         problem = f"{path} is missing or does not hold 64 hex digits; name the client's JWT secret"
         raise ConfigError("executor.jwt_secret_file", problem) from None
 

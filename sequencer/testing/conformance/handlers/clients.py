@@ -38,7 +38,7 @@ def _run(describe: Callable[[LightClient, Json], Json], given: Json) -> Json:
     light = LightClient(Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519)
     try:
         return {"valid": True, **describe(light, given)}
-    except (DecodeError, VerificationError):
+    except DecodeError, VerificationError:
         return {"valid": False}
 
 

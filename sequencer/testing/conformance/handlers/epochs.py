@@ -21,7 +21,7 @@ def _follow(given: Json) -> Json:
     try:
         for change in given["changes"]:
             follower.apply(decode(from_hex(change), EpochChange, "changes"))
-    except (DecodeError, PeerError):
+    except DecodeError, PeerError:
         return {"valid": False}
     committee = follower.committee
     return {
@@ -40,7 +40,7 @@ def _verify_with_light_client(given: Json) -> Json:
         for change in given["changes"]:
             light.apply(decode(from_hex(change), EpochChange, "changes"), now_ms)
         receipt = verify_trusted(verify_receipt, from_hex(given["receipt"]), light, now_ms)
-    except (DecodeError, VerificationError, TrustExpiredError, ForkError):
+    except DecodeError, VerificationError, TrustExpiredError, ForkError:
         return {"valid": False}
     return {"valid": True, "height": str(receipt.height), "epoch": receipt.certificate.epoch}
 
@@ -62,7 +62,7 @@ def _follow_upgrades(given: Json) -> Json:
                 light.follow(Genesis.from_bytes(from_hex(step["genesis"])), certificate, now_ms)
         if given["receipt"] is not None:
             verify_trusted(verify_receipt, from_hex(given["receipt"]), light, now_ms)
-    except (DecodeError, VerificationError, TrustExpiredError, ForkError):
+    except DecodeError, VerificationError, TrustExpiredError, ForkError:
         return {"valid": False}
     return {"valid": True, "genesis_hash": to_hex(light.genesis.hash)}
 
@@ -74,7 +74,7 @@ def _compare_ends(given: Json) -> Json:
             light.apply(decode(from_hex(change), EpochChange, "ends"), now_ms)
     except ForkError:
         return {"valid": True, "fork": True}
-    except (VerificationError, TrustExpiredError):
+    except VerificationError, TrustExpiredError:
         return {"valid": False}
     return {"valid": True, "fork": False}
 

@@ -56,7 +56,7 @@ def _read_genesis(given: Json) -> Genesis:
 def _report_validity(describe: Callable[[Json], Json], given: Json) -> Json:
     try:
         return {"valid": True, **describe(given)}
-    except (DecodeError, PeerError, VerificationError):
+    except DecodeError, PeerError, VerificationError:
         return {"valid": False}
 
 

@@ -214,5 +214,5 @@ def project(value: Json, shape: Json) -> Json:
     if isinstance(value, dict) and isinstance(shape, dict):
         return {key: project(value[key], shape[key]) for key in shape if key in value}
     if isinstance(value, list) and isinstance(shape, list) and len(value) == len(shape):
-        return list(map(project, value, shape))
+        return list(map(project, value, shape, strict=True))
     return value

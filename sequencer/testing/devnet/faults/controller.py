@@ -140,7 +140,7 @@ class FaultController:
             self._find_alive(node)  # A dead executor may have left the id of a process that is gone.
             try:
                 os.kill(int(pid_file.read_text()), signal.SIGKILL)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 raise DevnetError(
                     f"node: {node} runs no client now; name an executor of a geth or client rollup", "usage"
                 ) from None

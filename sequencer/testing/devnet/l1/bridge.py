@@ -78,7 +78,7 @@ def open_l1(
         if choice != ANVIL:
             try:
                 (url,) = resolve_urls(choice)
-            except (LocalError, ValueError):
+            except LocalError, ValueError:
                 raise DevnetError(
                     f"--l1: expected `{ANVIL}`, or one http(s) URL, env:NAME or file:PATH", "usage"
                 ) from None

@@ -56,7 +56,7 @@ class L1Provider:
             method = str(call["method"])
             parameters = list(call.get("params", ()))
             envelope = {"id": call.get("id")}
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             return _make_error({"id": None}, 400, -32600, "expected a single JSON-RPC call")
         if len(self.calls) < MAX_COUNTED_METHODS or method in self.calls:
             self.calls[method[:64]] += 1
@@ -83,7 +83,7 @@ class L1Provider:
             return Response("too many requests", 429, {"retry-after": str(seconds)})
         except UnreachableError:
             return Response("bad gateway", 502)
-        except (ValueError, LookupError, TypeError, AttributeError):
+        except ValueError, LookupError, TypeError, AttributeError:
             return _make_error(envelope, 400, -32602, "invalid parameters")
         is_lost = faults.lost_method in ("", method) and self._rng.random() < faults.loss_rate
         return Response("bad gateway", 502) if is_lost else response

@@ -62,7 +62,7 @@ async def _forward(anvil: httpx.AsyncClient, scope: Scope, receive: Receive, sen
         check_json_content(request)
         body = await read_body(request, DEVELOPMENT_LIMITS.max_body_bytes)
         reply = await anvil.post("/", content=body, headers={"content-type": "application/json"})
-    except (httpx.HTTPError, OSError):
+    except httpx.HTTPError, OSError:
         raise HttpError(502, "anvil does not respond; restart the devnet") from None
     await Response(reply.content, reply.status_code, media_type=reply.headers.get("content-type"))(scope, receive, send)
 

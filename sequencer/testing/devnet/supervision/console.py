@@ -39,7 +39,7 @@ def format_call(data: bytes) -> str:
     try:
         kinds = _map_selectors()[data[:4]]
         arguments = deque(_Argument(kind, _decode(kind, data[4:], 32 * index)) for index, kind in enumerate(kinds))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return f"invalid call of console.log: 0x{data[:MAX_UNKNOWN_BYTES].hex()}"
 
     def substitute(match: re.Match[str]) -> str:

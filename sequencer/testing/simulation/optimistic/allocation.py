@@ -54,7 +54,7 @@ def add_optimistic_rollup(
         vm=vm,
         kind=RollupKind.EXTERNAL,
         state=tuple(sorted(state)),
-        executors=tuple(map(GenesisExecutor, SEATS, keys)),
+        executors=tuple(map(GenesisExecutor, SEATS, keys, strict=False)),
         chain_id=900 + OPTIMISTIC_ROLLUP if is_ethereum else 0,
         plugin=VMS[vm].describe() if vm == PLUGIN_VM else None,
         gas_per_second=MIN_GAS_PER_SECOND,

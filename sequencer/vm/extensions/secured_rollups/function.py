@@ -87,7 +87,7 @@ class StepFunction:
                 result = yield from self._run_evm(_EvmTree(tree.nodes, tree.root), step)
             else:
                 result = yield from self._run_operations(tree, step)
-        except (GeneratorExit, KeyboardInterrupt, DamagedStateError):
+        except GeneratorExit, KeyboardInterrupt, DamagedStateError:
             raise
         except BaseException as error:  # noqa: BLE001 (a panic in the engine is not an `Exception`)
             result = self._fail(step, VM_ERROR, *explain_error(error))

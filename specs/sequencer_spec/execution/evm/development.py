@@ -112,7 +112,7 @@ def admit_fragment(state: ChainState, fragment: Fragment) -> FailureReason:
     try:
         control = decode(remove_fragments(state), Control)
         check_control_rules(control, state.amended_genesis)
-    except (DecodeError, RejectedError):
+    except DecodeError, RejectedError:
         return "BAD_CONTROL"
     return admit_control(state, control)
 

@@ -131,7 +131,7 @@ def _read_parent(evm: _PartialRollup) -> tuple[Header, Digest]:
     value = evm.read("head")
     try:
         head = decode_header(value)
-    except (rlp.DecodingError, TypeError, ValueError):
+    except rlp.DecodingError, TypeError, ValueError:
         raise _MalformedValueError from None
 
     if rlp.encode(head) != value or max(head.number, head.timestamp, head.gas_limit) >= HEADER_FIELD_LIMIT:

@@ -148,7 +148,7 @@ class Scenario(ObligationRecorder):
         result = self._result
         actual = [f"{name} to {' '.join(map(str, peers))}" for name, peers in sorted(result["sent"].items())]
         assert len(actual) == len(sent), (sent, result)
-        assert all(map(fnmatchcase, actual, sent)), (sent, result)
+        assert all(map(fnmatchcase, actual, sent, strict=True)), (sent, result)
         expected = {"banned": None} | fields
         assert all(result.get(name) == value for name, value in expected.items()), (expected, result)
 

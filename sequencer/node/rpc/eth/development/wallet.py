@@ -12,6 +12,7 @@ from msgspec import structs
 from sequencer.api import ethereum as eth
 from sequencer.api import ethereum_controls as api
 from sequencer.api.methods import NoParams
+from sequencer.api.typed_data import hash_typed_data
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth import submission
 from sequencer.node.rpc.eth.chain import EthChain, make_error
@@ -110,10 +111,7 @@ def _check_impersonation(chain: EthChain) -> None:
 
 
 def _hash_typed_data(data: str | dict[str, Any]) -> bytes:
-    from eth_account.messages import encode_typed_data
-
     try:
-        message = encode_typed_data(full_message=json.loads(data) if isinstance(data, str) else data)
+        return hash_typed_data(json.loads(data) if isinstance(data, str) else data)
     except Exception as error:  # noqa: BLE001 - the library has many types of exception for malformed input
         raise DecodeError("$.data", f"is not valid EIP-712 data: {str(error)[:200]}") from None
-    return keccak(b"\x19" + message.version + message.header + message.body)

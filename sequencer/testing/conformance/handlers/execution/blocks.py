@@ -136,7 +136,7 @@ def run_genesis(given: Json) -> Json:
     """Return the system state, the roots and the commitment of height 0."""
     try:
         chain = CaseChain(given)
-    except (DecodeError, LocalError):
+    except DecodeError, LocalError:
         return {"valid": False}
     system = chain.render_states()[SYSTEM_NAME]
     return {"valid": True, "system": system, "roots": chain.render_roots(), "commitment": chain.render_commitment()}

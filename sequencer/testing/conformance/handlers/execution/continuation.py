@@ -32,14 +32,14 @@ def _verify_export(given: Json) -> Json:
     try:
         genesis = Genesis.from_bytes(from_hex(given["genesis"]))
         export = verify_export(Export.from_bytes(from_hex(given["export"])), genesis, trust, verify_ed25519)
-    except (LocalError, VerificationError):
+    except LocalError, VerificationError:
         return {"valid": False}
     if "continuation" not in given:
         draft = replace(genesis, time_ms=export.commitment.time_ms)
         return {"valid": True, "predecessor": to_hex(encode(continue_genesis(draft, export).predecessor))}
     try:
         verify_continuation(Genesis.from_bytes(from_hex(given["continuation"])), export)
-    except (DecodeError, VerificationError):
+    except DecodeError, VerificationError:
         return {"valid": True, "continues": False}
     return {"valid": True, "continues": True}
 
