@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 
 from sequencer.testing.devnet.api import Devnet
-from tests.integration.applications.test_ethereum_tools import HERE, Project
+from tests.integration.applications.test_ethereum_tools import HERE, Project, make_hardhat_project
+from tests.support.guides import GUIDES
 from tests.support.tools import NODE_MODULES, TOOL_PATH, needs_foundry, needs_node
+from tests.unit.specs.markdown import get_section, read_fenced
 
 pytestmark = [needs_node, needs_foundry]
 SENDER = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266"
@@ -31,12 +33,10 @@ def test_hardhat_uses_fixtures_time_travel_impersonation_and_ignition(
 ) -> None:
     foundry = Project(shutil.copytree(HERE / "foundry", tmp_path / "foundry"))
     foundry.run("forge", "build")
-    hardhat = Project(shutil.copytree(HERE / "hardhat", tmp_path / "hardhat"))
-    (hardhat.root / "node_modules").symlink_to(NODE_MODULES)
-    (hardhat.root / "package.json").write_text("{}")
-    monkeypatch.setenv("ETH_RPC_URL", url)
+    (settings,) = read_fenced("\n".join(get_section(GUIDES["migration"].read_text(), "From Hardhat").lines), "js")
+    hardhat = make_hardhat_project(tmp_path, settings.replace("http://127.0.0.1:8600/evm/evm-a", url))
     monkeypatch.setenv("COUNTER_ARTIFACT", str(foundry.artifact))
-    output = hardhat.run("node", NODE_MODULES / ".bin/hardhat", "test", "--no-compile", "--network", "devnet")
+    output = hardhat.run("node", NODE_MODULES / ".bin/hardhat", "test", "--no-compile", "--network", "evmA")
     assert "4 passing" in output
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,7 +19,7 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, SyncEvmClient
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
-from tests.support.tools import SOLC, TOOL_PATH, needs_foundry, needs_node
+from tests.support.tools import NODE_MODULES, SOLC, TOOL_PATH, needs_foundry, needs_node
 
 pytestmark = [pytest.mark.release, needs_node, needs_foundry]
 HERE = Path(__file__).parent
@@ -45,6 +46,14 @@ class Project:
 
     def read_total(self, url: str, counter: str) -> int:
         return int(self.run("cast", "call", counter, "total()(uint256)", "--rpc-url", url))
+
+
+def make_hardhat_project(parent: Path, settings: str) -> Project:
+    """Copy the Hardhat project. `settings` is a module that exports its networks and any other configuration."""
+    root = shutil.copytree(HERE / "hardhat", parent / "hardhat")
+    (root / "node_modules").symlink_to(NODE_MODULES)
+    (root / "settings.js").write_text(settings)
+    return Project(root)
 
 
 @pytest.fixture

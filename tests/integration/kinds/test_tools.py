@@ -25,11 +25,11 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.sdk.evm import EvmClient
 from tests.integration.applications import test_uniswap as uniswap
 from tests.integration.applications.test_ethereum_tools import HERE as APPLICATIONS
-from tests.integration.applications.test_ethereum_tools import Project, get_key
+from tests.integration.applications.test_ethereum_tools import Project, get_key, make_hardhat_project
 from tests.integration.kinds.chains import KINDS, Chain, run_on_each
 from tests.integration.kinds.differences import list_failing_checks
 from tests.support.geth import needs_geth
-from tests.support.tools import NODE_MODULES, needs_foundry, needs_node
+from tests.support.tools import needs_foundry, needs_node
 
 pytestmark = [pytest.mark.release, needs_node, needs_foundry, needs_geth]
 SCRIPTS = APPLICATIONS.parent / "devnet/eth_acceptance"
@@ -83,11 +83,12 @@ def ethers_deploys_sends_listens_and_recognizes_errors(project: Project, chain: 
 
 
 def hardhat_ignition_deploys_with_one_confirmation(project: Project, chain: Chain) -> None:
-    hardhat = Project(shutil.copytree(APPLICATIONS / "hardhat", project.root / "hardhat"))
-    (hardhat.root / "node_modules").symlink_to(NODE_MODULES)
-    (hardhat.root / "package.json").write_text("{}")
-    variables = (f"ETH_RPC_URL={chain.url}", f"PRIVATE_KEY={get_key(5)}", f"COUNTER_ARTIFACT={project.artifact}")
-    assert hardhat.run("env", *variables, "HARDHAT_NETWORK=devnet", "node", "deploy.cjs") == "8"
+    settings = {
+        "networks": {"chain": {"type": "http", "url": chain.url, "accounts": [get_key(5)]}},
+        "ignition": {"requiredConfirmations": 1},  # An idle external rollup gives no further confirmations.
+    }
+    hardhat = make_hardhat_project(project.root, f"export default {json.dumps(settings)};")
+    assert hardhat.run("env", f"COUNTER_ARTIFACT={project.artifact}", "node", "deploy.js") == "8"
 
 
 def web3py_deploys_sends_filters_and_decodes_reverts(project: Project, chain: Chain) -> None:

@@ -1,7 +1,8 @@
-const assert = require("node:assert/strict");
-const helpers = require("@nomicfoundation/hardhat-network-helpers");
-const { ethers, ignition } = require("hardhat");
-const counterModule = require("../counter_module.cjs");
+import assert from "node:assert/strict";
+import { network } from "hardhat";
+import counterModule from "../counter_module.js";
+
+const { ethers, ignition, networkHelpers: helpers } = await network.create();
 
 async function deploy() {
   return { ...(await ignition.deploy(counterModule)), number: await helpers.time.latestBlock() };
