@@ -26,25 +26,26 @@ jobs:
       # Fault injection creates network namespaces, and Chromium needs more shared memory than the default.
       options: --init --privileged --shm-size 1g
     steps:
-      - name: Install Python and the components of Rust
-        run: |
-          apt-get update -qq
-          apt-get install -y -qq --no-install-recommends python3 python3-pip python3-venv
-          rustup component add clippy rustfmt
-      - uses: actions/checkout@v4
+      - run: rustup component add clippy rustfmt
+      - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # Some tests take an earlier release from the history.
+          fetch-depth: 0 # The package and some tests take the earlier releases from the history.
       - name: Trust the checkout, which belongs to another user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-go@v5
+      - uses: astral-sh/setup-uv@v10.3.3
+      - name: Install the Python of .python-version, which Debian lacks
+        run: |
+          uv python install
+          echo "UV_PYTHON=$(uv python find)" >> "$GITHUB_ENV"
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
           cache: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: "26"
       - name: Keep the builds of Rust, geth and wasmd
-        uses: actions/cache@v4
+        uses: actions/cache@v6
         with:
           path: ~/.cache/shared-sequencer-node
           key: builds-${{ runner.arch }}-${{ github.event_name }}-${{ hashFiles('native/**/*.rs', 'native/**/Cargo.*', 'sequencer/node/extensions/execution_clients/geth/connection.py', 'examples/clients/cosmos/go/**') }}
