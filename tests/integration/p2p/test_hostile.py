@@ -35,7 +35,7 @@ from p2p.protocols import (
     get_gossip_topic,
 )
 from p2p.py_libp2p.gossipsub import MAX_PACKET_PARTS
-from p2p.py_libp2p.handshake import MAX_HANDSHAKE_BYTES
+from p2p.py_libp2p.handshake import MAX_HANDSHAKE_BYTES, MAX_PROTOCOL_NAME_BYTES, NEGOTIATION_SECONDS
 from tests.support.p2p_cluster import (
     NETWORK_ID,
     SEEDS,
@@ -394,6 +394,31 @@ async def test_endless_protocol_name_fails_the_handshake(monkeypatch: pytest.Mon
                 await stream.send_all(encode_uvarint(1 << 30) + bytes(MAX_HANDSHAKE_BYTES))
                 while await stream.receive_some():
                     pass
+
+
+async def test_endless_protocol_name_resets_its_stream_before_any_of_it_is_buffered():
+    async def serve(connection: PeerConnection) -> bool:
+        stream = connection.muxer.open_stream()
+        await stream.write(b"\x13/multistream/1.0.0\n" + encode_uvarint(MAX_PROTOCOL_NAME_BYTES + 1))
+        with suppress(ConnectionLost):
+            while True:
+                await stream.read(1024)
+        return stream.is_closed
+
+    async with run_target() as node, run_raw_host(UNTRUSTED_SEED, "open") as host:
+        with trio.fail_after(NEGOTIATION_SECONDS / 2):
+            assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
+
+
+async def test_subscriptions_to_other_topics_leave_nothing_behind():
+    names = [[f"topic {packet} {part}" for part in range(MAX_PACKET_PARTS)] for packet in range(20)]
+    entries = [[rpc_pb2.RPC.SubOpts(subscribe=True, topicid=name) for name in packet] for packet in names]
+    flood = b"".join(encode_packet(subscriptions=packet) for packet in entries)
+    async with run_target() as node, send_raw(node, flood + create_signed([TOPIC], b"1", b"after the flood")):
+        await wait_until(lambda: get_gossip(node))
+        gossipsub = node.network._gossip._gossipsub
+        assert set(gossipsub._pubsub.peer_topics) == {TOPIC}
+        assert set(gossipsub._router.meshes) == {TOPIC}
 
 
 def get_gossip(node: RunningNetwork) -> list[bytes]:
