@@ -196,7 +196,7 @@ def load_demo(chain: str) -> ModuleType:
     try:
         return import_module(f"examples.clients.{chain}.demo")
     except ModuleNotFoundError as error:
-        remedy = f'use `uv run --extra {chain}` in a checkout, or install "$CHECKOUT[{chain}]" (docs/installation.md)'
+        remedy = f"use `uv run --extra {chain}` in a checkout, or install with that extra (docs/installation.md)"
         raise LocalError(f"the {chain} rollup needs the module {error.name}; {remedy}") from None
 
 

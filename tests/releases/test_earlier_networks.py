@@ -16,8 +16,9 @@ from pathlib import Path
 import pytest
 
 from scripts.next_release import make_release
-from sequencer.node.extensions.upgrades.earlier_release import LAST_COMMITS, EarlierRelease
+from sequencer.node.extensions.upgrades.earlier_release import EarlierRelease
 from sequencer.node.extensions.upgrades.preparation import reserve_home
+from sequencer.node.extensions.upgrades.release_history import LAST_COMMITS
 from sequencer.protocol import native
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.version import OLDEST_PROTOCOL_VERSION, PROTOCOL_VERSION, read_protocol_version
