@@ -4,7 +4,7 @@
     micromamba create -p DIR -c conda-forge kubernetes-{server,node,client,helm} etcd coredns 'docker-compose<3'
     PATH=$PATH:DIR/bin uv run --all-groups python -m scripts.check_deployment --work SCRATCH [MODE...]
 
-It needs root on Debian 13 for x86-64, geth, Rust, 8 GB of memory and 15 GB of disk.
+It needs root on Debian 13 for x86-64, micromamba, geth, Rust, 8 GB of memory and 15 GB of disk.
 The README.md beside this file describes the modes.
 """
 
@@ -31,7 +31,7 @@ MODES: dict[str, Sequence[Callable[[], None]]] = {
 PROGRAMS = (
     *("buildah", "ip", "mke2fs", "mmdebstrap", "openssl", "strip", "systemd-nspawn"),
     *("coredns", "docker-compose", "etcd", "helm", "kube-apiserver", "kubectl", "kubelet"),
-    *("geth", "rustc", "sequencer", "uv", "uvx"),
+    *("geth", "micromamba", "rustc", "sequencer", "uv", "uvx"),
 )
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import psutil
 
 from scripts.check_deployment import cgroups, shell
-from scripts.check_deployment.images import DEBOOTSTRAP
+from scripts.check_deployment.images import DEBOOTSTRAP, install_python
 
 ADDRESS = "10.0.2.15"
 HOST_ADDRESS = "10.0.2.2"
@@ -26,7 +26,7 @@ MOUNT_POINT = Path("root")
 _SETTINGS = shlex.quote(str(Path(__file__).with_name("etc")))
 _PACKAGES = (
     "systemd,systemd-sysv,dbus,iproute2,procps,curl,ca-certificates,"
-    "python3-venv,docker.io,docker-cli,containerd,runc,containernetworking-plugins,iptables,conntrack,prometheus"
+    "docker.io,docker-cli,containerd,runc,containernetworking-plugins,iptables,conntrack,prometheus"
 )
 _UNUSED_UNITS = "getty.target timers.target prometheus systemd-{logind,networkd,networkd-wait-online}"
 _NSPAWN = (
@@ -38,9 +38,11 @@ _EXT4_GOING_FLAGS_NOLOGFLUSH = 2
 
 
 def install_system() -> None:
-    """Install Debian's packages into the directory `system`, unless an earlier run has done so."""
-    if not Path("system").exists():
-        shell.run(f"rm -rf partial && {DEBOOTSTRAP} --include={_PACKAGES} trixie partial && mv partial system")
+    """Install Debian's packages and Python into the directory `system`, unless an earlier run has done so."""
+    if not Path("system/opt/python").exists():
+        shell.run(f"rm -rf partial system && {DEBOOTSTRAP} --include={_PACKAGES} trixie partial")
+        install_python(Path("partial/opt/python"), prefix="/opt/python")
+        shell.run("mv partial system")
 
 
 def create_disk() -> None:

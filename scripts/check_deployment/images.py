@@ -1,6 +1,7 @@
 """Build the container images on the host, without an image registry.
 
-buildah builds the real Dockerfile. Debian's packages and the host's programs replace the images of Docker Hub.
+buildah builds the real Dockerfile. Debian's packages, conda-forge's Python and the host's programs replace the images
+of Docker Hub.
 """
 
 from __future__ import annotations
@@ -30,6 +31,15 @@ def get_image_name(name: str) -> str:
     return f"localhost/{name}:1"
 
 
+def install_python(directory: Path, *, prefix: str) -> None:
+    """Install conda-forge's Python into a new directory, which an image or the guest will see at `prefix`."""
+    version = (ROOT / ".python-version").read_text().strip()
+    run(
+        f"micromamba create --yes --always-copy --prefix {shlex.quote(str(directory.resolve()))}"
+        f" --relocate-prefix {prefix} --channel conda-forge python={version} pip"
+    )
+
+
 def build_all() -> None:
     """Fill `images` with `deploy/` and, for each image, the directory `NAME` and the archive `NAME.tar`."""
     _build_base_images()
@@ -49,8 +59,8 @@ def build_all() -> None:
 
 
 def _build_base_images() -> None:
-    """Create the substitutes for the Debian and Rust images, unless an earlier run has done so."""
-    if "localhost/rust " in run(f"{_BUILDAH} images"):
+    """Create the substitutes for the Rust and Python images, unless an earlier run has done so."""
+    if "localhost/python " in run(f"{_BUILDAH} images"):
         return
     run(f"rm -rf base && {DEBOOTSTRAP} --include=ca-certificates trixie base")
     container = run(f"{_BUILDAH} from scratch")
@@ -64,6 +74,11 @@ def _build_base_images() -> None:
     for directory in ("bin", "lib"):
         run(f'{_BUILDAH} copy {container} "$(rustc --print sysroot)/{directory}" /usr/local/{directory}')
     run(f"{_BUILDAH} commit --rm {container} rust")
+    container = run(f"{_BUILDAH} from localhost/base")
+    run("rm -rf python")
+    install_python(Path("python"), prefix="/usr/local")
+    run(f"{_BUILDAH} copy {container} python /usr/local")
+    run(f"{_BUILDAH} commit --rm {container} python")
 
 
 def _build_dockerfile() -> Any:
@@ -73,7 +88,7 @@ def _build_dockerfile() -> Any:
     dockerfile = f"{context}/{build['dockerfile']}"
     run(
         f"{_BUILDAH} bud --layers --isolation chroot --file {dockerfile} --ignorefile {dockerfile}.dockerignore"
-        f" --build-arg BASE_IMAGE=localhost/base --build-arg RUST_IMAGE=localhost/rust --tag sequencer {context}"
+        f" --build-arg BASE_IMAGE=localhost/python --build-arg RUST_IMAGE=localhost/rust --tag sequencer {context}"
     )
     container = run(f"{_BUILDAH} from localhost/sequencer")
     run(f'cp -a "$({_BUILDAH} mount {container})" images/sequencer')
