@@ -1,7 +1,7 @@
 # The image that you have built from deploy/docker/Dockerfile.
 image: ""
 # Executors and rollup nodes copy geth from this image. They accept no other version.
-gethImage: docker.io/ethereum/client-go:v1.17.10
+gethImage: docker.io/ethereum/client-go:v1.17.12
 
 # The text of an upgrade plan, as in `--set-file upgradePlan=upgrade.toml`. A change restarts no pod.
 # With null, Helm keeps the plan that the cluster has. An empty string cancels it.

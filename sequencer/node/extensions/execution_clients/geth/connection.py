@@ -19,7 +19,7 @@ from sequencer.sdk.connection.transport import Endpoint, Params, ResponseTimeout
 from sequencer.sdk.errors import ResponseError, UnreachableError
 
 GETH_NAME = "go-ethereum"
-GETH_VERSION = "1.17.10"
+GETH_VERSION = "1.17.12"
 """The version that the tests run, and the default of the setting `executor.geth_version`."""
 NAMESPACES = "eth,debug,testing"
 BLOCK_TIMEOUT_SECONDS = 120
