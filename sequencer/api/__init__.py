@@ -11,6 +11,7 @@ openrpc, schemas     the OpenRPC document, which is generated from these types
 contracts            the Solidity contracts
 key_spelling         the stored spelling of the state keys that users type
 user_files           the one reader of users' files and standard input
+durable_files        writes that survive a power cut
 genesis_file, keys   the files that hold a genesis and private keys
 l1_urls              lists of L1 endpoints, and how to keep their secrets out of messages
 """

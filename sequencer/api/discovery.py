@@ -8,19 +8,12 @@ from __future__ import annotations
 
 import json
 import os
-import tempfile
 import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-
-def get_runtime_directory() -> Path:
-    """Return the current user's directory for discovery files and locks."""
-    runtime = os.environ.get("XDG_RUNTIME_DIR")
-    if runtime:
-        return Path(runtime) / "sequencer"
-    return Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
+from sequencer.protocol.directories import get_runtime_directory
 
 
 def make_discovery_path(*, is_scripted: bool = False) -> Path:

@@ -13,6 +13,7 @@ light             the verification of those proofs
 host              the inputs and outputs of the replica
 state             Merkle trees of keys and values
 codec             the canonical encoding
+directories       the user's directories
 crypto            hashes, signatures and threshold encryption
 
 Three packages belong to extensions. They share no folder, because `items` uses the first and the others use `items`.

@@ -16,20 +16,13 @@ from importlib.util import find_spec, module_from_spec
 from pathlib import Path
 from types import ModuleType
 
+from sequencer.protocol.directories import get_cache_directory
 from sequencer.protocol.errors import MissingEngineError
 
 MODULE_NAME = "_sequencer_evm"
 _PACKAGED_SOURCES = Path(__file__).parents[1] / "crates"
 SOURCES = _PACKAGED_SOURCES if _PACKAGED_SOURCES.is_dir() else Path(__file__).parents[2] / "native"
 """The engine's crate, which a wheel holds as data. The prover's crate is its subdirectory `prover`."""
-
-
-def get_cache_directory() -> Path:
-    """Return the directory that caches the compiled engine and the compiled prover."""
-    # Unlike `Path.home`, this does not raise for a user who has no home. The path is then "/~", and not a relative
-    # one, from which the process would load a library in its working directory.
-    home = Path("/", os.path.expanduser("~"))
-    return Path(os.environ.get("XDG_CACHE_HOME") or home / ".cache", "shared-sequencer-node")
 
 
 def identify_build(crate: Path) -> str:
@@ -91,7 +84,6 @@ __all__ = [
     "IS_LOADED",
     "SOURCES",
     "extension",
-    "get_cache_directory",
     "identify_build",
     "locate_engine",
     "require_engine",

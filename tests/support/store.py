@@ -10,8 +10,9 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
+from sequencer.api.durable_files import sync_data
 from sequencer.node.store.block_reader import BlockReader
-from sequencer.node.store.disk import Disk, Durability, sync_data
+from sequencer.node.store.disk import Disk, Durability
 from sequencer.node.store.files import FrameLocation, get_file_path
 from sequencer.node.store.node_store import NodeStore, StoreOptions, initialize_store
 from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash, encode_payload

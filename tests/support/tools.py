@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.protocol import native
+from sequencer.protocol.directories import get_cache_directory
 from tests.support.repository import ROOT
 
 NODE_MODULES = ROOT / "node_modules"
@@ -55,7 +55,7 @@ needs_prover = pytest.mark.skipif(
 
 def make_empty_cache(directory: Path) -> None:
     """Prepare a value for XDG_CACHE_HOME that holds nothing but the compiled EVM engines of all releases."""
-    source = native.get_cache_directory()
+    source = get_cache_directory()
     cache = directory / source.name
     cache.mkdir(parents=True)
     for engine in source.glob("*.so"):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -12,6 +11,7 @@ from typer import Argument, Option
 from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, find_devnet, list_urls
 from sequencer.cli.output import print_diagnostic, print_json, print_line
+from sequencer.protocol.directories import get_state_root
 
 if TYPE_CHECKING:
     from sequencer.cli.sending.wallet import Wallet
@@ -57,7 +57,7 @@ def prove(
         if (await wallet.client.get_account(payer.address)).fee_balance < genesis.parameters.upload_deposit:
             need = f"needs a fee balance of {genesis.parameters.upload_deposit:,} for the deposit of an upload"
             raise CommandError(f"--key {key}: {need}; fund it with `sequencer account pay`", "unfunded")
-        root = directory or Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state", "sequencer/prover")
+        root = directory or get_state_root() / "prover"
         saved_folds = root / genesis.network_id.hex()
         urls = executors or _list_default_executors(list_urls(url)[0])
         with ProverProgram(await run_in_thread(partial(build_prover, print_diagnostic))) as program:

@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 
 import trio
 
-from sequencer.api.discovery import get_runtime_directory
+from sequencer.protocol.directories import get_runtime_directory
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 
 POLL_SECONDS = 0.05

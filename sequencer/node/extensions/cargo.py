@@ -18,7 +18,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeAlias
 
+from sequencer.api.durable_files import move_file, sync_path
 from sequencer.protocol import native
+from sequencer.protocol.directories import get_cache_directory
 from sequencer.protocol.errors import LocalError, MissingEngineError
 
 Report: TypeAlias = Callable[[str], None]
@@ -98,7 +100,7 @@ def build_prover(report: Report = print_progress) -> Path:
         crate=crate,
         target_name="prover-target",
         artifact_name="sequencer-prover",
-        result=native.get_cache_directory() / f"prover-{native.identify_build(crate)}",
+        result=get_cache_directory() / f"prover-{native.identify_build(crate)}",
     )
     try:
         return _build_once(build, "Compiling the prover, because validity proofs need it.", report)
@@ -118,7 +120,7 @@ def _build_once(build: _Build, announcement: str, report: Report) -> Path:
 
 def _compile(build: _Build, announcement: str, report: Report) -> None:
     _require_compilers()
-    target = native.get_cache_directory() / build.target_name
+    target = get_cache_directory() / build.target_name
     target.mkdir(parents=True, exist_ok=True)
     report(f"{announcement} This happens once and takes a few minutes. After Ctrl-C, it continues where it stopped.")
     with (target / "build.lock").open("w") as lock:
@@ -130,9 +132,8 @@ def _compile(build: _Build, announcement: str, report: Report) -> None:
         if not build.result.exists():
             _run_cargo(build, target, report)
             partial = Path(shutil.copy(target / "release" / build.artifact_name, target / "partial"))
-            with partial.open("rb") as file:
-                os.fsync(file.fileno())  # A library that a power cut has truncated would crash every command.
-            partial.replace(build.result)
+            sync_path(partial)  # A library that a power cut has truncated would crash every command.
+            move_file(partial, build.result)
 
 
 def _require_compilers() -> None:

@@ -75,7 +75,6 @@ def write_key_set(directory: Path, keys: KeySet, passphrase: bytes | None) -> No
     """Write a key set into an existing directory."""
     for (name, key_type), key in zip(KEY_SET_FILES.items(), (keys.consensus, keys.l1, keys.encryption), strict=True):
         write_key(directory / name, key, passphrase, key_type)
-    Disk().sync_directory(directory)
 
 
 def add_key_set(directory: Path, keys: KeySet, passphrase: bytes | None) -> Path:

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sequencer.api.keys import read_key, write_key
-from sequencer.node.store.disk import Disk
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 
 GATEWAY_KEY_FILE = "gateway.pem"
@@ -61,24 +60,16 @@ def read_rollup_keys(directory: Path, passphrase: bytes | None) -> RollupKeys:
 
 def write_rollup_keys(directory: Path, keys: RollupKeys, passphrase: bytes | None) -> None:
     """Write the keys of a new home, which has at most one executor key, into an existing directory."""
-    _write_atomically(directory / GATEWAY_KEY_FILE, keys.gateway, passphrase)
-    _write_atomically(directory / WATCHER_KEY_FILE, keys.watcher, passphrase)
+    write_key(directory / GATEWAY_KEY_FILE, keys.gateway, passphrase)
+    write_key(directory / WATCHER_KEY_FILE, keys.watcher, passphrase)
     if keys.executor_keys:
         (seed,) = keys.executor_keys
-        _write_atomically(directory / FIRST_EXECUTOR_KEY_FILE, seed, passphrase)
+        write_key(directory / FIRST_EXECUTOR_KEY_FILE, seed, passphrase)
 
 
 def add_executor_key(directory: Path, passphrase: bytes | None) -> Ed25519Signer:
     """Durably add a random executor key to a key directory, and return it."""
     seed = secrets.token_bytes(32)
     signer = Ed25519Signer(seed)
-    _write_atomically(directory / f"executor-{signer.public_key[:4].hex()}.pem", seed, passphrase)
+    write_key(directory / f"executor-{signer.public_key[:4].hex()}.pem", seed, passphrase)
     return signer
-
-
-def _write_atomically(path: Path, seed: bytes, passphrase: bytes | None) -> None:
-    """Write a key so that neither a running node nor a power cut can find a part of it."""
-    temporary = path.with_suffix(".new")
-    write_key(temporary, seed, passphrase)
-    temporary.rename(path)
-    Disk().sync_directory(path.parent)

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import hmac
-import os
 import re
 from collections.abc import Collection
 from contextlib import suppress
-from functools import partial
 from hashlib import shake_256
 from pathlib import Path
 from secrets import token_bytes
@@ -18,6 +16,7 @@ from cryptography.hazmat.primitives import hpke
 from cryptography.hazmat.primitives.asymmetric.mlkem import MLKEM768PrivateKey, MLKEM768PublicKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 
+from sequencer.api.durable_files import create_file, make_directory
 from sequencer.api.user_files import FileError, read_hex_secret
 from sequencer.protocol.errors import LocalError
 
@@ -68,13 +67,10 @@ def create_secret(directory: Path | str, first_block: int = 0) -> bytes:
     if first_block < 0:
         raise LocalError("first_block: must not be negative")
     path = Path(directory, f"{first_block:d}.secret")
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    make_directory(path.parent)
     seed = token_bytes(_SECRET_BYTES)
     try:
-        with open(path, "x", opener=partial(os.open, mode=0o600)) as file:
-            file.write(seed.hex())
-            file.flush()
-            os.fsync(file.fileno())
+        create_file(path, seed.hex().encode())
     except FileExistsError:
         raise LocalError(f"first_block: {path} exists; keep it, and name a future block to change the key") from None
     public_key = Secret(seed).public_key

@@ -17,8 +17,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
+from sequencer.api.durable_files import TEMPORARY_SUFFIX
 from sequencer.node.store.block_store import INDEX_FILE
-from sequencer.node.store.disk import TEMPORARY_SUFFIX, Disk, wrap_os_errors
+from sequencer.node.store.disk import Disk, wrap_os_errors
 from sequencer.node.store.node_store import LOCK_FILE
 from sequencer.testing.simulation.runtime.crash_points import Survival
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.api import durable_files
 from sequencer.node.store import disk
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.interface import StoreEffect
@@ -30,8 +31,9 @@ class DiskModel:
         self.is_broken = False
         self._unsynced: dict[int, list[tuple[int, bytes]]] = defaultdict(list)
         self._durable: dict[int, bytearray] = defaultdict(bytearray)
-        self._write_all = disk.write_all
-        monkeypatch.setattr(disk, "write_all", self.write)
+        self._write_all = durable_files.write_all
+        for module in (disk, durable_files):
+            monkeypatch.setattr(module, "write_all", self.write)
 
     def write(self, descriptor: int, data: bytes) -> None:
         """Write the data and record it as unsynced."""
