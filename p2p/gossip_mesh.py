@@ -22,8 +22,8 @@ BACKOFF_SECONDS: Final = 60
 BACKOFF_SLACK_SECONDS: Final = 2
 """The further wait before a GRAFT. The peer's backoff may have begun later, and it would penalize an early one."""
 MAX_BACKOFFS: Final = 1_024
-MAX_OFFERED_IDS: Final = 256
-"""The message ids in one IHAVE, whether sent or received."""
+MAX_OFFERED_IDS: Final = 512
+"""The message ids in one IHAVE, whether sent or received. A node accepts no more from a forwarder in a heartbeat."""
 
 
 class Mesh[Peer: Hashable]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
 from typing import Final, NoReturn
 
@@ -16,6 +16,7 @@ import trio
 from p2p.gossip_mesh import BACKOFF_SECONDS, MAX_OFFERED_IDS, Mesh
 from p2p.gossip_topic import GossipLimiter
 from p2p.lazy_imports import defer_imports
+from p2p.protocols import GOSSIP_FORWARDER_BURST_BYTES, GOSSIP_FORWARDER_BYTES_PER_SECOND, GOSSIP_MESSAGE_COST_BYTES
 from p2p.py_libp2p import UNUSED_MODULES
 from p2p.py_libp2p.handshake import unwrap_stream
 from p2p.yamux import Muxer, Stream
@@ -36,6 +37,8 @@ RECENT_HEARTBEATS: Final = 3
 CACHED_HEARTBEATS: Final = 5
 MAX_IHAVE_PACKETS: Final = 10
 """The packets of one peer whose IHAVE entries are answered in each heartbeat."""
+ANSWER_PACKET_BYTES: Final = 32 << 10
+"""Requested messages share a packet up to this size. Signed messages then stay below its limit of 512 parts."""
 _PROTOCOL: Final = TProtocol("/meshsub/1.1.0")
 
 
@@ -43,6 +46,21 @@ def compute_message_id(message: rpc_pb2.Message) -> bytes:
     """Return a message's id. It omits the origin, so the same content from several origins is one message."""
     topics = "".join(f"{topic}\0" for topic in message.topicIDs)
     return hashlib.sha256(topics.encode() + message.data).digest()[:MESSAGE_ID_BYTES]
+
+
+def _group_messages(messages: Iterable[rpc_pb2.Message]) -> Iterator[list[rpc_pb2.Message]]:
+    """Divide messages among packets. A packet for each would take most of the CPU time, and overflow the send queue."""
+    group: list[rpc_pb2.Message] = []
+    size = 0
+    for message in messages:
+        group.append(message)
+        size += message.ByteSize()
+        if size >= ANSWER_PACKET_BYTES:
+            yield group
+            group = []
+            size = 0
+    if group:
+        yield group
 
 
 class HardenedRouter(IPubsubRouter):
@@ -63,7 +81,8 @@ class HardenedRouter(IPubsubRouter):
         self.validators_and_seeds: frozenset[str] = frozenset()
         self.upstream: dict[str, float] = {}
         self._priority_topic_ids = priority_topic_ids
-        self._iwant_limiter = GossipLimiter()
+        self._iwant_limiter = GossipLimiter(GOSSIP_FORWARDER_BYTES_PER_SECOND, GOSSIP_FORWARDER_BURST_BYTES)
+        self._deferred_answer_bytes = 0
         self._ihave_packets: Counter[ID] = Counter()
 
     def get_protocols(self) -> list[TProtocol]:
@@ -153,15 +172,28 @@ class HardenedRouter(IPubsubRouter):
     def _serve_requests(self, peer: ID, entries: Iterable[rpc_pb2.ControlIWant]) -> None:
         """Send a peer the cached messages that it requests, each once and within a rate limit.
 
-        One packet could otherwise request a 64 KiB message 10,000 times.
+        One packet could otherwise request a 64 KiB message 10,000 times. A peer outside the mesh needs the messages of
+        all origins, so the rate is the one that it accepts from a forwarder.
         """
+        requested: dict[str, list[rpc_pb2.Message]] = defaultdict(list)
         for message_id in dict.fromkeys(message_id for entry in entries for message_id in entry.messageIDs):
-            message = self.mcache.get(message_id)
-            if message is None:
-                continue
-            if not self._iwant_limiter.admit(str(peer), len(message.data), trio.current_time()):
-                return
-            self.send_message(message, [peer])
+            if (message := self.mcache.get(message_id)) is not None:
+                requested[message.topicIDs[0]].append(message)
+        for topic_id, messages in requested.items():
+            for group in _group_messages(messages):
+                cost = sum(len(message.data) + GOSSIP_MESSAGE_COST_BYTES for message in group)
+                if self._iwant_limiter.acquire(f"{topic_id} {peer}", cost, trio.current_time()):
+                    break
+                packet = rpc_pb2.RPC(publish=group)
+                if self._find_idle_stream(peer) is None:
+                    self._deferred_answer_bytes += packet.ByteSize()
+                self._send(packet, [peer], topic_id in self._priority_topic_ids)
+
+    def take_deferred_answer_bytes(self) -> int:
+        """Return the bytes of requested messages that have been left to a send queue since the previous call."""
+        size = self._deferred_answer_bytes
+        self._deferred_answer_bytes = 0
+        return size
 
     async def publish(self, msg_forwarder: ID, pubsub_msg: rpc_pb2.Message) -> None:
         """Spread this node's own message. All known peers get it at once, because untrusted peers can fill the mesh."""

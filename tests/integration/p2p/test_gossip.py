@@ -221,3 +221,39 @@ async def test_every_follower_of_one_validator_hears_every_message(count: int, a
             meshes.add(frozenset(mesh.members))
         assert [get_gossip(follower.log) for follower in followers[1:]] == [messages] * (count - 1)
         assert (len(meshes) > 1, min(map(len, meshes))) == ((True, DEGREE) if are_allowed else (False, HIGH_DEGREE))
+
+
+@pytest.mark.parametrize(
+    ("origins", "size", "rounds"),
+    [
+        (4, 20, 200),
+        pytest.param(16, 20, 150, marks=pytest.mark.release),
+        pytest.param(4, 10_000, 150, marks=pytest.mark.release),
+    ],
+)
+@pytest.mark.usefixtures("world")
+async def test_follower_outside_the_mesh_hears_many_busy_origins(origins: int, size: int, rounds: int) -> None:
+    """Each origin publishes 25 messages per second, so together they exceed the rate of one origin."""
+    names = [b"follower %d" % number for number in range(origins + 1)]
+    limits = PeerLimits(max_peers_per_address=len(names))
+    allowed = frozenset(compute_peer_id(name.ljust(32)) for name in names[1:])
+    quiet = {"heartbeat_seconds": 10.0, "silence_seconds": 60.0}
+    async with AsyncExitStack() as stack:
+        config = replace(make_config(0, 1, {}), limits=limits, allowed_peer_ids=allowed, **quiet)
+        validator = await stack.enter_async_context(run_node(config))
+        listener, *publishers = [
+            await stack.enter_async_context(run_node(replace(make_follower_config(name, validator), **quiet)))
+            for name in names
+        ]
+        await wait_until(lambda: validator.network.get_statistics().gossip_peers == len(names))
+        await pass_virtual_time(3)
+        mesh = validator.network._gossip._router.meshes[get_gossip_topic("items", NETWORK_ID)]
+        for peer in mesh.subscribers:
+            mesh.prune(peer, trio.current_time())
+        for number in range(rounds):
+            for origin, publisher in enumerate(publishers):
+                assert await publisher.network.publish((b"%d of %d" % (number, origin)).ljust(size))
+            await trio.sleep(1 / 25)
+        await pass_virtual_time(3)
+        assert not mesh.members
+        assert len(set(get_gossip(listener.log))) == origins * rounds
