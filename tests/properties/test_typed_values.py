@@ -101,7 +101,16 @@ def test_time_is_accepted_in_its_unit_and_refused_in_the_other_with_the_right_va
         assert str(caught.value).endswith(f"is in milliseconds; write {seconds}000")
 
 
+@pytest.mark.parametrize("per_second", [10**6, 10**9])
+@pytest.mark.parametrize("seconds", [1_500_000_000, 1_800_000_000, 3_999_999_999])
+def test_time_in_microseconds_or_nanoseconds_is_refused_with_the_right_value(per_second: int, seconds: int) -> None:
+    with pytest.raises(LocalError, match=f"^deadline: .*write {seconds}$"):
+        check_seconds(seconds * per_second, "deadline")
+    with pytest.raises(LocalError, match=f"^low_ms: .*write {seconds}000$"):
+        check_milliseconds(seconds * per_second, "low_ms")
+
+
 @pytest.mark.parametrize("check", [check_seconds, check_milliseconds])
 def test_open_bounds_are_accepted_in_both_units(check: Callable[[int, str], None]) -> None:
-    for bound in (0, 2**40, 2**53 - 1, 2**63 - 1, 2**64 - 1):
+    for bound in (0, 2**40, 2**53 - 1, 1_000 * 2**53 - 1, 2**63 - 1, 2**64 - 1):
         check(bound, "bound")

@@ -89,7 +89,8 @@ export function chooseValidUntil(blockTimeMs = 0n): bigint {
  * Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field.
  *
  * A misspelt key would read as zero, so a key that a built-in VM can never hold is invalid. So is an operation that
- * would put funds where nobody can get them back, an address with a wrong checksum, and a time in the wrong unit.
+ * would put funds where nobody can get them back, an asset that cannot exist, an address with a wrong checksum, and
+ * a time in the wrong unit.
  */
 export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
   checkFields(request, "bundle", [...HEADER_FIELDS, "legs", "noWait", "noVerdict", "maxPrice"]);
@@ -129,9 +130,9 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
 }
 
 /**
- * Returns a leg's conditions, operations and declared access set with their keys in the stored spelling.
+ * Returns a leg's conditions, operations and declared access set with their keys in the stored spelling, and checks its assets.
  *
- * An operation that writes needs no check, because it fails on a key that cannot exist.
+ * The key of an operation that writes needs no check, because the operation fails if the key cannot exist.
  */
 function resolveKeys(genesis: Genesis, rollup: Rollup | undefined, leg: LegRequest & { signer: Hex }, path: string) {
   // Encoding the leg first reports a field that has the wrong name or type.
@@ -146,12 +147,13 @@ function resolveKeys(genesis: Genesis, rollup: Rollup | undefined, leg: LegReque
   );
   const checkedOperations = operations.map((entry, i) => checkOperation(genesis, rollup, entry, `${path}.operations[${i}]`));
   const resolvedOperations = checkedOperations.map((entry, i) => {
+    for (const position of findAssetPositions(rollup, entry.name)) {
+      const asset = entry.arguments[position];
+      if (isText(asset)) checkAsset(genesis, asText(asset), `${path}.operations[${i}].arguments[${position}]`);
+    }
     const [first, ...others] = entry.arguments;
-    const isText = typeof first === "string" ? !isBytes(first) : typeof first === "object" && "text" in first;
-    if (!isText) return entry;
-    const field = `operations[${i}].arguments[0]`;
-    if (entry.name === "read_balance" && isBuiltIn(rollup)) checkAsset(genesis, asText(first), `${path}.${field}`);
-    return entry.name === "read" ? operation("read", { text: resolve(asText(first), field) }, ...others) : entry;
+    if (entry.name !== "read" || !isText(first)) return entry;
+    return operation("read", { text: resolve(asText(first), `operations[${i}].arguments[0]`) }, ...others);
   });
   // A leg must declare what it writes, even if the rollup does not keep it.
   const used = isBuiltIn(rollup) ? impliedAccess(leg.signer, [], checkedOperations) : [];
@@ -201,6 +203,17 @@ function checkOperation(genesis: Genesis, rollup: Rollup | undefined, entry: Ope
 
 const hasBalances = (rollup: Rollup | undefined) =>
   rollup?.plugin ? rollup.plugin.hasTransfers : ["transfer", "amm"].includes(rollup?.vm ?? "");
+
+/** Returns the indexes of an operation's assets. A plug-in cannot create one (A40), but may have its own swap. */
+function findAssetPositions(rollup: Rollup | undefined, name: string): number[] {
+  if (!hasBalances(rollup)) return [];
+  if (["transfer", "burn", "mint", "read_balance"].includes(name)) return [0];
+  if (name === "send") return [1];
+  return isBuiltIn(rollup) && ["swap", "add_liquidity"].includes(name) ? [0, 1] : [];
+}
+
+const isText = (value: Argument | undefined) =>
+  typeof value === "string" ? !isBytes(value) : typeof value === "object" && "text" in value;
 
 const asText = (value: Argument | undefined) =>
   typeof value === "object" && "text" in value ? value.text : String(value);

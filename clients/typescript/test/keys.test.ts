@@ -48,9 +48,28 @@ for (const { rollup, typed, stored, error, has_l1: hasL1 } of file.cases) {
   });
 }
 
-test("the balance of an unknown asset cannot be read", () => {
-  const operations = [operation("read_balance", "glod", payer)];
-  assert.throws(() => buildLeg("ledger", { operations }), /arguments\[0\]: this network has no asset 'glod'/);
+test("every argument that names an asset is refused unless the asset can exist", () => {
+  const cases: [string[], number, (asset: string) => ReturnType<typeof operation>][] = [
+    [["ledger", "custom"], 0, (asset) => operation("read_balance", asset, payer)],
+    [["ledger", "custom", "attested", "proven"], 0, (asset) => operation("transfer", asset, payer, 1n)],
+    [["ledger", "custom"], 0, (asset) => operation("burn", asset, 1n)],
+    [["ledger", "custom"], 0, (asset) => operation("mint", asset, payer, 1n)],
+    [["ledger", "custom"], 1, (asset) => operation("send", 3n, asset, payer, 1n)],
+    [["market"], 0, (asset) => operation("swap", asset, "silver", 1n, 1n)],
+    [["market"], 1, (asset) => operation("swap", "silver", asset, 1n, 1n)],
+    [["market"], 0, (asset) => operation("donate_liquidity", asset, "silver", 1n, 1n)],
+    [["market"], 1, (asset) => operation("donate_liquidity", "silver", asset, 1n, 1n)],
+  ];
+  for (const [rollups, position, call] of cases) {
+    for (const rollup of rollups) {
+      buildLeg(rollup, { operations: [call("gold")] });
+      for (const asset of ["Gold", "glod", "gold ", "eth"]) {
+        const expected = `operations[0].arguments[${position}]: this network has no asset '${asset}'`;
+        assert.throws(() => buildLeg(rollup, { operations: [call(asset)] }), ({ message }: Error) => message.includes(expected));
+      }
+    }
+  }
+  buildLeg("custom", { operations: [operation("swap", "pool 7", 1n)] });
 });
 
 test("the derived access set of a secured withdrawal is accepted again", () => {

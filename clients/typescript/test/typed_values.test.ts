@@ -53,11 +53,16 @@ test("a checksum is verified wherever an address stands", () => {
   assert.throws(() => build({ rollup: "system", operations: [exit] }), /checksum/);
 });
 
-test("a time in the other unit is refused with the right value", async () => {
+test("a time in another unit is refused with the right value", async () => {
   const window = (lowMs: bigint, highMs: bigint) => build({ rollup: "ledger", conditions: [{ kind: "timeWindow", lowMs, highMs }] });
   assert.throws(() => window(SECONDS, 2n ** 53n - 1n), /lowMs: .*write 1800000000000$/);
   assert.throws(() => window(0n, SECONDS), /highMs: .*write 1800000000000$/);
   assert.throws(() => build({ rollup: "ledger" }, { validUntil: 1000n * SECONDS }), /validUntil: .*write 1800000000$/);
+  for (const time of [10n ** 6n * SECONDS, 10n ** 9n * SECONDS]) {
+    assert.throws(() => window(0n, time), /highMs: .*write 1800000000000$/);
+    assert.throws(() => build({ rollup: "ledger" }, { validUntil: time }), /validUntil: .*write 1800000000$/);
+  }
+  for (const open of [2n ** 63n - 1n, 2n ** 64n - 1n]) window(0n, open);
   const bundle = window(1000n * SECONDS, 2n ** 53n - 1n);
   await assert.rejects(signBundle({ ...bundle, validUntil: 1000n * SECONDS }, [payer]), /validUntil: /);
   for (const validUntil of [SECONDS, 2n ** 40n, 2n ** 53n - 1n]) await signBundle({ ...bundle, validUntil }, [payer]);

@@ -76,3 +76,5 @@ def _parse_pair(arguments: tuple[Value, ...]) -> tuple[str, str]:
 
 
 OPERATIONS = {"add_liquidity": add_liquidity, "swap": swap}
+ASSET_POSITIONS = dict.fromkeys(OPERATIONS, (0, 1))
+"""The indexes of each operation's arguments that name an asset."""

@@ -50,6 +50,10 @@ async def test_condition_in_the_guide_aborts_because_bob_is_rich(shell: Shell) -
             {"conditions": [{"kind": "equals", "key": "balance/gold/bbo", "value": None}]},
             "conditions[0].key: unknown account 'bbo'",
         ),
+        (
+            {"operations": [{"name": "transfer", "arguments": ["gold ", "bob", 7]}]},
+            "operations[0].arguments[0]: this network has no asset 'gold '",
+        ),
         ({"operations": [{"name": "read", "arguments": ["sold"]}]}, "operations[0].arguments[0]: alpha can never"),
         (
             {"conditions": [{"kind": "equals", "key": "kv/a", "value": "blue"}]},
@@ -105,8 +109,15 @@ async def test_file_in_which_a_repeated_field_would_hide_the_conditions_is_refus
     assert "duplicate key" in command.result["message"]
 
 
-@pytest.mark.parametrize("words", ["account balance bob --asset glod", "query reserves glod"])
-async def test_amount_of_a_misspelt_asset_is_an_error_instead_of_zero(shell: Shell, words: str) -> None:
+@pytest.mark.parametrize(
+    "words",
+    [
+        "account balance bob --asset glod",
+        "query reserves glod",
+        "account send --from alice --to bob --amount 7 --asset glod",
+    ],
+)
+async def test_misspelt_asset_is_an_error_instead_of_zero_or_an_abort(shell: Shell, words: str) -> None:
     command = await shell.run_json(*words.split())
-    assert command.status == 2
+    assert (command.status, shell.node.submissions) == (2, 0)
     assert "this network has no asset 'glod'; its assets are: copper, gold" in command.result["message"]

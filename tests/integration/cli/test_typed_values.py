@@ -134,6 +134,11 @@ def test_balance_of_an_address_that_nobody_can_own_is_shown_unless_its_checksum_
     ("leg", "fields", "error"),
     [
         ({}, {"valid_until": 1_000 * SECONDS}, f"valid_until: .*write {SECONDS}$"),
+        ({}, {"valid_until": 10**6 * SECONDS}, f"valid_until: .*write {SECONDS}$"),
+        ({}, {"valid_until": 10**9 * SECONDS}, f"valid_until: .*write {SECONDS}$"),
+        ({"conditions": [{"kind": "time_window", "low_ms": 0, "high_ms": 10**6 * SECONDS}]}, {}, "high_ms: .*000$"),
+        ({"conditional": {"timestampMax": 10**6 * SECONDS}}, {}, f"timestampMax: .*write {SECONDS}$"),
+        ({"conditional": {"timestampMax": 10**9 * SECONDS}}, {}, "timestampMax: "),
         ({"conditions": [{"kind": "time_window", "low_ms": SECONDS, "high_ms": NO_LIMIT}]}, {}, "low_ms: .*000$"),
         ({"conditions": [{"kind": "time_window", "low_ms": 0, "high_ms": SECONDS}]}, {}, "high_ms: .*000$"),
         ({"conditional": {"timestampMax": 1_000 * SECONDS}}, {}, f"timestampMax: .*write {SECONDS}$"),

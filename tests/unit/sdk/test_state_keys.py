@@ -83,9 +83,37 @@ def test_rollup_accepts_exactly_the_forms_of_key_that_its_operations_write(rollu
                 resolver.resolve_key(key, "key")
 
 
-def test_balance_of_an_unknown_asset_cannot_be_read_or_required_through_erc_7796() -> None:
-    with pytest.raises(sdk.LocalError, match=r"operations\[0\].arguments\[0\]: this network has no asset 'glod'"):
-        make_leg("ledger", operations=[sdk.operation("read_balance", "glod", ALICE.address)])
+@pytest.mark.parametrize(
+    ("rollups", "name", "arguments"),
+    [
+        ("ledger custom", "read_balance", ("gold", ALICE.address)),
+        ("ledger custom attested proven", "transfer", ("gold", ALICE.address, 1)),
+        ("ledger custom", "burn", ("gold", 1)),
+        ("ledger custom", "mint", ("gold", ALICE.address, 1)),
+        ("ledger custom", "send", (3, "gold", ALICE.address, 1)),
+        ("market", "swap", ("gold", "silver", 1, 1)),
+        ("market", "swap", ("silver", "gold", 1, 1)),
+        ("market", "donate_liquidity", ("gold", "silver", 1, 1)),
+        ("market", "donate_liquidity", ("silver", "gold", 1, 1)),
+    ],
+)
+def test_operation_with_an_asset_that_cannot_exist_is_refused(rollups, name, arguments) -> None:
+    position = arguments.index("gold")
+    for rollup in rollups.split():
+        assert make_leg(rollup, operations=[sdk.operation(name, *arguments)]).operations[0].arguments == arguments
+        for asset in ("Gold", "glod", "gold ", "eth"):
+            mistyped = sdk.operation(name, *arguments[:position], asset, *arguments[position + 1 :])
+            expected = f"operations[0].arguments[{position}]: this network has no asset {asset!r}"
+            with pytest.raises(sdk.LocalError, match=re.escape(expected)):
+                make_leg(rollup, operations=[mistyped])
+
+
+def test_swap_of_a_plugin_keeps_its_own_arguments() -> None:
+    swap = sdk.operation("swap", "pool 7", 1)
+    assert make_leg("custom", operations=[swap]).operations == (swap,)
+
+
+def test_balance_of_an_unknown_asset_cannot_be_required_through_erc_7796() -> None:
     conditions = sdk.conditional({"knownAccounts": {f"0x{ACCOUNT}": {"balance": {"glod": 0}}}})
     with pytest.raises(sdk.LocalError, match="no asset 'glod'"):
         make_leg("ledger", operations=[], conditions=conditions)
