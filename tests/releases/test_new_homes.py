@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from sequencer.node.home.config_file import parse_config
+from sequencer.node.home.migrations.runner import read_current_settings
+from sequencer.node.http.limits import RpcLimits
 from sequencer.sdk import read_genesis
 from tests.releases.answers import find_differences
 from tests.releases.opening import Sample, each_release
@@ -22,6 +25,11 @@ def test_homes_that_never_ran_pass_the_check(release: Release, tmp_path: Path, c
     expected = sample.facts["checks"]
     checks = {home: sample.run("node", "config", "check", "--home", home) for home in expected}
     assert list(find_differences(expected, checks)) == []
+
+
+def test_home_follows_the_rpc_limits_of_this_release(release: Release, tmp_path: Path) -> None:
+    release.unpack("homes", tmp_path)
+    assert parse_config(read_current_settings(tmp_path / VALIDATOR), "validator").rpc.limits == RpcLimits()
 
 
 def test_validator_that_never_ran_follows_its_plan_and_reaches_this_release(

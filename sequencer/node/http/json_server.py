@@ -61,7 +61,7 @@ class JsonRpcServer:
         await self._router(scope, receive, send)
 
     async def _handle_rpc(self, invoke: Invoke, request: Request) -> Response:
-        with trio.fail_after(self._config.limits.max_idle_seconds):
+        with trio.fail_after(self._config.limits.max_request_seconds):
             body = await read_body(request, MAX_BODY_BYTES)
         with request["connection"].count_unsent() as unsent:
             reply = await JsonRpc(self._config.limits, self._metrics).respond(body, invoke, unsent)

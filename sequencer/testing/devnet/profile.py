@@ -26,7 +26,6 @@ No price ever rises. The cap on an item still ends an infinite loop within secon
 """
 DEVELOPMENT_LIMITS = RpcLimits(
     max_connections=4_096,
-    max_idle_seconds=600.0,  # A client that reuses a connection just as the node closes it sees a reset.
     max_request_seconds=300.0,
     max_body_bytes=32 << 20,
     body_budget_bytes=256 << 20,

@@ -5,11 +5,15 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from sequencer.node.http.limits import RpcLimits
 from sequencer.sdk import SyncClient
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS
 from sequencer.testing.rpc import call_batch
+
+VIEM_BATCH_CALLS = 1_000
 
 
 def test_public_node_serves_a_genesis_above_its_response_limit(tmp_path: Path) -> None:
@@ -23,8 +27,10 @@ def test_public_node_serves_a_genesis_above_its_response_limit(tmp_path: Path) -
         assert client.fetch_genesis().to_bytes() == Path(devnet.ready["genesis"]).read_bytes()
 
 
-def test_development_node_takes_its_largest_batch() -> None:
-    size = DEVELOPMENT_LIMITS.max_batch_calls
-    with Devnet(1, "alpha", profile="development", time="virtual", seed=1, strict=False) as devnet:
+@pytest.mark.parametrize(
+    ("profile", "size"), [("development", DEVELOPMENT_LIMITS.max_batch_calls), ("public", VIEM_BATCH_CALLS)]
+)
+def test_node_takes_its_largest_batch(profile, size: int) -> None:
+    with Devnet(1, "alpha", profile=profile, time="virtual", seed=1, strict=False) as devnet:
         responses = call_batch(devnet.get_url("val0"), "seq_getAccount", [{"address": "0x" + "77" * 32}] * size, 300)
     assert sum("result" in response for response in responses) == size

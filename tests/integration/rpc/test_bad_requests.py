@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
+from sequencer.node.http.limits import RpcLimits
 from sequencer.protocol.items.bundle import AtLeast
 from sequencer.protocol.items.client_item import SignedBundle
 from tests.integration.rpc.conftest import RunningServer, serve
@@ -35,7 +36,7 @@ INVALID_JSON = {
     "arrays 10,000 deep": b"[" * 10_000 + b"]" * 10_000,
     "objects 10,000 deep": b'{"a":' * 10_000 + b"1" + b"}" * 10_000,
     "33 deep": b"[" * 33 + b"]" * 33,
-    "too many elements": b"[" + b"0," * 20_001 + b"0]",
+    "too many elements": b"[" + b"0," * RpcLimits().max_batch_elements + b"0]",
     "an integer of 5,000 digits": b'{"jsonrpc":"2.0","id":' + b"9" * 5_000 + b"}",
 }
 
@@ -49,7 +50,7 @@ async def test_invalid_json_gets_parse_error(server: RunningServer, kind: str) -
 INVALID_REQUESTS: dict[str, object] = {
     "a number": 5,
     "an empty batch": [],
-    "a batch of 101": [{"jsonrpc": "2.0", "id": 1, "method": "seq_status"}] * 101,
+    "a batch of 1001": [{"jsonrpc": "2.0", "id": 1, "method": "seq_status"}] * 1_001,
     "no version": {"id": 1, "method": "seq_status"},
     "version 1.0": {"jsonrpc": "1.0", "id": 1, "method": "seq_status"},
     "no method": {"jsonrpc": "2.0", "id": 1},

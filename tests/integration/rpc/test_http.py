@@ -169,6 +169,18 @@ async def test_idle_connection_is_closed_before_and_between_requests(nursery: tr
         assert (await read_to_end(used)).startswith(b"HTTP/1.1 200")
 
 
+@pytest.mark.usefixtures("world")
+async def test_connection_outlasts_the_pools_of_common_clients_and_ends_after_its_limit(nursery: trio.Nursery) -> None:
+    """Go keeps a connection for 90 s and OkHttp for 300 s, whereas `requests` keeps it for any interval of polling."""
+    server = await serve(nursery, InMemoryBackend())
+    async with connect(server.port) as stream:
+        for pause in (0, 10, 90, 120, 300, 600):
+            await trio.sleep(pause + 1)
+            assert (await request_status(stream, server.port)).startswith(b"HTTP/1.1 200")
+        await trio.sleep(RpcLimits().max_idle_seconds)
+        assert await read_to_end(stream) == b""
+
+
 async def test_incomplete_body_gets_408(nursery: trio.Nursery) -> None:
     server = await serve(nursery, InMemoryBackend(), SHORT_TIMEOUTS)
     async with connect(server.port) as stream:

@@ -150,6 +150,10 @@ async def test_malformed_url_is_explained(url: str) -> None:
     await check_failure(url, "expected a URL")
 
 
+def test_proxy_of_the_guide_keeps_an_idle_connection_as_long_as_a_node() -> None:
+    assert f"keepalive_timeout {RpcLimits().max_idle_seconds:.0f}s;" in read_nginx_config()
+
+
 @pytest.fixture
 async def proxy(server: RunningServer, tmp_path: Path) -> AsyncIterator[str]:
     """Run the guide's nginx with the path prefix that the guide describes, and yield its host and port."""
