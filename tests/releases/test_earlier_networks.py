@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 
 from scripts.next_release import make_release
-from sequencer.node.extensions.execution_clients.geth.connection import GETH_VERSION
 from sequencer.node.extensions.upgrades.earlier_release import EarlierRelease
 from sequencer.node.extensions.upgrades.preparation import reserve_home
+from sequencer.node.extensions.upgrades.release_edits import GETH_EDITS, apply_edits
 from sequencer.node.extensions.upgrades.release_history import LAST_COMMITS
 from sequencer.protocol import native
 from sequencer.protocol.errors import LocalError
@@ -44,9 +44,7 @@ def make_program(release: str, tmp_path: Path, cache_home: Path, *, has_history:
     tree = tmp_path / release
     if release in RELEASES:
         extract_release(RELEASES[release], tree)
-        # Its user had the geth of that time. A setting in the home would also apply to the later release.
-        with (tree / "sequencer/node/extensions/execution_clients/geth/connection.py").open("a") as file:
-            file.write(f'GETH_VERSION = "{GETH_VERSION}"\n')
+        apply_edits(tree, GETH_EDITS)  # Its user had the geth of that time, which the tests lack.
     else:
         make_release(tree, *(NEXT_RELEASE if release == "next" else ()))
         if has_history:

@@ -39,6 +39,7 @@ OWN_FILES = (
     "api/discovery.py",
     "node/extensions/cargo.py",
     "node/extensions/upgrades/earlier_release.py",
+    "node/extensions/upgrades/release_edits.py",
     "node/extensions/upgrades/successor.py",
     "node/extensions/upgrades/switch.py",
     "node/extensions/validity_proofs/service.py",

@@ -16,6 +16,7 @@ Any other node needs no plan. Its upgraded peers prove the next genesis, its *su
 `successor_fetcher`), which then takes the place of the plan in these steps (`successor`).
 
 If the new release is started before the halt, it lets the earlier one run the node until then (`earlier_release`).
+That release comes from `release_history`, with a few `release_edits`.
 
 After the loss of a quorum there is no halt. The operator then supplies the export and the genesis of a *recovery*, and
 the same switch follows.

@@ -10,8 +10,13 @@ import trio
 from sequencer.api.encoding import read_hex, to_hex
 from sequencer.node.extensions.execution_clients.adapter import BlockHashes, CommittedBlock, QuotedClientError
 from sequencer.node.extensions.execution_clients.geth import checks
-from sequencer.node.extensions.execution_clients.geth.connection import ZERO_HASH, Geth, read_result
-from sequencer.node.extensions.execution_clients.geth.contents import find_failed_bundle
+from sequencer.node.extensions.execution_clients.geth.connection import (
+    MAX_TRANSACTION_GAS,
+    ZERO_HASH,
+    Geth,
+    read_result,
+)
+from sequencer.node.extensions.execution_clients.geth.contents import BlockContents, find_failed_bundle
 from sequencer.node.extensions.execution_clients.geth.open_block import GethOpenBlock
 from sequencer.node.extensions.execution_clients.geth.payload import Payload
 from sequencer.node.extensions.execution_clients.geth.process import GethProcess
@@ -84,7 +89,8 @@ class GethAdapter:
         # An empty block reveals the remaining wrong flags.
         empty = ClientBlock(opened.number, opened.parent_hash, opened.parent_timestamp + 1, b"", ())
         await self._build(empty, ())
-        await self.try_block(empty, 0)
+        contents = await opened.admit((), empty.timestamp)
+        await self._simulate(opened, contents, first=0, validates=False)
         self._advance(opened)
 
     async def read_head(self) -> tuple[int, Digest]:
@@ -105,25 +111,34 @@ class GethAdapter:
         return GethOpenBlock(self.geth, self._rollup.id, header)
 
     async def try_block(self, block: ClientBlock, first: int) -> Trial:
-        """Simulate the block, and return the results up to the first bundle that fails while it runs.
-
-        A gas cap would change the results without an error. The simulation therefore ends with a call that reports its
-        own gas, and this method raises `LocalError` if that call got too little.
-        """
+        """Simulate the block, and return the results up to the first bundle that fails while it runs."""
         opened = await self._open_above(block.parent)
         wrappers = [opened.decode(bundle, self._get_rules()) for bundle in block.bundles]
         contents = await opened.admit(wrappers, block.timestamp)
         start = contents.count_transactions_before(first)
+        results = await self._simulate(opened, contents, first=start, validates=True)
+        pairs = zip(contents.transactions[start:], results, strict=True)
+        return contents.judge_trial(first, [read_result(transaction.hash, result) for transaction, result in pairs])
+
+    async def _simulate(
+        self, opened: GethOpenBlock, contents: BlockContents, *, first: int, validates: bool
+    ) -> list[dict[str, Any]]:
+        """Return the results of `GethOpenBlock.simulate`, or raise `LocalError` if geth may have capped their gas.
+
+        A gas cap would change the results without an error. All calls of a simulation share it, so a last call asks
+        for as much gas as it may, and reports what it got. That is a whole block's, unless geth validates the call.
+        """
+        probe_gas = min(self.geth.gas_limit, MAX_TRANSACTION_GAS) if validates else self.geth.gas_limit
         probe = {
             "blockOverrides": {"baseFeePerGas": "0x0"},
             "stateOverrides": {_PROBE_ADDRESS: {"code": _PROBE_CODE}},
-            "calls": [{"to": _PROBE_ADDRESS, "gas": hex(self.geth.gas_limit)}],
+            "calls": [{"to": _PROBE_ADDRESS, "gas": hex(probe_gas)}],
         }
-        *results, probed = await opened.simulate(self.geth.rpc.call, contents, first=start, child=probe, validates=True)
-        if int(probed["returnData"], 16) != self.geth.gas_limit - _PROBE_GAS:
+        call = self.geth.rpc.call
+        *results, probed = await opened.simulate(call, contents, first=first, child=probe, validates=validates)
+        if int(probed["returnData"], 16) != probe_gas - _PROBE_GAS:
             raise LocalError("geth caps the gas of simulations; restart it with --rpc.gascap 0")
-        pairs = zip(contents.transactions[start:], results, strict=True)
-        return contents.judge_trial(first, [read_result(transaction.hash, result) for transaction, result in pairs])
+        return results
 
     async def commit(self, block: ClientBlock) -> CommittedBlock:
         opened = await self._open_above(block.parent)

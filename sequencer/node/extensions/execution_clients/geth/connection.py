@@ -21,6 +21,8 @@ from sequencer.sdk.errors import ResponseError, UnreachableError
 GETH_NAME = "go-ethereum"
 GETH_VERSION = "1.17.12"
 """The version that the tests run, and the default of the setting `executor.geth_version`."""
+MAX_TRANSACTION_GAS = 1 << 24
+"""The limit of EIP-7825, which geth also applies to the calls of a simulation that it validates."""
 NAMESPACES = "eth,debug,testing"
 BLOCK_TIMEOUT_SECONDS = 120
 MAX_BLOCK_TIMEOUT_SECONDS = 3_600
