@@ -15,8 +15,8 @@ from tests.unit.specs.markdown import split_sections
 DOCUMENTS = [name for name in get_tracked() if name.endswith(".md")]
 RULES = [section.id for section in read_sections() if " · " in section.title]
 RULE_ID = re.compile(r"(?<![A-Za-z0-9])[A-Z][1-9]\d*[b-z]?(?![A-Za-z0-9])")
-NOT_RULES = {"P50", "P99", "U16", "U32", "U64", "U128", "P256", "X25519", "F401", "I32s"}
-"""Percentiles, integer types, curves, a code of the linter and a format of `struct`."""
+NOT_RULES = {"P50", "P99", "U16", "U32", "U64", "U128", "P256", "X25519", "X509", "F401", "I32s"}
+"""Percentiles, integer types, curves, the standard of certificates, a code of the linter and a format of `struct`."""
 
 
 def find_rules(text: str) -> set[str]:
