@@ -87,14 +87,22 @@ def reword_error(root: TyperGroup, arguments: Sequence[str], message: str) -> st
     return message
 
 
+def find_command(root: TyperGroup, arguments: Sequence[str]) -> tuple[Any, list[str]]:
+    """Return the command or group that a command line starts with, and the words that name it."""
+    command: Any = root
+    path: list[str] = []
+    for word in arguments:
+        if not isinstance(command, TyperGroup) or word not in command.commands:
+            break
+        path.append(word)
+        command = command.commands[word]
+    return command, path
+
+
 def _find_typed_parameters(root: TyperGroup, arguments: Sequence[str]) -> dict[str, _TypedParameter]:
     """Return the parameters on a command line, which may be invalid, under every name that an error can give them."""
-    command: Any = root
-    words = list(arguments)
-    path = []
-    while isinstance(command, TyperGroup) and words and words[0] in command.commands:
-        path.append(words.pop(0))
-        command = command.commands[path[-1]]
+    command, path = find_command(root, arguments)
+    words = list(arguments[len(path) :])
     spellings = {word.partition("=")[0] for word in words}
     context = command.context_class(
         command, resilient_parsing=True, **(root.context_settings | command.context_settings)

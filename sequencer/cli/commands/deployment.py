@@ -15,7 +15,8 @@ import trio
 
 from sequencer.api.genesis_file import read_genesis
 from sequencer.cli.common import CommandError
-from sequencer.cli.sending.payments import guard_payment
+from sequencer.cli.journals import DEPLOYMENT_JOURNAL
+from sequencer.cli.sending.payments import get_payment, ignore_signals
 from sequencer.node.genesis.files import prepare_directory
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.node.genesis.settlement import check_settlement, name_contract
@@ -28,7 +29,6 @@ from sequencer.sdk.bridge import L1Client, PaymentJournal
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract, prepare_deployment
 from sequencer.sdk.bridge.transactions import transact
 
-JOURNAL_FILE = "deployment.json"
 _STEP = "deploy"
 
 
@@ -40,7 +40,6 @@ def deploy_network(
     key: bytes,
     freeze_delay: int | None,
     recovery_address: bytes,
-    as_json: bool,
 ) -> dict[str, object]:
     """Write a new network's files with `write`, and then deploy its settlement contract.
 
@@ -57,34 +56,34 @@ def deploy_network(
     transaction = trio.run(prepare)
     config = L1Config(transaction.chain_id or 0, transaction.created_address or b"")
     result = write(replace(network, genesis=name_contract(network.genesis, config, recovery_address)))
-    with guard_payment(as_json) as payment:
-        journal = payment.open_file(directory / JOURNAL_FILE)
-        try:
-            trio.run(_send, urls, key, transaction, journal)
-        except SequencerError:
-            if not journal.ids:  # The genesis names a contract that will never exist.
-                for entry in directory.iterdir():
-                    shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
-            raise
+    journal = get_payment().open_file(directory / DEPLOYMENT_JOURNAL)
+    try:
+        trio.run(_send, urls, key, transaction, journal)
+    except SequencerError:
+        if not journal.ids:  # The genesis names a contract that will never exist.
+            for entry in directory.iterdir():
+                shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+        raise
+    ignore_signals()
     return {**result, "contract": "0x" + config.contract.hex()}
 
 
-def resume_deployment(directory: Path, urls: str, key: bytes, as_json: bool) -> dict[str, object] | None:
+def resume_deployment(directory: Path, urls: str, key: bytes) -> dict[str, object] | None:
     """Finish the deployment of an earlier run and return the result, or return None if there is none."""
-    if not (directory / JOURNAL_FILE).exists():
+    if not (directory / DEPLOYMENT_JOURNAL).exists():
         return None
     genesis = read_genesis(directory / GENESIS_FILE)
-    with guard_payment(as_json) as payment:
-        journal = payment.open_file(directory / JOURNAL_FILE)
-        transaction = decode_transaction(journal.get(_STEP)[0])
-        if transaction.sender != get_address(key):
-            raise CommandError(f"--l1-key: the deployment was started by 0x{transaction.sender.hex()}")
-        try:
-            trio.run(_send, urls, key, transaction, journal)
-        except SequencerError as error:
-            if journal.ids:
-                raise
-            raise CommandError(f"{error}; delete {directory} and start again", "not_deployed") from None
+    journal = get_payment().open_file(directory / DEPLOYMENT_JOURNAL)
+    transaction = decode_transaction(journal.get(_STEP)[0])
+    if transaction.sender != get_address(key):
+        raise CommandError(f"--l1-key: the deployment was started by 0x{transaction.sender.hex()}")
+    try:
+        trio.run(_send, urls, key, transaction, journal)
+    except SequencerError as error:
+        if journal.ids:
+            raise
+        raise CommandError(f"{error}; delete {directory} and start again", "not_deployed") from None
+    ignore_signals()
     contract = "0x" + (transaction.created_address or b"").hex()
     return {
         "network_id": "0x" + genesis.network_id.hex(),

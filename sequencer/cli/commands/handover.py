@@ -16,7 +16,7 @@ from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile
 from sequencer.cli.light import get_state_directory
 from sequencer.cli.output import print_diagnostic, print_result
 from sequencer.cli.sending.evm import parse_key
-from sequencer.cli.sending.payments import guard_payment, run_payment
+from sequencer.cli.sending.payments import get_payment, pays, run_payment
 
 if TYPE_CHECKING:
     from sequencer.execution.upgrades.export import VerifiedExport
@@ -54,6 +54,7 @@ def approve(
     print_result({**describe_genesis(genesis), "approval": "0x" + approval.hex()}, as_json)
 
 
+@pays
 def hand_over(
     approvals: Annotated[list[str], Argument(metavar="APPROVAL", help="From `sequencer bridge approve`.")],
     genesis_file: ContinuationFile,
@@ -102,9 +103,8 @@ def hand_over(
                 await contract.hand_over(key, genesis, verified.committee, signatures)
         return {"status": "handed_over", "genesis_hash": "0x" + genesis.hash.hex()}
 
-    with guard_payment(as_json) as payment:
-        journal = payment.open_file(get_state_directory(genesis).with_name("payments") / "hand-over.json")
-        run_payment(payment, partial(run, journal), as_json)
+    journal = get_payment().open_file(get_state_directory(genesis).with_name("payments") / "hand-over.json")
+    run_payment(partial(run, journal), as_json)
 
 
 async def _post_remaining(contract: SettlementContract, key: bytes, export: VerifiedExport) -> None:

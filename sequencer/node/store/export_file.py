@@ -14,6 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from sequencer.api.durable_files import move_file
 from sequencer.execution.engine.snapshot import EngineSnapshot, read_snapshot
 from sequencer.execution.upgrades.export import Export
 from sequencer.node.store.database import Record
@@ -53,7 +54,7 @@ def write_export_file(path: Path, export: bytes, states: StateList) -> None:
             table = _Table(path, connection)
             table.write([(_EXPORT_KEY, export)])
             StateStore(table).save(states)
-        partial.replace(path)
+        move_file(partial, path)
     finally:
         partial.unlink(missing_ok=True)
 

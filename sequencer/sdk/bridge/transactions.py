@@ -252,6 +252,7 @@ async def transact(
     signings = 0
     while True:
         versions = [decode_transaction(raw) for raw in journal.get(action)]
+        journal.require_ids(action, [version.hash for version in versions])
         is_stale = False
         try:
             if versions:

@@ -2,33 +2,37 @@
 
 from __future__ import annotations
 
+import io
 import json
 import signal
+import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, redirect_stdout
 from hashlib import sha256
 from itertools import count
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
+import msgspec
 import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.genesis_file import read_genesis
-from sequencer.cli.light import get_payments_directory
+from sequencer.cli.journals import get_payments_directory, list_journals
 from sequencer.cli.main import main
 from sequencer.cli.sending import payments
 from sequencer.sdk.builder import DEFAULT_VALID_SECONDS
 from sequencer.sdk.evm import derive_key
-from sequencer.sdk.sending.journal import PaymentJournal, Signed
+from sequencer.sdk.sending.journal import PaymentJournal, Signed, read_journal
 from sequencer.sdk.sending.submission import Submission
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call
 from tests.support.addresses import make_address
 from tests.support.devnet import run_cli, run_json
+from tests.support.sending.local_faults import JOURNAL_FAULTS, ClosingPipe, FullDisk, undeletable_file
 from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
@@ -83,6 +87,11 @@ def press_ctrl_c(method: str, at_call: int = 1) -> Iterator[None]:
         yield
 
 
+def run_with_stdout(devnet: Devnet, words: list[str], stdout: io.StringIO) -> int:
+    with redirect_stdout(stdout):
+        return main([*words, "--rpc", devnet.get_url("val0")])
+
+
 def interrupt(devnet: Devnet, words: list[str], method: str, at_call: int = 1) -> list[str]:
     """Run a command until Ctrl-C, and return the ids that it has printed."""
     with press_ctrl_c(method, at_call):
@@ -115,19 +124,120 @@ def test_another_spelling_of_the_same_payment_continues_it(devnet: Devnet) -> No
     assert run_json(devnet, "bundle", "publish", "log", "once", "--from", respelt[1])["id"] == item_id
 
 
-def test_ctrl_c_after_the_outcome_leaves_the_exit_code(devnet: Devnet, monkeypatch: pytest.MonkeyPatch) -> None:
-    clear = PaymentJournal.clear
+@pytest.mark.parametrize("number", payments.ENDING_SIGNALS)
+@pytest.mark.parametrize("kind", KINDS)
+def test_signal_after_the_outcome_leaves_the_exit_code(devnet: Devnet, kind: str, number: int) -> None:
+    class Reader(io.StringIO):
+        def flush(self) -> None:
+            signal.raise_signal(number)
 
-    def clear_and_interrupt(journal: PaymentJournal) -> None:
-        clear(journal)
-        signal.raise_signal(signal.SIGINT)
-
-    monkeypatch.setattr(PaymentJournal, "clear", clear_and_interrupt)
-    earlier = signal.signal(signal.SIGINT, signal.default_int_handler)
+    earlier = signal.signal(number, signal.default_int_handler)
     try:
-        assert run_json(devnet, *Payment(devnet, "native").words)["status"] == "committed"
+        assert run_with_stdout(devnet, Payment(devnet, kind).words, Reader()) == 0
     finally:
-        assert signal.signal(signal.SIGINT, earlier) is signal.default_int_handler
+        assert signal.signal(number, earlier) is signal.default_int_handler
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_printed_outcome_ends_the_payment_although_the_reader_leaves(devnet: Devnet, kind: str) -> None:
+    payment = Payment(devnet, kind)
+    assert [run_with_stdout(devnet, payment.words, ClosingPipe()) for _ in range(2)] == [0, 0]
+    assert payment.count() == 2
+
+
+def test_publication_goes_on_after_its_reader_has_left(devnet: Devnet) -> None:
+    assert run_with_stdout(devnet, ["bundle", "publish", "log", "a" * 40_000, "b" * 40_000], ClosingPipe()) == 0
+    assert list_journals() == []
+
+
+@pytest.mark.parametrize("options", [[], ["--json"]])
+def test_outcome_that_cannot_be_printed_leaves_the_payment_open(devnet: Devnet, options: list[str]) -> None:
+    payment = Payment(devnet, "native")
+    assert run_with_stdout(devnet, [*payment.words, *options], FullDisk()) == 3
+    assert (run_json(devnet, *payment.words)["status"], payment.count()) == ("committed", 1)
+
+
+@pytest.mark.parametrize("fault", [*JOURNAL_FAULTS, undeletable_file])
+def test_fault_of_the_journal_leaves_the_payment_open(devnet: Devnet, fault) -> None:
+    payment = Payment(devnet, "native")
+    interrupt(devnet, payment.words, "finish")
+    with fault(*list_journals()):
+        command = run_cli(devnet, *payment.words)
+    assert (command.returncode, "XDG_STATE_HOME" in command.stderr) == (3, False)
+    assert (run_json(devnet, *payment.words)["status"], payment.count()) == ("committed", 1)
+
+
+@pytest.mark.parametrize("position", [40, -8], ids=["body", "signature"])
+@pytest.mark.parametrize("kind", KINDS)
+def test_changed_transaction_in_a_journal_without_a_checksum_is_noticed(devnet: Devnet, kind: str, position) -> None:
+    payment = Payment(devnet, kind)
+    interrupt(devnet, payment.words, "finish")
+    (path,) = list_journals()
+    ((item_id, data),) = read_journal(path).actions["send"]
+    changed = bytearray(data)
+    changed[position] ^= 1
+    path.write_bytes(msgspec.json.encode({"send": [(item_id, changed)]}))
+    assert run_cli(devnet, *payment.words).returncode == 3
+    path.write_bytes(msgspec.json.encode({"send": [(item_id, data)]}))
+    assert (run_json(devnet, *payment.words)["id"], payment.count()) == (to_hex(item_id), 1)
+
+
+def test_command_that_fails_early_exits_with_3_unless_it_can_rule_out_each_journal(devnet: Devnet) -> None:
+    def run_without_node(line: str) -> int:
+        with socket.socket() as absent:
+            absent.bind(("127.0.0.1", 0))
+            return main([*line.split(), "--rpc", "http://{}:{}".format(*absent.getsockname())])
+
+    line = "account pay --from carol --to dave --amount 3"
+    assert run_without_node(line) == 2
+    interrupt(devnet, line.split(), "finish")
+    same = [line, "account pay --amount=3 --to dave --from ./carol.pem --json", f"{line} --passphrase-file /missing"]
+    others = [line.replace("3", "4"), line.replace("dave", "bob"), line.replace("pay", "send"), f"{line} --label two"]
+    assert list(map(run_without_node, same)) == [3] * len(same)
+    assert list(map(run_without_node, others)) == [2] * len(others)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("sequencer.cli.main.explain_missing_devnet", Mock(side_effect=KeyboardInterrupt))
+        assert [run_without_node(words) for words in (line, "account balance bob")] == [3, 2]
+    (path,) = list_journals()
+    path.write_bytes(msgspec.json.encode(read_journal(path).actions))  # Release 0.9.0 has described no command.
+    assert run_without_node(line) == 3
+    assert run_without_node("account send --to bob --amount 1") == 2
+
+
+def test_signed_file_that_has_run_yields_its_receipt(devnet: Devnet, tmp_path: Path) -> None:
+    payment = Payment(devnet, "native")
+    (item_id,) = interrupt(devnet, payment.words, "submit")
+    (signed,) = read_journal(*list_journals()).actions["send"]
+    (path := tmp_path / "signed.json").write_text(json.dumps({"item": to_hex(signed.data)}))
+    results = [run_json(devnet, "bundle", "send", str(path)) for _ in range(2)]
+    assert [(result["id"], result["status"]) for result in results] == [(item_id, "committed")] * 2
+    assert payment.count() == 1
+
+
+@pytest.mark.guide("errors")
+@pytest.mark.parametrize(
+    ("runs", "code"),
+    [
+        (["3 not_final", "137", "3 failed", "0 committed"], 0),
+        (["3 not_final", "3 UNFUNDED"], 3),
+        (["3 damaged_journal"], 3),
+        (["137 committed"], 0),
+        (["137 aborted"], 1),
+        (["2"], 2),
+    ],
+)
+def test_loop_of_the_guide_ends_with_an_outcome_or_a_cause_that_needs_the_user(runs, code, terminal, tmp_path) -> None:
+    (tmp_path / "runs").write_text("\n".join(runs))
+    (tmp_path / "stand-in").write_text("""
+        echo >> calls
+        read -r code word < <(sed -n "$(wc -l < calls)p" runs)
+        if [ "$code" = 3 ]; then printf '{"status":"incomplete","cause":"%s"}' "$word"
+        elif [ -n "$word" ]; then printf '{"status":"%s"}' "$word"; fi
+        exit "$code"
+    """)
+    changes = {"$(sequencer": "$(bash stand-in", "sleep": ":", "\ndone": '\ndone; exit "$code"'}
+    terminal.run("Commands in scripts", replace=changes, code=code)
+    assert len((tmp_path / "calls").read_text()) == len(runs)
 
 
 @pytest.mark.parametrize("cause", [KeyboardInterrupt(), ZeroDivisionError()], ids=["Ctrl-C", "bug"])
@@ -225,6 +335,4 @@ def test_journal_that_an_earlier_release_has_named_after_the_typed_arguments_is_
     with PaymentJournal.open(path) as journal:
         journal.add("deposit", Signed(b"id", b"raw"))
     with ExitStack() as stack:
-        assert payments.Payment(stack, label="").open(genesis, "deposit", b"in one spelling", typed=typed).ids == [
-            b"id"
-        ]
+        assert payments.Payment(stack).open(genesis, "deposit", b"in one spelling", typed=typed).ids == [b"id"]

@@ -10,16 +10,20 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from sequencer.cli.main import build_command
+from sequencer.cli.wording import find_command
 from sequencer.sdk.sending.submission import Submission
 from sequencer.testing import Devnet
 from tests.support.cli import list_commands
 from tests.support.devnet import SHORT_RETENTION, wait_for_pruning
 from tests.support.sending.gate import Gate, open_gate
+from tests.support.sending.local_faults import JOURNAL_FAULTS, ClosingPipe, FullDisk
 from tests.support.sending.ways import GAS, OPEN, ROLLUPS, WAYS, Cell, Way
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry, needs_node
 from tests.support.typescript import compile_package
@@ -45,6 +49,11 @@ def test_every_command_is_in_the_table_or_known_to_make_no_payment() -> None:
     exempt = WITHOUT_PAYMENT | ONLY_ON_THE_L1 | WITH_OWN_TRAFFIC
     signing = {command for command in commands if command not in exempt and command.split()[0] not in exempt}
     assert signing == {way.command for way in WAYS if way.command}
+
+
+def test_every_command_in_the_table_looks_for_its_journal_after_an_early_failure() -> None:
+    for command in {way.command for way in WAYS if way.command} | ONLY_ON_THE_L1 - {"init"}:
+        assert hasattr(find_command(build_command(), command.split())[0].callback, "pays"), command
 
 
 @dataclass
@@ -94,6 +103,9 @@ class Column:
 
     def continue_if_open(self, way: Way, reports: list[str], nodes: list[str], seconds: float = 20) -> list[str]:
         return [*reports, self.send(way, nodes, seconds)] if reports[-1] == OPEN else reports
+
+    def list_commands(self) -> list[Way]:
+        return [way for way in self.cells if way.command]
 
     def choose_node(self, way: Way) -> str:
         return "left-0" if way.chain == "left" else "val1"
@@ -178,12 +190,47 @@ def upgrade(column: Column) -> Iterator[tuple[Way, list[str]]]:
         yield way, column.continue_if_open(way, reports, column.list_nodes())
 
 
+def no_node(column: Column) -> Iterator[tuple[Way, list[str]]]:
+    """The user repeats a command while no node answers, and again afterwards."""
+    for way in column.list_commands():
+        reports = column.interrupt(way)
+        column.gate.is_down = True
+        reports = column.continue_if_open(way, reports, [column.choose_node(way)], SHORT_SECONDS)
+        column.gate.is_down = False
+        yield way, column.continue_if_open(way, reports, column.list_nodes())
+
+
+def broken_journal(column: Column) -> Iterator[tuple[Way, list[str]]]:
+    """The user repeats a command under each fault of its journal's bytes, lock and directory, and after the repair."""
+    for way in column.list_commands():
+        reports = column.interrupt(way)
+        for journal, fault in product(column.cells[way].list_journals(), JOURNAL_FAULTS):
+            with fault(journal):
+                assert column.send(way, column.list_nodes()) == OPEN, (way.name, fault)
+        yield way, column.continue_if_open(way, reports, column.list_nodes())
+
+
+def broken_output(column: Column) -> Iterator[tuple[Way, list[str]]]:
+    """A command prints its outcome to a full disk, and its repetition to a pipe that closes after one write."""
+    for way in column.list_commands():
+        if way.status == "aborted":  # An abort leaves nothing open, so the repetition would be a new attempt.
+            continue
+        cell = column.cells[way]
+        cell.fund(way)
+        cell.make_stdout = FullDisk
+        reports = [column.send(way, column.list_nodes())]
+        cell.make_stdout = ClosingPipe
+        yield way, column.continue_if_open(way, reports, column.list_nodes())
+
+
 OPTIONS: dict[object, list[str]] = {pruning: SHORT_RETENTION.split(), upgrade: ["--epoch-seconds", "10"]}
 
 
 @pytest.mark.release
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("fault", [dead_node, restart, lost_answer, node_behind, pruning, upgrade])
+@pytest.mark.parametrize(
+    "fault", [dead_node, restart, lost_answer, node_behind, pruning, upgrade, no_node, broken_journal, broken_output]
+)
 @pytest.mark.parametrize(
     "is_real",
     [pytest.param(False, id="virtual"), pytest.param(True, id="real", marks=[needs_foundry, needs_node])],

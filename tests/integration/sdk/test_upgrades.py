@@ -17,7 +17,7 @@ from sequencer import sdk
 from sequencer.api.encoding import to_hex
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
-from sequencer.cli.light import get_payments_directory
+from sequencer.cli.journals import get_payments_directory
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.light import TrustedEpoch, TrustExpiredError, VerifiedReceipt
 from sequencer.protocol.version import PROTOCOL_VERSION

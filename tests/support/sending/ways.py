@@ -56,6 +56,8 @@ class Cell:
     seconds: float = 60
     kept: Any = None
     """What the user keeps from the first attempt."""
+    make_stdout: Callable[[], io.StringIO] = io.StringIO
+    """Returns a command's stdout."""
     payer: sdk.Account = field(init=False)
     key: bytes = field(init=False)
 
@@ -68,6 +70,9 @@ class Cell:
     @property
     def urls(self) -> list[str]:
         return [self.gate.urls[name] for name in self.nodes]
+
+    def list_journals(self) -> list[Path]:
+        return sorted(self.directory.glob("sequencer/*/payments/*.json"))
 
     def fund(self, way: Way) -> None:
         """Give the accounts what the way needs."""
@@ -241,7 +246,7 @@ def run_command(make_words: Callable[[Cell], Sequence[object]], cell: Cell) -> s
     nodes = [{"name": name, "rpc": cell.gate.urls[name]} for name in cell.nodes]
     with (
         pytest.MonkeyPatch.context() as patch,
-        redirect_stdout(io.StringIO()) as output,
+        redirect_stdout(cell.make_stdout()) as output,
         redirect_stderr(io.StringIO()) as errors,
     ):
         patch.setenv("XDG_RUNTIME_DIR", str(cell.directory))
@@ -250,16 +255,14 @@ def run_command(make_words: Callable[[Cell], Sequence[object]], cell: Cell) -> s
         publish(discovery_file, {**cell.devnet.ready, "validators": nodes, "full_nodes": [], "executors": []})
         code = main([*map(str, make_words(cell)), "--json"])
         discovery_file.unlink()
-    result = json.loads(output.getvalue().splitlines()[-1])
-    has_journal = any(cell.directory.glob("sequencer/*/payments/*.json"))
+    assert bool(cell.list_journals()) == (code == 3), (code, errors.getvalue())
     if code == 3:
-        assert has_journal
-        assert result["transactions"][-1] in errors.getvalue()
+        assert "XDG_STATE_HOME" not in errors.getvalue()
+        for line in output.getvalue().splitlines()[-1:]:
+            assert all(item_id in errors.getvalue() for item_id in json.loads(line)["transactions"][-1:])
         return OPEN
-    if code == 2:  # A command that cannot run leaves the payment of an earlier run as it was.
-        return OPEN if has_journal else str(result)
-    assert not has_journal
-    return str(result.get("status", "committed"))
+    result = json.loads(output.getvalue().splitlines()[-1])
+    return str(result if code == 2 else result.get("status", "committed"))
 
 
 def _fill_in(line: str, cell: Cell) -> list[str]:

@@ -1,0 +1,105 @@
+"""Find the journals of the user's open payments, also if no node answers.
+
+A journal's name depends on the network and on the resolved accounts, which only a node can supply. Each journal
+therefore also has a *description* of its command, with which a command that fails early can rule it out.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from hashlib import sha256
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from sequencer.protocol.directories import get_state_root
+
+if TYPE_CHECKING:
+    from sequencer.protocol.chain.genesis import Genesis
+
+DEPLOYMENT_JOURNAL = "deployment.json"
+"""The journal of `init`, which lies beside the new network's files."""
+
+_MEANS = {
+    *("url", "l1", "as_json", "wait", "collect", "preflight", "genesis", "genesis_file", "trust", "pin_genesis"),
+    *("keys", "private_key", "l1_key", "passphrase_file", "payer", "encrypt", "gas_limit", "escape", "no_wait"),
+}
+"""The parameters that say how to make a payment, and that a repetition may change."""
+_NOTATIONS = {
+    "hex": r"0x[0-9a-fA-F]*",
+    "number": r"[0-9]+",
+    "ether": r"[0-9.]+ether",
+    "name": r"[\w-]+",
+    "file": r".*(/.*|\.pem|\.json)",
+}
+
+
+def get_payments_directory(genesis: Genesis) -> Path:
+    """Return the directory of a network's journals. It outlasts an upgrade, so that a retry does not pay again."""
+    return get_state_root() / genesis.network_id.hex() / "payments"
+
+
+def list_journals(directory: Path | None = None) -> list[Path]:
+    """Return the journals in a network's directory, or those of all networks. Raise `OSError` if some may be hidden."""
+    if directory is None:
+        return [path for network in _list_entries(get_state_root()) for path in list_journals(network / "payments")]
+    return [path for path in _list_entries(directory) if path.suffix == ".json"]
+
+
+def _list_entries(directory: Path) -> list[Path]:
+    try:
+        return sorted(directory.iterdir())  # `glob` would take an unreadable directory for an empty one.
+    except FileNotFoundError, NotADirectoryError:
+        return []
+
+
+def delete_journals(genesis: Genesis) -> None:
+    """Forget the open payments of a network whose history no longer exists, or raise `OSError`."""
+    from sequencer.api.durable_files import delete_file
+
+    for path in list_journals(get_payments_directory(genesis)):
+        delete_file(path)
+
+
+def explain_unwritable(directory: Path, error: OSError) -> str:
+    """Return the message for a failure below the state directory. Another one would hide the open payments."""
+    try:
+        can_move = not list_journals()
+    except OSError:
+        can_move = False
+    remedy = "make it writable, or set XDG_STATE_HOME to a directory that is" if can_move else "make it writable"
+    return f"{error.filename or directory}: {error.strerror}; the command keeps its state in {directory}, so {remedy}"
+
+
+def describe_command(name: str, parameters: Mapping[str, object]) -> dict[str, str]:
+    """Return the description of a command, which has `NOTATION:HASH` for each parameter that defines its payment."""
+    description = {key: _describe_value(value) for key, value in parameters.items() if key not in _MEANS}
+    exact = {"command": name} | ({"label": str(parameters["label"])} if "label" in parameters else {})
+    return description | {key: f"exact:{_hash(text)}" for key, text in exact.items()}
+
+
+def are_different(first: Mapping[str, str], second: Mapping[str, str]) -> bool:
+    """Return whether two descriptions are of different payments.
+
+    Only values in the same notation can show that, because a name and an address, for example, may be one account.
+    """
+    pairs = ((first[key].partition(":"), second[key].partition(":")) for key in first.keys() & second.keys())
+    return any(one[0] == other[0] and one != other for one, other in pairs)
+
+
+def _describe_value(value: object) -> str:
+    if value is None:
+        return "default:"
+    if isinstance(value, list | tuple):
+        notations, _, hashes = zip(*(_describe_value(part).partition(":") for part in (None, *value)), strict=True)
+        return f"{_hash(repr(notations))}:{_hash(repr(hashes))}"
+    text = str(value)
+    notation = next((name for name, pattern in _NOTATIONS.items() if re.fullmatch(pattern, text)), "text")
+    if notation == "file":
+        text = os.path.basename(text)  # The repetition may run in another directory.
+    return f"{notation}:{_hash(text.lower() if notation == 'hex' else text)}"
+
+
+def _hash(text: str) -> str:
+    return sha256(text.encode(errors="surrogatepass")).hexdigest()[:16]
