@@ -27,7 +27,7 @@ _CONSOLIDATION_REQUESTS = "0x0000bbddc7ce488642fb579f8b00f3a590007251"
 """The contracts of EIP-7002 and EIP-7251. geth refuses every block unless both have code that succeeds."""
 _STOP = b"\0"
 """Code that answers a call as an account without code does, and so makes no requests to a beacon chain."""
-_BLOCK_FORKS = "homestead eip150 eip155 eip158 byzantium constantinople petersburg istanbul berlin london"
+_BLOCK_FORKS = "homestead eip150 eip155 eip158 eip170 byzantium constantinople petersburg istanbul berlin london"
 _RULES = {
     **{f"{name}Block": 0 for name in _BLOCK_FORKS.split()},
     "terminalTotalDifficulty": 0,
