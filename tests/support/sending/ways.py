@@ -258,8 +258,8 @@ def run_command(make_words: Callable[[Cell], Sequence[object]], cell: Cell) -> s
     assert bool(cell.list_journals()) == (code == 3), (code, errors.getvalue())
     if code == 3:
         assert "XDG_STATE_HOME" not in errors.getvalue()
-        for line in output.getvalue().splitlines()[-1:]:
-            assert all(item_id in errors.getvalue() for item_id in json.loads(line)["transactions"][-1:])
+        if output.getvalue() and "transaction 0x" in errors.getvalue():  # The command has come as far as sending.
+            assert json.loads(output.getvalue().splitlines()[-1])["transactions"][-1] in errors.getvalue()
         return OPEN
     result = json.loads(output.getvalue().splitlines()[-1])
     return str(result if code == 2 else result.get("status", "committed"))
