@@ -253,7 +253,7 @@ async def test_follower_outside_the_mesh_hears_many_busy_origins(origins: int, s
         for number in range(rounds):
             for origin, publisher in enumerate(publishers):
                 assert await publisher.network.publish((b"%d of %d" % (number, origin)).ljust(size))
-            await trio.sleep(1 / 25)
+            await pass_virtual_time(1 / 25)
         await pass_virtual_time(3)
         assert not mesh.members
         assert len(set(get_gossip(listener.log))) == origins * rounds

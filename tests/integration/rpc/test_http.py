@@ -17,6 +17,7 @@ from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.server import serve_rpc
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import InMemoryBackend
+from tests.support.waiting import pass_virtual_time
 
 STATUS = b'{"jsonrpc":"2.0","id":1,"method":"seq_status"}'
 SHORT_TIMEOUTS = RpcLimits(max_idle_seconds=1, max_request_seconds=1, max_write_seconds=1)
@@ -175,9 +176,9 @@ async def test_connection_outlasts_the_pools_of_common_clients_and_ends_after_it
     server = await serve(nursery, InMemoryBackend())
     async with connect(server.port) as stream:
         for pause in (0, 10, 90, 120, 300, 600):
-            await trio.sleep(pause + 1)
+            await pass_virtual_time(pause + 1)
             assert (await request_status(stream, server.port)).startswith(b"HTTP/1.1 200")
-        await trio.sleep(RpcLimits().max_idle_seconds)
+        await pass_virtual_time(RpcLimits().max_idle_seconds)
         assert await read_to_end(stream) == b""
 
 
