@@ -36,16 +36,9 @@ class UpgradeStep(NamedTuple):
     """A quotation from the entry under "Incompatible changes" that announces the break."""
 
 
-PREVIOUS_RELEASE = "39d702e46"
+PREVIOUS_RELEASE = "df8aae1b2"
 """The commit of the previous release. Empty `UPGRADE_STEPS` when you change it."""
-UPGRADE_STEPS = [
-    UpgradeStep(
-        "examples/validity.py",
-        "if receipt.status is not Status.COMMIT:",
-        "if receipt.status is Status.ABORT:",
-        "A bundle without a verdict is `published` instead of committed",
-    ),
-]
+UPGRADE_STEPS: list[UpgradeStep] = []
 
 EXAMPLES_FOR_A_DEVNET = [
     *("arbitrage", "channel", "external_swap", "flashswap", "guard", "margin"),
