@@ -34,7 +34,7 @@ from sequencer_spec.types.primitives import (
     StoredValue,
 )
 
-PROTOCOL_VERSION = 23
+PROTOCOL_VERSION = 24
 MAX_GENESIS_ENTRIES = 120_000
 MIN_GAS_PER_SECOND = 4_000_000
 MAX_GETH_GAS_PER_SECOND = 35_000_000

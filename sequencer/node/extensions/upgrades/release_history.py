@@ -10,6 +10,7 @@ from pathlib import Path
 
 LAST_COMMITS = {
     22: "9a0cb2e291b53f5a56d7bf7ba7c0c2f22678f84c",
+    23: "df8aae1b2358020ffec934a939233807aa620855",
 }
 """The last commit of each earlier protocol version, which opens every home of that version. No entry is removed."""
 
