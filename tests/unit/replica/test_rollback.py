@@ -5,11 +5,13 @@ from __future__ import annotations
 import random
 from copy import copy
 from dataclasses import replace
+from itertools import combinations
 
 import pytest
 
 from sequencer.ordering.consensus.rollback import ROLLBACK_REASON, RollbackDetector
 from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host.events import MessageReceived, SnapshotInstalled, TimerFired
 from sequencer.protocol.host.peer_messages import Hello
@@ -135,6 +137,50 @@ def test_D3b_recent_backup_whose_links_connect_late_signs_no_conflict(seed: int,
     signed = [SignedRecord("restored", record.kind, record.number, record.digest) for record in records]
     assert find_equivocations(signed) == []
     assert not any(replica.get_evidence() for replica in cluster.replicas.values())
+
+
+def has_signed(disk, kind, view):
+    return any((record.kind, record.number) == (kind, view) for record in disk.votes)
+
+
+@pytest.mark.parametrize("leader", [RESTORED, 0], ids=["second proposal", "finalize after nullify"])
+def test_D3c_validator_that_is_restored_while_the_chain_is_halted_signs_no_conflict(leader):
+    cluster = CheckedCluster()
+    view = next(view for view in range(5, 20) if cluster.genesis.committee.get_leader(view) == leader)
+    cluster.run(20_000, lambda: has_signed(cluster.disks[RESTORED], RecordKind.FINALIZE, view - 1))
+    cluster.run(cluster.now_ms + 100)
+    backup = copy_disk(cluster.disks[RESTORED])
+    disks = {1: cluster.stop(1), 2: cluster.stop(2), RESTORED: backup}
+    cluster.run(cluster.now_ms + 5_000)
+    original = cluster.stop(RESTORED)
+    assert has_signed(original, RecordKind.NULLIFY, view)
+
+    for index, disk in disks.items():
+        cluster.disks[index] = disk
+        cluster.start(index, disk.recover())
+    cluster.run(cluster.now_ms + 20_000, lambda: cluster.replicas[0].engine.state.header.view > view + 2)
+
+    assert cluster.replicas[0].engine.state.header.view > view + 2
+    records = [*original.votes, *backup.votes]
+    signed = [SignedRecord("restored", record.kind, record.number, record.digest) for record in records]
+    assert find_equivocations(signed) == []
+    assert not any(replica.get_evidence() for replica in cluster.replicas.values())
+
+
+def test_D3c_validator_that_starts_at_the_end_of_an_epoch_withholds_its_first_finalize_votes_of_the_next():
+    cluster = CheckedCluster(make_genesis(parameters=replace(PARAMETERS, epoch_ms=3_000)))
+    cluster.is_dropped = lambda source, target, message: isinstance(message, CommitmentVote)
+    cluster.run(6_000)  # The closing block is final, but nobody can certify its commitment.
+    cluster.restart(RESTORED)
+    cluster.run(cluster.now_ms + 100)
+    cluster.is_dropped = lambda source, target, message: False
+    cluster.disconnect(*combinations(range(4), 2))  # A new connection repeats the votes.
+    cluster.heal()
+    cluster.run(30_000, lambda: cluster.replicas[RESTORED].committee.epoch == 3)
+
+    kinds = {(record.epoch, record.kind) for record in list_view_records(cluster) if record.number <= 2}
+    assert {(1, RecordKind.NOTARIZE), (2, RecordKind.FINALIZE)} <= kinds
+    assert kinds.isdisjoint({(1, RecordKind.PROPOSAL), (1, RecordKind.FINALIZE)})
 
 
 def test_D3_backup_of_an_earlier_epoch_signs_nothing_that_its_key_has_signed() -> None:

@@ -128,6 +128,7 @@ def on_hello(state: ValidatorState, peer: int, hello: messages.Hello) -> None:
     for vote in hello.votes:
         on_vote(state, peer, vote)
     state.lanes.on_have(peer, hello.have, is_hello=True)
+    state.note_quorum()
 
 
 def act(state: ValidatorState) -> None:

@@ -109,6 +109,7 @@ def on_link_report(state: ValidatorState, peer: int, report: LinkReport) -> None
         holds_newer_batch = report.positions[state.host.index] > state.lanes.signed_position
         if counts_as_hello and not holds_newer_batch:
             state.lanes.confirmations.add(report.author)
+            state.note_quorum()
 
 
 def serve_report(state: ValidatorState, report: LinkReport) -> None:

@@ -83,6 +83,8 @@ class ValidatorState:
         """When the latest rate-limited message was sent, by peer and subject (T4)."""
 
         self.started_ms = host.now_ms
+        self.quorum_view: int | None = None
+        """The view in which the validator first had a quorum of confirmations (D3c)."""
         self.report_ms: int | None = None
         """When the next link report is due (F7)."""
         self.has_reported = False
@@ -175,9 +177,22 @@ class ValidatorState:
                 votes.append(Vote(kind=VoteKind(kind), epoch=EPOCH, view=view, digest=digest, signature=signature))
         return votes
 
+    def note_quorum(self) -> None:
+        """Remember the current view if the confirmations have just become a quorum (D3c)."""
+        if self.quorum_view is None and self.committee.is_quorum(self.lanes.confirmations):
+            self.quorum_view = self.view.number
+
+    def may_have_signed_in(self, view: int) -> bool:
+        """Return whether the key may have signed something in this view that the vote log lacks (D3c)."""
+        if self.quorum_view is None or self.quorum_view == 1 or self.committee.is_quorum({self.host.index}):
+            return False
+        return view <= self.quorum_view + 1
+
     def may_sign(self, kind: int, view: int) -> bool:
         """Return whether the validator may sign a new proposal or vote of this kind for `view` (P1, V1, V11, V12)."""
         if not self.committee.is_quorum(self.lanes.confirmations):  # The disk may be a backup (D3b).
+            return False
+        if kind in (PROPOSAL, FINALIZE) and self.may_have_signed_in(view):
             return False
         return self.is_voting and voting.may_sign(
             kind=kind,
