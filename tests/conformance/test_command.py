@@ -17,6 +17,7 @@ import psutil
 import pytest
 
 from sequencer.cli.main import main
+from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.testing.conformance.comparison import find_difference
 from sequencer.testing.conformance.vectors import read_vectors
 from tests.support.guides import read_blocks
@@ -66,6 +67,19 @@ def get_counts(result: Any) -> tuple[int, int, int]:
 
 
 ECHO = make_adapter("say(output=r['input'])")
+
+
+@pytest.mark.parametrize(("accepted", "code"), [(PROTOCOL_VERSION - 1, 2), (PROTOCOL_VERSION, 1)])
+def test_adapter_of_an_earlier_protocol_version_is_told_so_once(accepted, code, capsys):
+    is_valid = f"r['handler'] == 'genesis' and bytes.fromhex(r['input']['genesis'][2:])[1] == {accepted}"
+    adapter = make_adapter(f"say(output={{'valid': {is_valid}}})")
+    assert main(["conformance", "--command", adapter, "--handler", "execution_fees", "--json"]) == code
+    result = json.loads(capsys.readouterr().out)
+    if code == 2:
+        assert result["error"] == "adapter_failed"
+        assert f"version {accepted}" in result["message"]
+    else:
+        assert result["failed"] > 1
 
 
 @needs_engine

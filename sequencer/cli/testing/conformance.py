@@ -249,6 +249,7 @@ def conformance(
     Cases that need the EVM engine are skipped and counted until `sequencer build` has compiled it.
     """
     from sequencer.testing.conformance import adapter, report, results
+    from sequencer.testing.conformance.earlier_adapters import stop_at_earlier_version
     from sequencer.testing.conformance.scopes import judge_scopes
     from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, read_vectors
 
@@ -330,6 +331,8 @@ def conformance(
                 if not files:
                     raise CommandError(f"--vectors: {vectors or DEFAULT_DIRECTORY} has no vector files")
                 checks = results.bind_files(files, implementation, is_regression=regression)
+                if command is not None and vectors is None:
+                    checks = stop_at_earlier_version(checks, process)
                 exact = results.bind_files(files, implementation, is_regression=True)
                 _require_binding_cases(checks, exact, handler or [], rule or [], case or "")
                 suite = _select_required(checks, required)

@@ -43,7 +43,7 @@ class CaseFailed(Exception):
 
 
 class AdapterStartError(LocalError):
-    """The user's adapter or client answers no request at all, which ends the run because no case is to blame."""
+    """The user's adapter or client answers nothing, or has another version. No case is to blame, so the run ends."""
 
     reason = "adapter_failed"
 
