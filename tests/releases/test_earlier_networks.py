@@ -36,7 +36,7 @@ from tests.support.tools import needs_engine, needs_foundry, needs_history
 
 SWAP = ROOT / "docs/examples/bundles/swap.json"
 NEXT_RELEASE = ("protocol", "parameter", "fee", "store", "setting")
-RELEASES = {"0.7.0": "9a0cb2e29", "0.8.0": "39d702e46"}
+RELEASES = {"0.7.0": "9a0cb2e29", "0.8.0": "39d702e46", "0.9.0": "df8aae1b2"}
 
 
 def make_program(release: str, tmp_path: Path, cache_home: Path, *, has_history: bool = True) -> Program:
@@ -161,6 +161,43 @@ def test_U8_never_run_nodes_follow_a_plan_and_then_commit_the_bundle_that_was_pe
             )
             again = new.run("bundle", "send", SWAP, *keys, "--rpc", network.url, codes=[1])
             assert (again["status"], again["reason"]) == ("aborted", "NO:gamma:WRONG_NONCE@legs[1].conditions[0]")
+
+
+@pytest.mark.release
+@needs_history
+@pytest.mark.parametrize(("earlier", "no_verdict"), [("0.7.0", {"decide_within": 0}), ("0.9.0", {"no_verdict": True})])
+def test_U8_lie_about_a_step_of_an_earlier_version_is_challenged_after_the_upgrade(
+    tmp_path, cache_home, earlier, no_verdict
+):
+    old, new = (make_program(release, tmp_path, cache_home) for release in (earlier, "copy"))
+    options = ["--rollups", "alpha,vault:transfer:executors=1:security=optimistic", "--param", "challenge_ms=90000"]
+    leg = {
+        "rollup": "vault",
+        "signer": "alice",
+        "operations": [{"name": "transfer", "arguments": ["gold", "bob", 10**12]}],
+    }
+
+    watcher = f"{NETWORK}/vault-0/keys/watcher.pem"
+
+    def get_vault(network):
+        return network.call("val0", "seq_getSecurity")[0]
+
+    # The escape cannot run, and the executor asserts that it has paid a thief. The only watcher has no funds.
+    with old.start_devnet("--validators", 1, "--misbehave", "vault-0=forged_transfers", *options) as network:
+        funds = int(old.run("account", "balance", watcher)["fee_balance"])
+        old.run("account", "pay", "--from", watcher, "--to", "alice", "--amount", funds - 100_000)
+        escape = old.write_json("escape.json", {"payer": "alice", "legs": [leg], **no_verdict})
+        bundle = old.run("bundle", "send", escape)["id"]
+        network.process.wait_for(lambda: get_vault(network)["windows"], "the false assertion")
+
+    with new.start_devnet() as network:
+        assert get_vault(network)["proven_frauds"] == 0
+        new.run("account", "pay", "--from", "alice", "--to", watcher, "--amount", 200_000_000)
+        network.process.wait_for(
+            lambda: get_vault(network)["proven_frauds"] or network.get_receipt(bundle)["steps"]["vault"] == "final",
+            "the end of the challenge window",
+        )
+        assert get_vault(network)["proven_frauds"] == 1
 
 
 @pytest.mark.release

@@ -1,13 +1,13 @@
 """Read the bundles that a node has stored, including those of protocol version 22 (U8).
 
 A bundle of that version has the field `decide_within` after `valid_until`, and lacks `no_verdict`. Its signatures and
-its id cover that layout, so it cannot simply be converted. No block admits one any more, but old blocks hold them, and
-some may be pending when their network upgrades.
+its id cover that layout, so it cannot simply be converted. No block admits one any more, but old blocks hold them,
+some may be pending when their network upgrades, and a challenge of an old step carries one.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, overload
 
 from msgspec import Struct, structs
 
@@ -41,7 +41,11 @@ def encode_as_signed(bundle: Bundle) -> bytes:
     return encode(bundle)
 
 
-def decode_stored[T](data: bytes, schema: type[T], path: str) -> T:
+@overload
+def decode_stored[T](data: bytes, schema: type[T], path: str) -> T: ...
+@overload
+def decode_stored(data: bytes, schema: object, path: str) -> Any: ...
+def decode_stored(data: bytes, schema: Any, path: str) -> Any:
     """Like `decode`, but each `Bundle` within the value may also be one of version 22.
 
     Such a bundle gets `no_verdict` if it has no timeout, which is also true of one that touches no external rollup.
@@ -54,8 +58,7 @@ def decode_stored[T](data: bytes, schema: type[T], path: str) -> T:
             current = _convert_bundles(untyped)
         except DecodeError, RecursionError:
             raise error from None
-    restored: T = _restore_bundles(convert(current, schema, path), untyped)
-    return restored
+    return _restore_bundles(convert(current, schema, path), untyped)
 
 
 def identify_stored_item(item: bytes) -> Digest:
@@ -70,12 +73,15 @@ def _split_timeout(value: Any) -> tuple[tuple[object, ...], int] | None:
     """Return the current fields and the timeout of an array that is a bundle of version 22, and otherwise None."""
     match value:
         case (bytes(), bytes(), int(), int(), int(), int(), int(timeout), deps, tuple(legs), no_wait, max_price):
-            return (*value[:6], deps, legs, no_wait, timeout == 0, max_price), timeout
+            fields = (*value[:6], deps, legs, no_wait, timeout == 0, max_price)
         case (bytes(), bytes(), int(), int(), int(), int(), tuple(), tuple(), _, no_verdict, _, int(timeout)):
-            # The id does not cover `no_verdict`, so a peer must not be free to choose it.
-            return (value[:-1], timeout) if no_verdict == (timeout == 0) else None
+            if no_verdict != (timeout == 0):  # The id does not cover it, so a peer must not be free to choose it.
+                return None
+            fields = value[:-1]
         case _:
             return None
+    # No schema checks the timeout, and the patterns also take a boolean for an integer.
+    return (fields, timeout) if type(timeout) is int and timeout >= 0 else None
 
 
 def _convert_bundles(untyped: object) -> object:

@@ -12,7 +12,7 @@ from sequencer.execution.extensions.secured_rollups.step_log import StepLog
 from sequencer.execution.extensions.secured_rollups.uploads import Uploads
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.chain.kinds import Kind
-from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import (
     Assertion,
@@ -22,6 +22,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.extensions.secured_bundle import read_part
 from sequencer.protocol.items.extensions.steps import Step
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.stored_bundles import decode_stored
 from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, RollupId
@@ -174,8 +175,9 @@ class Supervisor:
         return None
 
     def _decode(self, account: Address) -> UploadContent | None:
+        """Return the content of a complete upload, or None if it is malformed. A challenged step may be old (U8)."""
         try:
-            content: UploadContent = decode(self._uploads.read(account), UploadContent, "upload")
+            content: UploadContent = decode_stored(self._uploads.read(account), UploadContent, "upload")
         except DecodeError:
             return None
         return content

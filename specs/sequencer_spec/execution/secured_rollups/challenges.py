@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sequencer_spec.encoding import DecodeError, convert, decode
+from sequencer_spec.encoding import DecodeError, convert
 from sequencer_spec.execution.secured_rollups.bonds import has_bonded_threshold, is_bonded, slash
 from sequencer_spec.execution.secured_rollups.rollup import SecuredRollup, compute_chain
 from sequencer_spec.execution.secured_rollups.steps import replay_step
@@ -13,7 +13,8 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 from sequencer_spec.types.primitives import Address
 from sequencer_spec.types.steps import StepResult
-from sequencer_spec.types.uploads import Announcement, Challenge, UploadContent, ValidityProof
+from sequencer_spec.types.uploads import Announcement, Challenge, ValidityProof
+from sequencer_spec.types.version_22 import decode_upload
 
 MAX_EXCLUSIVE_MS = 60_000
 UNUSED_PLACE = bytes(48)
@@ -37,7 +38,7 @@ def apply_complete_upload(state: ChainState, account: Address) -> FailureReason:
     place = state.uploads.announced.pop(digest, None)
 
     try:
-        content: UploadContent = decode(data, UploadContent)
+        content = decode_upload(data)
     except DecodeError:
         state.uploads.settle(account, is_refunded=False)
         return "UPLOAD_MALFORMED"
@@ -126,7 +127,7 @@ def cancel_stale_challenges(state: ChainState, secured: SecuredRollup) -> None:
         if entry not in state.uploads.open:
             continue
 
-        content = decode(state.uploads.open[entry].data, UploadContent)
+        content = decode_upload(state.uploads.open[entry].data)
         if not isinstance(content, Challenge) or content.assertion.rollup != secured.rollup.id:
             continue
 

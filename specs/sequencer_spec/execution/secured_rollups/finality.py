@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from sequencer_spec.claims import ETHER
-from sequencer_spec.encoding import decode
 from sequencer_spec.execution.growth import queue_transfer
 from sequencer_spec.execution.layout import get_ethereum_address, pack_u64
 from sequencer_spec.execution.quotas import SYSTEM
@@ -16,7 +15,8 @@ from sequencer_spec.execution.vm import BALANCE_VMS
 from sequencer_spec.types.primitives import Address, RollupId
 from sequencer_spec.types.steps import Void
 from sequencer_spec.types.transfer import Transfer
-from sequencer_spec.types.uploads import Challenge, UploadContent, ValidityProof
+from sequencer_spec.types.uploads import Challenge, ValidityProof
+from sequencer_spec.types.version_22 import decode_upload
 from sequencer_spec.validity import simulate_proof
 
 MAX_FINALIZED_PER_BLOCK = 4
@@ -46,10 +46,11 @@ def verify_next_upload(state: ChainState) -> None:
 
 def verify_upload(state: ChainState, account: Address) -> bool:
     """Verify a queued challenge or proof, or return False if it has become stale and keeps its deposit (W8, Z6)."""
-    content: Challenge | ValidityProof = decode(state.uploads.open[account].data, UploadContent)
+    content = decode_upload(state.uploads.open[account].data)
     if isinstance(content, Challenge):
         return verify_challenge(state, account, content)
 
+    assert isinstance(content, ValidityProof), "only challenges and proofs are queued"
     if not is_current(state, content):
         state.uploads.settle(account, is_refunded=True)
         return False

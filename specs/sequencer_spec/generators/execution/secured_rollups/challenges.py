@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from sequencer_spec.encoding import encode
+from sequencer_spec.encoding import encode, to_array
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators.execution.network import (
     ALICE,
@@ -88,6 +88,23 @@ def _(scenario: Scenario) -> None:
     send_part(scenario, size, offset=0, part=first, expect="UPLOAD_QUEUED")
     scenario.advance()
     expect_progress(scenario, frauds=1, slashed=FAULTY)
+
+
+@CHALLENGES.case("a challenge may carry a bundle of protocol version 22 in either layout", "W8.3")
+def _(scenario: Scenario) -> None:
+    challenge = make_challenge(scenario, steal(scenario))
+    *terms, deps, legs, no_wait, _, max_price = to_array(challenge.step.bundle)
+
+    def upload_with(bundle: Any, expect: str = "COMMIT") -> None:
+        upload(scenario, replace(challenge, step=replace(challenge.step, bundle=bundle)), expect=expect)
+        scenario.advance()
+
+    # No segment of this network has such a step, so the challenges that are queued then fail.
+    upload_with((*terms, 0, deps, legs, no_wait, max_price))
+    upload_with((*terms, deps, legs, no_wait, False, max_price, 7))
+    upload_with((*terms, deps, legs, no_wait, True, max_price, 7), expect="UPLOAD_MALFORMED")
+    upload_with((*terms, True, deps, legs, no_wait, max_price), expect="UPLOAD_MALFORMED")
+    upload_with((*terms, deps, legs, no_wait, False, max_price, True), expect="UPLOAD_MALFORMED")
 
 
 @CHALLENGES.case("an upload that stays incomplete for five minutes loses its deposit", "W8.4", is_negative=True)
