@@ -50,7 +50,7 @@ async def get_receipt(node: RpcBackend, chain: EthChain, params: api.HashParams)
     trace = await node.get_bundle_trace(item_id if isinstance(item_id, bytes) else params.hash)
     if trace.result is None or not trace.result.reason:
         return receipt
-    reason = explain_abort(trace.result.reason)
+    reason = explain_abort(trace.result.reason, trace.late_rollups)
     if not trace.failures or trace.failures[0].code != "REVERT":
         return receipt | {"abortReason": reason}
     failure = trace.failures[0]

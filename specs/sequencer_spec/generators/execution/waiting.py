@@ -155,11 +155,39 @@ def _(scenario: Scenario) -> None:
     scenario.advance_to_timeout(bundle)
 
 
-@TIMEOUTS.case("TIMEOUT also names an embedded rollup that waits for an output", "A8f.1 A13.1")
+@TIMEOUTS.case("TIMEOUT does not name an embedded rollup that waits for an output", "A8f.1 A13.1")
 def _(scenario: Scenario) -> None:
     legs = (leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")))
-    bundle = scenario.bundle(*legs, expect="TIMEOUT:alpha,delta")
+    bundle = scenario.bundle(*legs, expect="TIMEOUT:delta")
     scenario.advance_to_timeout(bundle)
+
+
+def _time_out_queued_swap(scenario: Scenario, *, epsilon_known_at: int, expect: str) -> None:
+    """Let a swap time out at tick 30 behind two bundles. Its verdict on delta is owed only from tick 25 on."""
+    on_delta, on_epsilon = (scenario.bundle(fail(ZETA), put(rollup), expect="NO:*") for rollup in (DELTA, EPSILON))
+    _add_dependent(scenario, _add_swap(scenario, expect=expect, at=30))
+    scenario.advance(epsilon_known_at - 1)
+    scenario.no(on_epsilon, ZETA)
+    if epsilon_known_at < 25:
+        scenario.advance(25 - epsilon_known_at)
+    scenario.no(on_delta, ZETA)
+    scenario.advance(5)
+
+
+@TIMEOUTS.case("TIMEOUT names only the rollup that has owed its verdict for the grace period", "A8f.1 A41.1")
+def _(scenario: Scenario) -> None:
+    _time_out_queued_swap(scenario, epsilon_known_at=24, expect="TIMEOUT:epsilon")
+
+
+@TIMEOUTS.case("TIMEOUT names no rollup if none is late", "A8f.1 A41.1")
+def _(scenario: Scenario) -> None:
+    _time_out_queued_swap(scenario, epsilon_known_at=25, expect="TIMEOUT")
+
+
+@TIMEOUTS.case("TIMEOUT names a rollup that is late with another bundle", "A8f.1 A41.1")
+def _(scenario: Scenario) -> None:
+    scenario.bundle(put(DELTA, "kv/b"), expect="PENDING")
+    _time_out_queued_swap(scenario, epsilon_known_at=25, expect="TIMEOUT:delta")
 
 
 @TIMEOUTS.case("at a timeout, TIMEOUT precedes the DEP of an undecided dep", "A8f.1 A17.1 A41.1")
@@ -434,7 +462,7 @@ def _(scenario: Scenario) -> None:
 @BLOCKING.case("a rollup that lacks its inputs owes no verdict", "A25.2")
 def _(scenario: Scenario) -> None:
     legs = (leg(EPSILON, op("read", "kv/n")), put(DELTA, value=ref(0, "value")))
-    withheld = scenario.bundle(*legs, expect="TIMEOUT:delta,epsilon", at=30)
+    withheld = scenario.bundle(*legs, expect="TIMEOUT:epsilon", at=30)
     victim = scenario.hold(at=35)
     scenario.bundle(put(ALPHA), at=35)
     scenario.advance(34)
