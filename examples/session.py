@@ -46,7 +46,7 @@ def describe_outcome(receipt: VerifiedReceipt) -> str:
     """Say whether and where a bundle committed, or why it aborted."""
     if receipt.status is Status.COMMIT:
         return f"committed at height {receipt.height}"
-    return f"aborted at height {receipt.height}. {explain_abort(receipt.reason)}"
+    return f"aborted at height {receipt.height}. {explain_abort(receipt.reason, receipt.late_rollups)}"
 
 
 def get_two_chains(evm: EvmClient) -> tuple[Rollup, Rollup]:

@@ -1,21 +1,68 @@
 /** Verifies inclusion proofs and receipts (specs/core/objects.md, "Proof files"). */
 import { hexToBytes, type Hex } from "viem";
 import { storedBundle } from "./bundle.js";
-import { batchRootOf, chain, openFile, toGenesis, type ProvenBlock, type TrustRoot } from "./chain.js";
+import { batchRootOf, chain, openFile, toGenesis, toLightClient, type ProvenBlock, type TrustRoot } from "./chain.js";
 import * as c from "./codec.js";
 import { decode, type Value } from "./encoding.js";
 import { ensure } from "./errors.js";
+import type { Genesis } from "./genesis.js";
 import { ItemKind, type ItemIdentity, type SignedBundle } from "./item.js";
 import { merklePath, rootFromPath } from "./merkle.js";
 
 const KINDS_WITH_LEGS: number[] = [ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE];
 
+/** The reason in the leaf of a commit for which no executor has vouched (A21). */
+const NO_VERDICT = "NO_VERDICT";
+const FIRST_VERSION_WITH_NO_VERDICT = 24;
+
 export const outcomeLeaf = c.refine(
   c.struct({ id: c.digest, status: c.enumeration({ committed: 1, aborted: 2 }), reason: c.text(640), fee: c.u64 }),
-  ({ status, reason }) => status === "aborted" || reason === "",
-  "without a reason if it is a commit",
+  ({ status, reason }) => status === "aborted" || reason === "" || reason === NO_VERDICT,
+  `without a reason other than ${NO_VERDICT} if it is a commit`,
 );
-export type Outcome = c.Decoded<typeof outcomeLeaf>;
+
+/** What happened to an item. */
+export interface Outcome {
+  id: Hex;
+  /**
+   * A bundle with `noVerdict` is `published` instead of committed, because its transactions may have failed (A21). An
+   * outcome from before protocol version 24 is `ambiguous` if it does not show which of the two it is.
+   */
+  status: "committed" | "published" | "ambiguous" | "aborted";
+  /** Empty unless it has aborted, and then a text such as `NO:beta:TOO_LOW@legs[1].conditions[0]`. */
+  reason: string;
+  /** All fee units that the item has paid. */
+  fee: bigint;
+}
+
+/**
+ * Returns what a proven leaf of this epoch shows.
+ *
+ * `candidates` are the rollups of which one may be the only rollup of a bundle with this outcome. Null stands for all.
+ */
+export function readOutcome(
+  root: TrustRoot,
+  epoch: bigint,
+  leaf: c.Decoded<typeof outcomeLeaf>,
+  candidates: number[] | null,
+): Outcome {
+  if (leaf.status === "aborted") return leaf;
+  if (leaf.reason === NO_VERDICT) return { ...leaf, status: "published", reason: "" };
+  if (toLightClient(root).getGenesis(epoch).protocolVersion >= FIRST_VERSION_WITH_NO_VERDICT) return leaf;
+  const { rollups, registration } = toGenesis(root);
+  const strict = rollups.filter((rollup) => !takesNoVerdict(rollup)).map(({ id }) => id);
+  // A rollup that has registered later may take such bundles too.
+  const isCertain = candidates
+    ? candidates.every((id) => strict.includes(id))
+    : registration.accounts?.length === 0 && strict.length === rollups.length;
+  return isCertain ? leaf : { ...leaf, status: "ambiguous" };
+}
+
+/** Returns whether a rollup takes escapes (W3) or plain transactions (A36d). */
+function takesNoVerdict({ kind, security, vm, evmChainId }: Genesis["rollups"][number]): boolean {
+  return kind === "external" && (security !== "attested" || vm === "client" || evmChainId !== 0n);
+}
+
 export const envelopeLeaf = c.struct({ kind: c.u8, id: c.digest });
 export const legLeaf = c.struct({ id: c.digest, index: c.legIndex, count: c.u8, digest: c.digest });
 
@@ -50,18 +97,12 @@ export interface Inclusion extends ProvenBlock {
 }
 
 /** The proven outcome of an item. */
-export interface Receipt extends Omit<Inclusion, "index"> {
+export interface Receipt extends Omit<Inclusion, "index">, Outcome {
   /**
    * Null if the node lacked the block that ordered the item, as after an upgrade. The receipt then has kind 0, no legs,
    * and the height of the decision.
    */
   index: number | null;
-  /** A bundle with `noVerdict` is `published` instead of committed, because its transactions may have failed (A21). */
-  status: "committed" | "published" | "aborted";
-  /** Empty for a commit. For an abort, a text such as `NO:beta:TOO_LOW@legs[1].conditions[0]`. */
-  reason: string;
-  /** All fee units that the item has paid. */
-  fee: bigint;
   decidedHeight: bigint;
 }
 
@@ -96,7 +137,13 @@ export function openReceipt(root: TrustRoot, proof: Uint8Array): Receipt {
   const decision = file.chain.commitments[file.decidedAfter];
   const outcomeRoot = rootFromPath(c.serialize(outcomeLeaf, file.outcome), file.outcomePath);
   ensure(decision && decision.outcomeRoot === outcomeRoot, "the outcome is not in the commitment");
-  return { ...block, ...inclusion, ...file.outcome, decidedHeight: decision.height };
+  const rollups = [...new Set(legs.map(({ position }) => position.namespace))];
+  const isLoneBundle = kind === ItemKind.BUNDLE && rollups.length === 1;
+  const outcome = readOutcome(root, block.epoch, file.outcome, envelope && (isLoneBundle ? rollups : []));
+  // A verdict takes at least one further block.
+  const isTooEarly = decidedAfter === 0 && rollups.some((id) => isExternal(root, id));
+  const status = outcome.status === "ambiguous" && isTooEarly ? "published" : outcome.status;
+  return { ...block, ...inclusion, ...outcome, status, decidedHeight: decision.height };
 }
 
 /**
@@ -112,19 +159,16 @@ export function verifyReceipt(root: TrustRoot, proof: Uint8Array, bundle: ItemId
     const describe = ({ legs }: ItemIdentity) => legs.map(({ rollup, digest }) => `${rollup}/${digest}`).join();
     ensure(describe(receipt) === describe(bundle), "the receipt has other legs than the bundle");
   }
-  const isPublished = receipt.status === "committed" && lacksVerdict(root, receipt, bundle);
-  return isPublished ? { ...receipt, status: "published" } : receipt;
+  if (receipt.status !== "ambiguous") return receipt;
+  if (bundle.kind !== ItemKind.BUNDLE) return { ...receipt, status: "committed" };
+  if (!("item" in bundle)) return receipt;
+  const [, body] = decode(hexToBytes(bundle.item), "item") as Value[];
+  // The id covers `noVerdict`, which a bundle of protocol version 22 has even if all of its rollups are embedded.
+  const embedded = toGenesis(root).rollups.filter(({ kind }) => kind === "embedded");
+  const isEmbedded = bundle.legs.every(({ rollup }) => embedded.some(({ id }) => id === rollup));
+  const isPublished = storedBundle.read(body!, "item.body").noVerdict && !isEmbedded;
+  return { ...receipt, status: isPublished ? "published" : "committed" };
 }
 
-function lacksVerdict(root: TrustRoot, receipt: Receipt, bundle: ItemIdentity | SignedBundle): boolean {
-  if (bundle.kind !== ItemKind.BUNDLE) return false;
-  const rollups = bundle.legs.map((leg) => toGenesis(root).rollups.find(({ id }) => id === leg.rollup));
-  // A bundle of protocol version 22 has `noVerdict` even if all of its rollups are embedded.
-  if (rollups.every((rollup) => rollup?.executors.length === 0)) return false;
-  if (!("item" in bundle)) {
-    // A verdict takes at least one further block.
-    return rollups.every(Boolean) && receipt.index !== null && receipt.decidedHeight === receipt.height;
-  }
-  const [, body] = decode(hexToBytes(bundle.item), "item") as Value[];
-  return storedBundle.read(body!, "item.body").noVerdict;
-}
+const isExternal = (root: TrustRoot, rollup: number) =>
+  toGenesis(root).rollups.some(({ id, kind }) => id === rollup && kind === "external");

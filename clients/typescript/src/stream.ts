@@ -9,7 +9,7 @@ import { ensure, RpcError, UnknownEpochError, otherGenesis } from "./errors.js";
 import { hashCommittee } from "./genesis.js";
 import type { LightClient } from "./light.js";
 import { listRoot } from "./merkle.js";
-import { outcomeLeaf, type Outcome } from "./receipts.js";
+import { outcomeLeaf, readOutcome, type Outcome } from "./receipts.js";
 
 /** These bound the memory that a node can occupy by withholding certificates. */
 const MAX_UNCERTIFIED_BLOCKS = 4096;
@@ -73,7 +73,7 @@ export class BlockVerifier {
       const { error } = JSON.parse(new TextDecoder().decode(hexToBytes(message.response)));
       throw new RpcError(error.code, error.message, error.data);
     }
-    const { commitment: header, certificate, leaves, outcomes } = message;
+    const { commitment: header, certificate, leaves } = message;
     const { height, timeMs, epoch } = header;
     ensure(height === this.#nextHeight + BigInt(this.#uncertified.length), `block ${height} is not the next one`);
     if (header.genesisHash !== this.light.getGenesis(epoch).genesisHash) {
@@ -85,6 +85,7 @@ export class BlockVerifier {
     );
     ensure(header.parent === (this.#parent ?? header.parent), `block ${height} does not extend the previous one`);
     this.#verifyRoots(message);
+    const outcomes = message.outcomes.map((leaf) => readOutcome(this.light, epoch, leaf, null));
     const block = { height, timeMs, leaves, outcomes, publications: this.#listPublications(message) };
     if (certificate === null) {
       this.#uncertifiedBytes += data.length;

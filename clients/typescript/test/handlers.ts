@@ -196,7 +196,7 @@ export const HANDLERS: Record<string, Handler> = {
 
   receipt_proof: fileVerifier(openReceipt, (receipt) => ({
     ...describePosition(receipt),
-    status: receipt.status === "committed" ? "COMMIT" : "ABORT",
+    status: { committed: "COMMIT", published: "PUBLISHED", ambiguous: "AMBIGUOUS", aborted: "ABORT" }[receipt.status],
     reason: receipt.reason,
     fee: String(receipt.fee),
     decided_height: String(receipt.decidedHeight),

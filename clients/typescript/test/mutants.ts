@@ -96,6 +96,7 @@ export const MUTANTS: [module: string, handlers: string, ...Mutant[]][] = [
   ],
   ["receipts", "object_decoding",
     ["accepts a commit with a reason", 'status === "aborted" || reason === ""', "true"],
+    ["reports a publication as a commit", "if (leaf.reason === NO_VERDICT)", "if (false)"],
   ],
   ["receipts", "inclusion_proof receipt_proof",
     ["accepts an outcome from any commitment of the chain", "decision.outcomeRoot === outcomeRoot", "file.chain.commitments.some((each) => each.outcomeRoot === outcomeRoot)"],

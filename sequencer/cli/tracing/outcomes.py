@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 def describe_status(status: Status) -> str:
     """Return the word with which commands report the status of a receipt."""
-    return {"COMMIT": "committed", "PUBLISHED": "published", "ABORT": "aborted"}[status.name]
+    return {"COMMIT": "committed", "PUBLISHED": "published", "AMBIGUOUS": "ambiguous", "ABORT": "aborted"}[status.name]
 
 
 def explain_reason(result: Mapping[str, Any]) -> dict[str, object]:
@@ -31,6 +31,8 @@ def explain_reason(result: Mapping[str, Any]) -> dict[str, object]:
         fields["reason"] = describe_failure(fields["reason"])
     else:
         fields["reason"] = explain_abort(fields["reason"], late_rollups)
+    if "ambiguous" in (fields.get("status"), str(fields.get("outcome")).lower()):
+        fields["note"] = "a receipt this old cannot show that executors vouched for the effect, so ask the rollup"
     return fields
 
 

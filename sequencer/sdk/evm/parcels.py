@@ -130,7 +130,7 @@ class EthereumParcel(Parcel):
         return await self.client.shared_requests.get_outcome(node, self._version.id, deadline)
 
     async def verify(self, proof: bytes) -> VerifiedReceipt:
-        return await self.client.verify_outcome(proof, self._version.id)
+        return await self.client.verify_receipt(proof, self._version.id)
 
     async def describe(self, receipt: VerifiedReceipt) -> Outcome:
         """Return the outcome for the receipt that `verify` has returned."""
@@ -147,6 +147,7 @@ class GatewayParcel(EthereumParcel):
     def __init__(self, client: Client, item: SignedItem) -> None:
         super().__init__(client, item)
         self.route = reports.list_external(client.genesis, item)[0]
+        self.no_verdict = not item.valid_until
         self._decided: tuple[Digest, BundleReport] | None = None
         """The id of the decided wrapper, and the report that has named it."""
 
@@ -170,7 +171,7 @@ class GatewayParcel(EthereumParcel):
 
     async def verify(self, proof: bytes) -> VerifiedReceipt:
         assert self._decided is not None
-        return await self.client.verify_outcome(proof, self._decided[0])
+        return await self.client.verify_receipt(proof, self._decided[0])
 
     async def locate(self, node: Endpoint, min_height: Height) -> str:
         parameters: list[Any] = [self.id, list(map(hex, self._item.chain_ids))]
@@ -183,7 +184,7 @@ class GatewayParcel(EthereumParcel):
         assert self._decided is not None
         _, report = self._decided
         item = self._version
-        is_committed = receipt.status is Status.COMMIT
+        is_committed = receipt.status is not Status.ABORT
         if is_committed and item.valid_until and not all(leg.block_number for leg in report.legs):
             return await reports.describe_wrapper(self.client, item, receipt)
         is_committed &= bool(item.valid_until) or report.status == "committed"

@@ -15,6 +15,7 @@ import msgspec
 
 from sequencer.api.stream import BlockMessage
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate, describe_foreign_commitment
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import U64, decode, encode
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.display import readable
@@ -24,6 +25,7 @@ from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light.client import LightClient
 from sequencer.protocol.light.data import Publication, verify_data
+from sequencer.protocol.light.outcomes import read_status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.sdk.verification.epoch_sync import get_time_ms
 
@@ -46,7 +48,7 @@ class FinalTransaction(msgspec.Struct, frozen=True, gc=False):
     index: int | None
     """The index in the block. None for the outcome of an item that was earlier reported as undecided."""
     status: Status
-    """COMMIT and ABORT are proven for bundles and message deliveries. Other statuses are the node's report."""
+    """PENDING and INADMISSIBLE are the node's report. The others are proven for bundles and deliveries (A21)."""
     reason: str
     """Proven only for ABORT."""
     kind: int | None = None
@@ -116,7 +118,14 @@ class FinalityVerifier:
         entries = tuple(map(_read_entry, message.entries))
         _verify_roots(message, entries, self.namespace)
         publications = self._verify_data(message)
-        transactions = _list_transactions(message, message.leaves if self.namespace == SYSTEM_NAMESPACE else ())
+        version = self.light.get_genesis(commitment.epoch).protocol_version
+        transactions = _list_transactions(
+            message=message,
+            envelopes=message.leaves if self.namespace == SYSTEM_NAMESPACE else (),
+            namespaces=[entry.namespace for entry in entries],
+            version=version,
+            genesis=self.light.genesis,
+        )
         if message.certificate is None:
             self._reserve(len(encode(message)) + _TRANSACTION_BYTES * len(transactions))
         else:
@@ -207,12 +216,14 @@ def _read_entry(entry: bytes) -> NamespaceEntry:
         raise VerificationError(f"batch: {error}", check="decode") from None
 
 
-def _list_transactions(message: BlockMessage, envelopes: tuple[bytes, ...]) -> tuple[FinalTransaction, ...]:
+def _list_transactions(
+    message: BlockMessage, envelopes: tuple[bytes, ...], namespaces: list[RollupId], version: int, genesis: Genesis
+) -> tuple[FinalTransaction, ...]:
     """Pair each item with its proven outcome.
 
     The envelopes (the leaves of namespace 0) prove the kind, id and order of the items. The node's unproven `undecided`
     list only selects which copy of a duplicated item gets the outcome. Unmatched outcomes are appended, so none can be
-    hidden.
+    hidden. `namespaces` are those that have leaves in the block, and `version` is its protocol version.
     """
     undecided = {item.position: (item.status, item.reason) for item in message.undecided}
     if any(status not in (Status.PENDING, Status.INADMISSIBLE) for status, _ in undecided.values()):
@@ -221,7 +232,7 @@ def _list_transactions(message: BlockMessage, envelopes: tuple[bytes, ...]) -> t
         items = list(map(_ENVELOPE_DECODER.decode, envelopes))
     except msgspec.DecodeError as error:
         raise VerificationError(f"batch: invalid envelope: {error}", check="decode") from None
-    outcomes = {leaf.bundle_id: (leaf.status, leaf.reason) for leaf in message.outcomes}
+    outcomes = {leaf.bundle_id: leaf for leaf in message.outcomes}
     transactions = []
     for index, (kind, item_id) in enumerate(items):
         if index in undecided:
@@ -230,11 +241,17 @@ def _list_transactions(message: BlockMessage, envelopes: tuple[bytes, ...]) -> t
             status = Status.COMMIT
             reason = ""
         elif item_id in outcomes:
-            status, reason = outcomes.pop(item_id)
+            leaf = outcomes.pop(item_id)
+            # An untrusted node selects this copy, but every copy of a bundle has its legs listed in the block.
+            status = read_status(leaf, version, genesis, namespaces if kind == ItemKind.BUNDLE else ())
+            reason = leaf.abort_reason
         else:
             raise VerificationError(
                 f"outcome: item {index} of height {message.commitment.height} has no outcome", check="results.outcome"
             )
         transactions.append(FinalTransaction(item_id, index, status, reason, kind))
-    late = [FinalTransaction(item_id, None, status, reason) for item_id, (status, reason) in outcomes.items()]
+    late = [
+        FinalTransaction(item_id, None, read_status(leaf, version, genesis, None), leaf.abort_reason)
+        for item_id, leaf in outcomes.items()
+    ]
     return (*transactions, *late)

@@ -111,7 +111,8 @@ def _read_block(block: dict[str, Any]) -> Iterator[Read]:
 def _read_item(generator: random.Random, item: _Item) -> Iterator[Read]:
     item_id = item.result["id"]
     status = "committed" if item.outcome["outcome"] == "COMMIT" else "aborted"
-    outcome = {"id": item_id, "status": status, "reason": item.outcome["reason"], "fee": item.outcome["fee"]}
+    reason = item.outcome["reason"] if status == "aborted" else ""
+    outcome = {"id": item_id, "status": status, "reason": reason, "fee": item.outcome["fee"]}
     position = {"height": item.height, "index": item.result["index"]}
     yield Read("seq_getTransactionReceipt", {"id": item_id}, outcome | position, varying=RECEIPT_DETAILS)
     trace = {"ordered_at": position, "decided_at": {"height": item.decided_height}, "is_decrypted": item.is_plaintext}

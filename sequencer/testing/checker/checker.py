@@ -725,10 +725,10 @@ class Checker:
                 try:
                     if (await client.get_receipt(bytes.fromhex(bundle_id[2:]))).status == "unknown" and self._is_pruned:
                         continue
-                    receipt = await client.wait_for_proof(bytes.fromhex(bundle_id[2:]), RECEIPT_SECONDS)
+                    receipt = await client.wait_for_final(bytes.fromhex(bundle_id[2:]), RECEIPT_SECONDS)
                 except SequencerError as error:
                     return [f"bundle {bundle_id} ({error})"]
-                if receipt.status is not Status.COMMIT:
+                if receipt.status is Status.ABORT:
                     self.fail("agreement", f"bundle {bundle_id} committed, but its receipt says {receipt.reason}")
         return []
 

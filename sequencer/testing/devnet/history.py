@@ -53,7 +53,10 @@ class ChainReader:
         unused = {rollup.id: own for rollup in genesis.rollups if (own := list_own_operations(rollup))}
         reasons: dict[str, str] = {}
         for block in self._iterate_blocks(self.heights, items=True) if unused else ():
-            reasons |= {outcome["id"]: outcome["reason"] for outcome in block["outcomes"]}
+            reasons |= {
+                outcome["id"]: outcome["reason"] if outcome["outcome"] == "ABORT" else ""
+                for outcome in block["outcomes"]
+            }
             for result, item in zip(block["results"], block["items"] or (), strict=False):
                 if result["status"] != "inadmissible" and result["id"] in reasons:
                     for rollup, name in _list_run_operations(item, reasons.pop(result["id"])):

@@ -86,7 +86,7 @@ from sequencer_spec.types.item import (
     list_leaves,
     list_legs,
 )
-from sequencer_spec.types.outcome import OutcomeLeaf, Status
+from sequencer_spec.types.outcome import NO_VERDICT, OutcomeLeaf, Status
 from sequencer_spec.types.steps import Applied, Void
 
 Leaves: TypeAlias = Mapping[int, Sequence[bytes]]
@@ -322,6 +322,7 @@ def _list_receipts() -> Examples:
         _sign_receipt(Draft(), epoch=2),
         rules="proofs#proof-files.2",
     )
+    _add_publications(examples, late)
     _add_false_commits(examples, good, late)
     examples.extend(invalid=unsigned)
     all_but_chain = [f"Receipt.{field.name}" for field in fields(Receipt) if field.name != "chain"]
@@ -440,6 +441,16 @@ def _add_false_outcomes(examples: Examples, good: Receipt, late: Receipt) -> Non
     )
     examples.reject("A receipt that claims an earlier decision", replace(late, decided_after=5), rules=rule)
     examples.reject("A receipt whose chain ends before the decision", replace(good, decided_after=1), rules=rule)
+
+
+def _add_publications(examples: Examples, late: Receipt) -> None:
+    """Add the receipt of a bundle that has waited and then committed without a verdict, and a forgery of it."""
+    outcome = replace(FALSE_COMMIT, reason=NO_VERDICT)
+    commitments = _extend([FIRST], late.decided_after, outcome_root=_compute_root([outcome]))
+    published = replace(late, chain=_certify(commitments), outcome=outcome)
+    examples.accept("A commit without a verdict is published", published, rules="A21.4")
+    forged = replace(published, outcome=FALSE_COMMIT)
+    examples.reject("A publication that is changed to a commit", forged, rules="proofs#proof-files.14")
 
 
 def _add_false_commits(examples: Examples, good: Receipt, late: Receipt) -> None:
@@ -886,6 +897,8 @@ def _describe_inclusion(proof: InclusionProof | Receipt, _: Genesis) -> Json:
 def _describe_receipt(receipt: Receipt, genesis: Genesis) -> Json:
     height = receipt.chain.commitments[receipt.decided_after].height
     outcome = {"status": receipt.outcome.status.name, "reason": receipt.outcome.reason, "decided_height": str(height)}
+    if receipt.outcome.status is Status.COMMIT and receipt.outcome.reason == NO_VERDICT:
+        outcome |= {"status": "PUBLISHED", "reason": ""}
     outcome["fee"] = str(receipt.outcome.fee)
     return {**_describe_inclusion(receipt, genesis), **outcome}
 
@@ -1033,7 +1046,7 @@ HANDLERS = [
     _make_handler(
         "receipt_proof",
         Receipt,
-        f"{_POSITION}, status (COMMIT or ABORT), reason, fee and decided_height (both decimal).",
+        f"{_POSITION}, status (COMMIT, PUBLISHED or ABORT), reason (of an abort), fee and decided_height (decimal).",
         _describe_receipt,
         _list_receipts,
     ),

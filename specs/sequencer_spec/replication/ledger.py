@@ -73,10 +73,7 @@ class Ledger:
             _COMMITMENTS[key] = compute_commitment(self.state, self._header, parent_digest)
         self.commitments.append(_COMMITMENTS[key])
 
-        leaves = [
-            OutcomeLeaf(decision.item_id, decision.status, decision.reason, decision.fee)
-            for decision in self.state.decisions
-        ]
+        leaves = [decision.leaf for decision in self.state.decisions]
         self.outcomes.append(sorted(leaves))
         return self.commitments[-1]
 

@@ -11,6 +11,8 @@ FailureReason: TypeAlias = str
 """Why an item is inadmissible or aborts, or why a leg fails (A3, A41). On success it is `NO_FAILURE`."""
 NO_FAILURE: FailureReason = ""
 """The empty reason, which a commit and a YES have (A8). It is the only reason that is false in a condition."""
+NO_VERDICT = "NO_VERDICT"
+"""The reason in the OutcomeLeaf of a bundle that has committed without a verdict (A21)."""
 
 
 class Reason(enum.StrEnum):
@@ -83,6 +85,6 @@ class OutcomeLeaf:
     fee: U64
 
     def validate(self) -> None:
-        """Check that the outcome is a COMMIT without a reason, or an ABORT ("OutcomeLeaf")."""
+        """Check that the outcome is a COMMIT with no reason but NO_VERDICT, or an ABORT ("OutcomeLeaf")."""
         require(self.status in (Status.COMMIT, Status.ABORT), "an outcome must be COMMIT or ABORT")
-        require(self.status == Status.ABORT or not self.reason, "a COMMIT has no reason")
+        require(self.status == Status.ABORT or self.reason in ("", NO_VERDICT), "a COMMIT has no failure")

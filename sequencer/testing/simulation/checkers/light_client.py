@@ -10,6 +10,7 @@ from sequencer.execution.proofs import build_receipt
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import verify_receipt, verify_trusted
 from sequencer.protocol.light.client import LightClient
 from sequencer.protocol.primitives import Height
@@ -62,7 +63,9 @@ class LightClientChecker(Observer):
         damaged[self._rng.randrange(len(damaged))] ^= 1 << self._rng.randrange(8)
         with suppress(VerificationError):
             proven.append(verify_trusted(verify_receipt, bytes(damaged), self._client, now_ms))
-        expected = decision.item_id, decision.status, decision.reason, self._height
+        had_no_verdict = any(verdict.verdict is None for verdict in decision.verdicts)
+        status = Status.PUBLISHED if decision.status is Status.COMMIT and had_no_verdict else decision.status
+        expected = decision.item_id, status, decision.reason, self._height
         if any(
             (receipt.bundle_id, receipt.status, receipt.reason, receipt.decided_height) != expected
             for receipt in proven

@@ -116,7 +116,9 @@ class NodeChecker:
         )
         outcomes = sorted((item_id, status, reason) for item_id, _, _, status, reason, _ in decided)
         require(
-            [(leaf.bundle_id, leaf.status, leaf.reason) for leaf in block.outcomes] == outcomes, "A8", "outcomes differ"
+            [(leaf.bundle_id, leaf.status, leaf.abort_reason) for leaf in block.outcomes] == outcomes,
+            "A8",
+            "outcomes differ",
         )
 
     def _compare_node(self, node: ExecutionNode) -> None:

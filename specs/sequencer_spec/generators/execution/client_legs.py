@@ -129,7 +129,7 @@ def _(scenario: Scenario) -> None:
     scenario.bundle(geth_leg, execute(), no_verdict=True, expect="MALFORMED")
 
 
-@CLIENT_LEGS.case("a plain bundle waits for its ancestors, takes no verdict and ignores a suspension", "A58.4")
+@CLIENT_LEGS.case("a plain bundle waits for its ancestors, takes no verdict and ignores a suspension", "A58.4 A21.3")
 def _(scenario: Scenario) -> None:
     ancestor = scenario.bundle(execute(), expect="TIMEOUT:ledger")
     plain = scenario.bundle(execute(), no_verdict=True, at=60)

@@ -49,7 +49,7 @@ from sequencer_spec.state_tree import TreeProof, compute_state_root
 from sequencer_spec.types.attestation import HeartbeatAttestation
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, ExecutionEntry, list_namespace_entries
 from sequencer_spec.types.item import CheckedItem, EvmBundle, compute_item_id, get_item_kind, list_leaves, list_legs
-from sequencer_spec.types.outcome import OutcomeLeaf, Status
+from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import Height, RollupId
 from sequencer_spec.types.transfer import Transfer
 
@@ -160,10 +160,7 @@ class _Answers:
         return to_wire(self._prove_item(self._state.height, index)) if 0 <= index < len(self._state.items) else None
 
     def answer_outcome(self, item_id: str, height: Height) -> Json:
-        outcomes = sorted(
-            OutcomeLeaf(decision.item_id, decision.status, decision.reason, decision.fee)
-            for decision in self._state.decisions
-        )
+        outcomes = sorted(decision.leaf for decision in self._state.decisions)
         index = [outcome.bundle_id for outcome in outcomes].index(from_hex(item_id))
         entry, _ = self._find_decision(item_id)
         inclusion = self._prove_item(height, entry.index)

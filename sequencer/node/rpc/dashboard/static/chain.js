@@ -21,6 +21,8 @@ const MAX_EXPLAINED = 8;
 const HISTORY_SECONDS = 60;
 const LATENCY_SAMPLES = 30;
 const OUTCOMES = { COMMIT: "committed", ABORT: "aborted" };
+/** The leaf of a commit can have the reason NO_VERDICT, which is no failure (A21). */
+const readOutcome = ({ outcome, reason }) => ({ status: OUTCOMES[outcome], reason: outcome === "ABORT" ? reason : "" });
 
 /** Returns the id of the item that a leg leaf belongs to. A leaf is a MessagePack array: 0x94, 0xc4, 0x20, the id, and more. */
 const readItemId = (leaf) => `0x${leaf.slice(8, 72)}`;
@@ -43,7 +45,7 @@ export function readTransactions(block) {
     if (id === 0) continue;
     for (const itemId of leaves.map(readItemId)) rollupsById.set(itemId, (rollupsById.get(itemId) ?? new Set()).add(rollup));
   }
-  const decided = new Map(block.outcomes.map(({ id, outcome, reason }) => [id, { status: OUTCOMES[outcome], reason }]));
+  const decided = new Map(block.outcomes.map((leaf) => [leaf.id, readOutcome(leaf)]));
   return block.results
     .filter(({ id }) => rollupsById.has(id) || decided.has(id)) // This omits the executors' certificates.
     // A result tells how an item was admitted. The same block can go on to decide a pending one.
@@ -54,7 +56,7 @@ export function readTransactions(block) {
 /** Returns a block's decisions on the bundles that earlier blocks have ordered, as {id, status, reason}. */
 export function readDecisions(block) {
   const admitted = new Set(block.results.filter(({ status }) => status !== "inadmissible").map(({ id }) => id));
-  return block.outcomes.filter(({ id }) => !admitted.has(id)).map(({ id, outcome, reason }) => ({ id, status: OUTCOMES[outcome], reason }));
+  return block.outcomes.filter(({ id }) => !admitted.has(id)).map((leaf) => ({ id: leaf.id, ...readOutcome(leaf) }));
 }
 
 function pushBounded(list, entry, limit) {
