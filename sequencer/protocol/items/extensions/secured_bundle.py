@@ -64,6 +64,11 @@ def compute_budgeted_gas(bundle: Bundle, secured: Mapping[RollupId, Kind]) -> Ma
     return gas
 
 
+def compute_hidden_gas(plaintext: Bundle, secured: Mapping[RollupId, Kind]) -> int:
+    """Return the gas that an encrypted bundle has to declare so that no gas budget refuses its plaintext (H8)."""
+    return sum((plaintext.declared_gas or compute_budgeted_gas(plaintext, secured)).values())
+
+
 def _get_delivery_gas(destination: Kind) -> int:
     if destination.has_validity_proofs:
         return PAYMENT_GAS

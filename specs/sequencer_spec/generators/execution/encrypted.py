@@ -325,7 +325,7 @@ def _make_client_genesis() -> Genesis:
     return replace(_make_genesis(), rollups=(make_client_rollup(LEDGER, "ledger"),))
 
 
-@_case("an encrypted client leg needs declared gas, and then ignores the budget", "H5 H8.2 A58.3", _make_client_genesis)
+@_case("an encrypted client leg needs declared gas, and then ignores the budget", "H5 H8.3 A58.3", _make_client_genesis)
 def _(blocks: Blocks) -> None:
     small = blocks.bundle(execute(gas=50_000), no_verdict=True)
     blocks.add("with too little gas", blocks.encrypt(small, gas=49_999), expect="BAD_PLAINTEXT:OVERSIZE")
@@ -463,6 +463,20 @@ def _(blocks: Blocks) -> None:
 
 def _make_validity_genesis() -> Genesis:
     return add_encryption_keys(make_validity_genesis())
+
+
+@_case("a plaintext ignores the budget of a secured rollup if all its gas was declared", "H8.3", _make_validity_genesis)
+def _(blocks: Blocks) -> None:
+    sends = leg(ALPHA, *[op("send", DELTA, "usd", BOB, 2_000)] * 2)
+    # The first two plaintexts leave delta 1,000,000 gas beyond its reserve, and each needs 3,000,000.
+    for sequence in (0, 1):
+        undeclared = blocks.encrypt(blocks.bundle(sends, sequence=sequence))
+        blocks.add("encrypted without gas: two sends to delta", undeclared, plaintext="NO:alpha:INSUFFICIENT*")
+    short = blocks.encrypt(blocks.bundle(sends, sequence=2), gas=2_999_999)
+    blocks.add("encrypted with too little gas", short, expect="BAD_PLAINTEXT:GAS_FULL", plaintext="GAS_FULL")
+    exact = blocks.encrypt(blocks.bundle(sends, sequence=3), gas=3_000_000)
+    blocks.add("encrypted with all its gas", exact, plaintext="NO:alpha:INSUFFICIENT*")
+    blocks.execute(_SHARES_OF_V0)
 
 
 @_case("a plaintext that declares no gas needs the budget of a secured rollup", "H8.2 W4.2", _make_validity_genesis)
