@@ -14,6 +14,7 @@ from tests.support.repository import ROOT
 
 COVERAGE = read_coverage()
 COMBINATIONS: dict[str, list[str]] = {
+    CORE: ["A21.3"],  # Only an extension lets a bundle commit without a verdict.
     Extension.STAKING: ["K4.3"],  # Stake is held until the L1 has anchored its epochs.
     Extension.DIRECTORY: [
         # These concern registration, which implies every kind of rollup (N1).
