@@ -1,4 +1,5 @@
 export { formatAddress, parseAddress } from "./addresses.js";
+export type { Attempt } from "./attempts.js";
 export { buildBundle, clientLeg, makeBinding, operation, type BundleRequest, type LegRequest } from "./builder.js";
 export { bundleId, requiredSigners, signBundle } from "./bundle.js";
 export type { Access, Argument, Bundle, Condition, Leg, Operation, Reference } from "./bundle.js";

@@ -5,6 +5,7 @@
  * valid bundle that has any one of the original transactions makes the same calls, and so counts as the same bundle.
  */
 import type { Hex } from "viem";
+import type { Attempt } from "./attempts.js";
 import { ensure } from "./errors.js";
 import { bundleHash } from "./evm.js";
 import type { ItemIdentity } from "./item.js";
@@ -30,6 +31,8 @@ export interface BundleOutcome extends Pick<Receipt, "status" | "reason"> {
   legs: LegOutcome[];
   /** The verified receipt of the bundle, or of the wrapper that carried it. */
   receipt: Receipt;
+  /** The wrappers of the same call that have timed out and paid before that one. */
+  earlierAttempts: Attempt[];
 }
 
 interface Report {
@@ -67,8 +70,12 @@ export async function findReplacement(poller: Poller, bundle: ItemIdentity): Pro
 }
 
 /** Adds the results of the transactions to a receipt, once the chains show their effects. */
-export async function describeOutcome({ url, genesis }: Connection, id: Hex, receipt: Receipt): Promise<BundleOutcome> {
-  const { status, reason } = receipt;
+export async function describeOutcome(
+  { url, genesis }: Connection,
+  receipt: Receipt,
+  earlierAttempts: Attempt[],
+): Promise<BundleOutcome> {
+  const { id, status, reason } = receipt;
   const poller = new Poller(url, EXECUTOR_BLOCK_MS);
   let report: Report | null = null;
   while (poller.remainingMs > 0) {
@@ -84,5 +91,5 @@ export async function describeOutcome({ url, genesis }: Connection, id: Hex, rec
     const rollup = genesis.rollups.find(({ evmChainId }) => evmChainId === BigInt(chainId))?.name ?? chainId;
     return { rollup, hash, error, revertData };
   });
-  return { id, status, reason, legs, receipt };
+  return { id, status, reason, legs, receipt, earlierAttempts };
 }

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from typer import Exit
@@ -12,11 +12,26 @@ from sequencer.cli.output import print_result
 
 if TYPE_CHECKING:
     from sequencer.protocol.items.outcome import Status
+    from sequencer.protocol.light.receipts import Attempt
 
 
 def describe_status(status: Status) -> str:
     """Return the word with which commands report the status of a receipt."""
     return {"COMMIT": "committed", "PUBLISHED": "published", "AMBIGUOUS": "ambiguous", "ABORT": "aborted"}[status.name]
+
+
+def describe_attempts(attempts: Sequence[Attempt]) -> dict[str, Any]:
+    """Return the field of a result that lists the bundles which have timed out before its own, if there are any."""
+    described = [{"id": f"0x{attempt.bundle_id.hex()}", "fee": str(attempt.fee)} for attempt in attempts]
+    return {"earlier_attempts": described} if attempts else {}
+
+
+def list_attempts_in_lines(result: Mapping[str, Any]) -> dict[str, object]:
+    """Replace a result's `earlier_attempts` with one line of text for each."""
+    fields = dict(result)
+    for number, attempt in enumerate(fields.pop("earlier_attempts", ()), start=1):
+        fields[f"attempt {number}"] = f"{attempt['id']} timed out, and paid {attempt['fee']}"
+    return fields
 
 
 def explain_reason(result: Mapping[str, Any]) -> dict[str, object]:
@@ -38,7 +53,7 @@ def explain_reason(result: Mapping[str, Any]) -> dict[str, object]:
 
 def print_outcome(result: Mapping[str, object], as_json: bool) -> None:
     """Print the result of a transaction, and exit with 1 if it aborted, would fail or would not be admitted."""
-    fields = explain_reason(result)
+    fields = list_attempts_in_lines(explain_reason(result))
     if fields.pop("decided_height", None) not in (None, result.get("height")):
         fields["height"] = f"{result['height']} (decided at {result['decided_height']})"
     if result.get("status") == "published":

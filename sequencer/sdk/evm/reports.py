@@ -150,4 +150,13 @@ async def describe_wrapper(client: Client, item: SignedItem, receipt: VerifiedRe
     if receipt.status is Status.PUBLISHED:  # Only the executors' receipts show what a plain wrapper has done.
         is_committed = bool(legs) and all(leg.block_number and not leg.error for leg in legs)
     results = tuple(map(LegReport.to_result, legs))
-    return Outcome(is_committed, receipt.reason, results, item, receipt.decided_height, wrapper_id=receipt.bundle_id)
+    return Outcome(
+        is_committed,
+        receipt.reason,
+        results,
+        item,
+        receipt.decided_height,
+        wrapper_id=receipt.bundle_id,
+        wrapper_fee=receipt.fee,
+        earlier_attempts=receipt.earlier_attempts,
+    )

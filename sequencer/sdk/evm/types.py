@@ -24,6 +24,7 @@ from sequencer.protocol.items.extensions.evm_bundle import (
     compute_evm_bundle_id,
     encode_evm_item,
 )
+from sequencer.protocol.light.receipts import Attempt
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import (
@@ -144,6 +145,10 @@ class Outcome:
     """The encrypted bundle that carried `item`, with the fee that its payer paid."""
     wrapper_id: Digest | None = None
     """The id of the wrapper that carried `item`, under which its outcome is proven."""
+    wrapper_fee: int | None = None
+    """The fee units that this wrapper has paid."""
+    earlier_attempts: tuple[Attempt, ...] = ()
+    """The wrappers of the same call that have timed out and paid before it."""
 
     @property
     def error(self) -> str | None:

@@ -115,6 +115,7 @@ def test_slow_name_server_delays_a_call_and_a_failed_lookup_is_named(package: Pa
 @pytest.mark.release
 def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
     run_node(package, "dist/test/waiting.test.js")
+    run_node(package, "dist/test/attempts.test.js")
 
 
 @pytest.mark.release

@@ -1,0 +1,85 @@
+/**
+ * Signs a bundle again after it has timed out behind other bundles, while none of its rollups was late (A8f).
+ *
+ * A verified abort is final, so at most one attempt takes effect.
+ */
+import type { Hex } from "viem";
+import type { Bundle } from "./bundle.js";
+import { OutdatedGenesisError, RpcError, TransportError } from "./errors.js";
+import type { Receipt } from "./receipts.js";
+
+const QUEUE_TIMEOUT = "TIMEOUT";
+const MAX_ATTEMPTS = 3;
+/** With less time, a further attempt would probably turn a proven abort into an unknown outcome. */
+const MIN_REMAINING_MS = 5_000;
+
+/** A bundle that has provably timed out, and that the client has then signed again. */
+export interface Attempt {
+  id: Hex;
+  fee: bigint;
+}
+
+/** Signs a bundle, passes it to `begin` before any node gets it, and waits for as many milliseconds as that returns. */
+type Send = (begin: (bundle: Bundle) => number) => Promise<Receipt>;
+
+/**
+ * Returns the receipt of the last attempt, and the attempts before it, which an error also has as `earlierAttempts`.
+ *
+ * All attempts share `timeoutMs`. If no node takes a further one, the result is the abort of the one before it.
+ */
+export async function sendInAttempts(send: Send, timeoutMs: number): Promise<[Receipt, Attempt[]]> {
+  let bundle!: Bundle;
+  let deadline!: number;
+  let receipt = await send((first) => {
+    [bundle, deadline] = [first, Date.now() + timeoutMs];
+    return timeoutMs;
+  });
+  let earlier: Attempt[] = [];
+  while (receipt.reason === QUEUE_TIMEOUT && earlier.length + 1 < MAX_ATTEMPTS && canRunLater(bundle, receipt)) {
+    const earlierAttempts = [...earlier, { id: receipt.id, fee: receipt.fee }];
+    const following = await sendSuccessor(send, deadline).catch((error) => {
+      throw Object.assign(error, { earlierAttempts });
+    });
+    if (!following) break;
+    [receipt, earlier] = [following, earlierAttempts];
+  }
+  return [receipt, earlier];
+}
+
+/** Returns the receipt of a further attempt, or null if that has reached no node. */
+function sendSuccessor(send: Send, deadline: number): Promise<Receipt | null> {
+  const spareMs = deadline - MIN_REMAINING_MS - Date.now();
+  if (spareMs < 0) return Promise.resolve(null);
+  return new Promise((resolve, reject) => {
+    let state: "signing" | "sending" | "abandoned" = "signing";
+    const abandon = () => {
+      state = "abandoned";
+      resolve(null);
+    };
+    const timer = setTimeout(abandon, Math.min(spareMs, 2 ** 31 - 1));
+    const begin = () => {
+      if (state === "abandoned") throw new Error("the call has ended before this attempt was signed");
+      clearTimeout(timer);
+      state = "sending";
+      return deadline - Date.now();
+    };
+    send(begin).then(resolve, (error) => {
+      clearTimeout(timer);
+      const isRefusal = [RpcError, TransportError, OutdatedGenesisError].some((kind) => error instanceof kind);
+      if (state === "sending" && !isRefusal) reject(error);
+      else resolve(null);
+    });
+  });
+}
+
+/** Returns whether a bundle would mean the same at a later position, and could still commit there. */
+function canRunLater({ deps, noWait, legs }: Bundle, timeout: Receipt): boolean {
+  const hasEnded = legs
+    .flatMap(({ conditions }) => conditions)
+    .some(
+      (condition) =>
+        (condition.kind === "heightWindow" && condition.high <= timeout.decidedHeight) ||
+        (condition.kind === "timeWindow" && (condition.highMs <= timeout.timeMs || condition.highMs <= Date.now())),
+    );
+  return deps.length === 0 && !noWait && !hasEnded;
+}

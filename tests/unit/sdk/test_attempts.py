@@ -1,0 +1,107 @@
+"""When a call makes another attempt, with scripted outcomes."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from sequencer.protocol.items.bundle import Bundle, HeightWindow, Leg, TimeWindow
+from sequencer.protocol.items.fees import compute_fee
+from sequencer.protocol.parameters import Parameters
+from sequencer.sdk.errors import NotFinalError, RejectedError
+from sequencer.sdk.sending.journal import JournalEntry, PaymentJournal, Signed, read_journal
+from sequencer.sdk.sending.signing_again import Attempts
+
+IDS = [bytes([number]) * 32 for number in range(5)]
+GENESIS = SimpleNamespace(parameters=Parameters())
+
+
+def make_bundle(*conditions, deps=(), no_wait=False):
+    return Bundle(bytes(32), bytes(32), 0, 0, 0, 0, deps, (Leg(1, bytes(32), conditions, (), None),), no_wait)
+
+
+BUNDLE = make_bundle()
+FEE = 2 * compute_fee(BUNDLE, GENESIS.parameters)
+
+
+@dataclass
+class Receipt:
+    bundle_id: bytes
+    reason: str
+    fee: int = FEE
+    decided_height: int = 7
+    time_ms: int = 0
+    earlier_attempts: tuple = ()
+
+
+async def run(script, bundle=BUNDLE, seconds=60, entry=None, max_price=None, on_sent=lambda: None):
+    """End each attempt after ten seconds with the next reason or error. Return the receipt, and each one's limits."""
+    attempts = Attempts(GENESIS, seconds, entry, max_price)
+    limits = []
+
+    async def send():
+        outcome = script[len(limits)]
+        if outcome is None:
+            await trio.sleep_forever()
+        limits.append((attempts.seconds, attempts.max_price))
+        is_exposed = not isinstance(outcome, RejectedError)
+        attempts.begin(SimpleNamespace(deadline=trio.current_time() + attempts.seconds, is_exposed=is_exposed), bundle)
+        if entry is not None:
+            entry.record(Signed(IDS[len(limits)], b""))
+        on_sent()
+        await trio.sleep(10)
+        if isinstance(outcome, Exception):
+            raise outcome
+        return Receipt(IDS[len(limits)], outcome)
+
+    return await attempts.run(send), limits
+
+
+async def test_three_attempts_share_the_time_and_the_price_and_are_recorded_first(autojump_clock, tmp_path):
+    path = tmp_path / "journal.json"
+    stored = []
+
+    def read():
+        contents = read_journal(path)
+        stored.append((contents.actions["send"][0].id, len(contents.earlier_attempts.get("send", ()))))
+
+    with PaymentJournal.open(path) as journal:
+        receipt, limits = await run(["TIMEOUT"] * 4, entry=JournalEntry(journal, "send"), max_price=10, on_sent=read)
+    assert limits == [(60, 10), (50, 8), (40, 6)]
+    assert [(attempt.bundle_id, attempt.fee) for attempt in receipt.earlier_attempts] == [(IDS[1], FEE), (IDS[2], FEE)]
+    assert stored == [(IDS[1], 0), (IDS[2], 1), (IDS[3], 2)]
+    assert not path.exists()
+
+
+@pytest.mark.parametrize(
+    ("reason", "options"),
+    [
+        ("", {}),
+        ("TIMEOUT:gamma", {}),
+        ("TIMEOUT", {"seconds": 14}),
+        ("TIMEOUT", {"max_price": 2}),
+        ("TIMEOUT", {"bundle": None}),
+        ("TIMEOUT", {"bundle": make_bundle(no_wait=True)}),
+        ("TIMEOUT", {"bundle": make_bundle(deps=(bytes(32),))}),
+        ("TIMEOUT", {"bundle": make_bundle(HeightWindow(0, 7))}),
+        ("TIMEOUT", {"bundle": make_bundle(TimeWindow(0, 1))}),
+    ],
+)
+async def test_there_is_only_one_attempt(autojump_clock, reason, options):
+    receipt, limits = await run([reason, ""], **options)
+    assert (receipt.reason, receipt.earlier_attempts, len(limits)) == (reason, (), 1)
+
+
+@pytest.mark.parametrize("second", [RejectedError(0, "underpriced", {}), None])
+async def test_an_attempt_that_reaches_no_node_leaves_the_abort(autojump_clock, second):
+    receipt, _ = await run(["TIMEOUT", second])
+    assert (receipt.bundle_id, receipt.earlier_attempts) == (IDS[1], ())
+
+
+async def test_an_attempt_that_may_still_run_is_an_error_with_the_earlier_ones(autojump_clock):
+    with pytest.raises(NotFinalError) as raised:
+        await run(["TIMEOUT", NotFinalError(IDS[2], "is not final")])
+    assert [attempt.bundle_id for attempt in raised.value.earlier_attempts] == [IDS[1]]
