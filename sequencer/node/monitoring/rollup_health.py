@@ -1,7 +1,7 @@
 """Warn about external rollups whose executors disagree, certify no roots, or can sign without a majority.
 
-Only validators receive the executors' votes on roots, so only they can see that those differ. A node that executes the
-rollup notices instead that no certificate arrives.
+Only validators receive the executors' votes on roots, so only they can see that those differ. Every node notices that
+no certificate arrives, and clients rely on that to keep an encrypted bundle from a rollup whose executors are away.
 """
 
 from __future__ import annotations
@@ -60,13 +60,15 @@ class RollupHealth(Collector):
                 f"the executors of {name} signed different roots for height {height}, and have certified none since; "
                 "compare their versions and settings, and check that the rollup's execution is deterministic"
             )
-        for rollup in map(genesis.get_rollup, sorted(engine.state.latest.local_rollups)):
-            if rollup.is_external and self._are_roots_overdue(rollup.id):
+        for rollup in genesis.rollups:
+            has_started = engine.state.height >= genesis.get_first_height(rollup.id)
+            if rollup.is_external and has_started and self._are_roots_overdue(rollup.id):
                 height = engine.state.system.get_certified_height(rollup.id)
                 warnings[f"roots_overdue:{rollup.name}"] = (
                     f"{rollup.name} has no certified roots above height {height}; too "
                     "few of its executors can sign, or they disagree, which a validator's /health would report"
                 )
+        for rollup in map(genesis.get_rollup, sorted(engine.state.latest.local_rollups)):
             if danger := describe_even_seats(len(rollup.executors)):
                 warnings[f"even_seats:{rollup.name}"] = f"{danger}; only a new rollup can have another number of seats"
         return warnings
@@ -80,9 +82,16 @@ class RollupHealth(Collector):
 
     def collect(self) -> Iterator[Metric]:
         warnings = self.find_warnings()
-        for code in ("executors_disagree", "roots_overdue"):
-            family = GaugeMetricFamily(f"sequencer_{code}", f"1 if /health has the warning {code}.", labels=["rollup"])
-            for rollup in self._replica.engine.state.amended_genesis.rollups:
+        state = self._replica.engine.state
+        descriptions = {
+            "executors_disagree": "1 if /health has the warning executors_disagree.",
+            "roots_overdue": "1 if this node executes the rollup, and /health has the warning roots_overdue.",
+        }
+        for code, description in descriptions.items():
+            family = GaugeMetricFamily(f"sequencer_{code}", description, labels=["rollup"])
+            for rollup in state.amended_genesis.rollups:
+                # The alert for overdue roots is critical, and the operator of another node cannot end it.
+                is_relevant = code != "roots_overdue" or rollup.id in state.latest.local_rollups
                 if rollup.is_external:
-                    family.add_metric([rollup.name], f"{code}:{rollup.name}" in warnings)
+                    family.add_metric([rollup.name], is_relevant and f"{code}:{rollup.name}" in warnings)
             yield family

@@ -93,6 +93,10 @@ def get_warnings(devnet: Devnet) -> list[str]:
     return sorted(devnet.call("val0", "seq_status")["warnings"])
 
 
+def get_storage_warnings(devnet: Devnet, node: str = "val0") -> list[str]:
+    return sorted(code for code in devnet.call(node, "seq_status")["warnings"] if code.startswith("needed_blocks"))
+
+
 def kill_executors(devnet: Devnet) -> None:
     for name in devnet.executors:
         devnet.wait_for_height([name], devnet.get_height("val0"))

@@ -22,7 +22,7 @@ from tests.integration.devnet.test_executor_outage import (
     RETAINED_HEIGHTS,
     User,
     get_oldest_height,
-    get_warnings,
+    get_storage_warnings,
     kill_executors,
     pass_heights,
     wait_until_pruned,
@@ -68,9 +68,9 @@ def restart_with(devnet: Devnet, node: str, setting: str, value: object) -> None
 def test_A49d_needed_blocks_outgrow_retain_bytes_and_the_node_names_their_rollup_and_size() -> None:
     with Devnet(1, ROLLUPS, options=SMALL_DISK, time="virtual", seed=1) as devnet:
         user, changed_height = start_outage(devnet)
-        assert get_warnings(devnet) == []
+        assert get_storage_warnings(devnet) == []
 
-        user.post_data_until(lambda: get_warnings(devnet))
+        user.post_data_until(lambda: get_storage_warnings(devnet))
         assert WARNING_SHARE <= devnet.get_metrics("val0")['sequencer_needed_blocks_ratio{rollup="paid"}'] < 0.75
         user.post_data_until(lambda: get_needed_bytes(devnet, "paid") > 2 * MIN_RETAIN_BYTES)
 
@@ -80,7 +80,7 @@ def test_A49d_needed_blocks_outgrow_retain_bytes_and_the_node_names_their_rollup
         devnet.heal()
         wait_until_working(devnet, user, ["paid"])
         wait_until_pruned(devnet, changed_height)
-        wait_until(lambda: not get_warnings(devnet), MAX_SECONDS, "the end of the warning")
+        wait_until(lambda: not get_storage_warnings(devnet), MAX_SECONDS, "the end of the warning")
 
 
 @pytest.mark.release
@@ -110,7 +110,7 @@ def test_A49d_last_node_with_needed_blocks_takes_a_snapshot_only_after_the_execu
         devnet.kill("full0")
         restart_with(devnet, "val0", "storage.abandoned_rollups", ["paid"])
         wait_until_pruned(devnet, changed_height + 3 * RETAINED_HEIGHTS)
-        assert get_warnings(devnet) == []
+        assert get_storage_warnings(devnet) == []
 
         devnet.restart("full0")
         wait_until(lambda: "which paid needs" in get_sync_state(devnet, "full0"), MAX_SECONDS, "the refusal")
@@ -151,12 +151,12 @@ def test_A49d_rollup_that_anyone_could_register_holds_back_only_retain_bytes_and
         assert user.send_gold_to("late") == "COMMIT"
         changed_height = devnet.get_height("val0")
 
-        user.post_data_until(lambda: get_warnings(devnet))
-        assert get_warnings(devnet) == ["needed_blocks_filling:late"]
+        user.post_data_until(lambda: get_storage_warnings(devnet))
+        assert get_storage_warnings(devnet) == ["needed_blocks_filling:late"]
         user.post_data_until(lambda: get_oldest_height(devnet) > changed_height + RETAINED_HEIGHTS)
-        assert get_warnings(devnet) == ["needed_blocks_pruned:late"]
+        assert get_storage_warnings(devnet) == ["needed_blocks_pruned:late"]
         assert get_needed_bytes(devnet, "late") < 1.25 * MIN_RETAIN_BYTES
-        assert devnet.call("full0", "seq_status")["warnings"] == {}
+        assert get_storage_warnings(devnet, "full0") == []
 
         peers = [get_peer_address(read_home(devnet.get_home(name))) for name in ("val0", "full0")]
         restart_with(devnet, "late-0", "p2p.peers", peers[:1])
@@ -164,7 +164,7 @@ def test_A49d_rollup_that_anyone_could_register_holds_back_only_retain_bytes_and
         wait_until(lambda: bool(re.search(advice, get_sync_state(devnet, "late-0"))), MAX_SECONDS, "the advice")
         restart_with(devnet, "late-0", "p2p.peers", peers)
         devnet.wait_for_height(["late-0"], devnet.get_height("val0"), MAX_SECONDS)
-        wait_until(lambda: not get_warnings(devnet), MAX_SECONDS, "the end of the warning")
+        wait_until(lambda: not get_storage_warnings(devnet), MAX_SECONDS, "the end of the warning")
 
 
 def is_certifying(devnet: Devnet, rollup: str) -> bool:
