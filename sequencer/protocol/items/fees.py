@@ -27,6 +27,13 @@ GAS_PER_WORK_FEE = 250
 """The gas whose surcharge is based on `fee_per_work`. By default, a fee unit then buys as much gas as a gwei."""
 VERIFICATION_BYTES = 128 << 10
 """What a complete upload counts in addition to its size, because a block verifies only one (W8)."""
+FREE_KEYS = 8
+"""The number of embedded keys that are free for a bundle that is not liable for its wait. It covers two swaps.
+
+Further keys always cost, or a bundle could queue behind one cheap key in order to hold many others.
+"""
+SLOT_FACTOR = 3
+"""A bundle pays the surcharge for its slots this many times, because it may keep them for a whole timeout (A54b)."""
 
 
 class Usage(Struct, frozen=True, gc=False):

@@ -30,6 +30,7 @@ from sequencer.sdk import (
 from sequencer.sdk.connection.transport import Endpoint, Params
 from sequencer.sdk.encryption import round_gas
 from sequencer.sdk.errors import NotFinalError, RejectedError
+from sequencer.sdk.plaintext_costs import estimate_waiting
 from sequencer.sdk.verification.epoch_sync import get_time_ms
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.integration.sdk.test_client import build_swap, producing_blocks
@@ -91,7 +92,7 @@ async def test_repeated_send_of_a_signed_bundle_returns_its_receipt_and_pays_onc
         signed = sign_bundle(make_payment(client).build(carol, 0, 0), [ALICE, carol])
         encrypted = await client.encrypt(signed, carol)
         assert repr(encrypted.plaintext) not in repr(encrypted)
-        await client.pay(ALICE, carol.address, encrypted.fee)
+        await client.pay(ALICE, carol.address, encrypted.fee + estimate_waiting(signed.bundle, client.genesis).lowest)
         first = await client.send_and_wait(signed, encrypt=True, payer=carol)
         balance = node.engine.state.system.get_fee_balance(carol.address)
         second = await client.send_and_wait(signed, encrypt=True, payer=carol)
