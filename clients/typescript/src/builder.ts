@@ -229,7 +229,7 @@ const read = (key: string): Access => ({ key, mode: "read" });
 const write = (key: string): Access => ({ key, mode: "write" });
 
 /** Returns the keys that a leg on a built-in VM touches if it succeeds (specs/core/vms.md, "Built-in VMs"). */
-function impliedAccess(signer: Hex, conditions: Condition[], operations: Operation[]): Access[] {
+export function impliedAccess(signer: Hex, conditions: Condition[], operations: Operation[]): Access[] {
   const conditionKeys = conditions.flatMap((condition) => {
     if (condition.kind === "nonceIs") return [write(accountNonceKey(signer))];
     return "key" in condition ? [read(condition.key)] : [];

@@ -19,6 +19,7 @@ const TAGS = {
   COMMITMENT: "ssq-cmmt",
   VALIDATORS: "ssq-vals",
   EPOCH_SEED: "ssq-seed",
+  SCHEDULE: "ssq-schd",
   MERKLE_LEAF: "ssq-mlef",
   MERKLE_NODE: "ssq-mnod",
   MERKLE_ROOT: "ssq-mrot",

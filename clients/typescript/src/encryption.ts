@@ -1,10 +1,11 @@
 /** Encrypts a signed item so that the validators can read it only after its position is final (H4, H5, H11). */
-import { bytesToHex, hexToBytes, type Hex } from "viem";
-import { DEFAULT_MAX_PRICE } from "./builder.js";
+import { bytesToHex, hexToBytes, size, type Hex } from "viem";
+import { DEFAULT_MAX_PRICE, type Prices } from "./builder.js";
 import { signBundle, type Bundle } from "./bundle.js";
 import { isClosing } from "./commitment.js";
 import { chain, verifyChain } from "./chain.js";
 import * as c from "./codec.js";
+import { estimateAdmission, estimateEncryption, estimateWaiting, hiddenGas, totalCost } from "./costs.js";
 import { hash, type Account } from "./crypto.js";
 import { ensure } from "./errors.js";
 import { signEvmBundle, type EvmBundle } from "./evm.js";
@@ -100,21 +101,54 @@ async function seal(
   return { signed: await signBundle(bundle, accounts), plaintext };
 }
 
-type RollupReports = { rollups: { name: string; is_suspended?: boolean; awaits_first_roots?: boolean }[] };
+/** The fields that the checks read from the results of `seq_getAccount`, `seq_status` and `seq_getDirectory`. */
+type PayerReport = { height: number; time_ms: number; fee_balance: string; prices: Prices };
+type RollupReports = {
+  rollups: { name: string; is_suspended?: boolean; awaits_first_roots?: boolean }[];
+  warnings?: Record<string, string>;
+};
+type Ask = <T>(method: string, params?: object) => Promise<T>;
 
 /**
- * Refuses a plaintext that would be revealed and then abort at once, because it needs a suspended rollup (A13b, A53).
+ * Throws a MalformedError if a plaintext would be revealed without running, according to a node's state (H11).
  *
  * The requests are the same for every plaintext, so that they tell the node nothing about it.
  */
-export async function checkNotSuspended(genesis: Genesis, bundle: Bundle, ask: (method: string) => Promise<RollupReports>) {
+export async function checkSendable(genesis: Genesis, bundle: Bundle, { signed }: EncryptedBundle, ask: Ask) {
+  const payer = await ask<PayerReport>("seq_getAccount", { address: bundle.payer });
+  // An encrypted bundle that does not accept its own prices stays secret, and a node says why.
+  const encryption = estimateEncryption(genesis, bundle.sequence, size(signed.item), roundGas(genesis, hiddenGas(genesis, bundle)));
+  const fee = totalCost(genesis, estimateAdmission(genesis, bundle), payer.prices, bundle.maxPrice);
+  const deposit = totalCost(genesis, estimateWaiting(genesis, bundle), payer.prices, bundle.maxPrice);
+  const needed = totalCost(genesis, encryption, payer.prices) + fee + deposit;
+  const funds = `an account with a fee balance of ${needed} for both fees and a deposit of ${deposit}, but it has ${payer.fee_balance}`;
+  c.check(BigInt(payer.fee_balance) >= needed, "bundle.payer", funds);
+  checkWindows(bundle, payer);
+  await checkExecutors(genesis, bundle, ask);
+}
+
+/** Refuses a plaintext whose condition on the block's time or height would fail in the next block (A10). */
+function checkWindows({ legs }: Bundle, payer: PayerReport): void {
+  const [nowMs, height] = [BigInt(Math.max(Date.now(), payer.time_ms)), BigInt(payer.height) + 1n];
+  legs.forEach(({ conditions }, i) => {
+    const isClosed = conditions.some(
+      (each) => (each.kind === "timeWindow" && each.lowMs > nowMs) || (each.kind === "heightWindow" && (height < each.low || height > each.high)),
+    );
+    c.check(!isClosed, `bundle.legs[${i}]`, "sent within its windows, or it is revealed without running");
+  });
+}
+
+/** Refuses a plaintext that needs a rollup on which it would abort at once or time out (A13b, A53). */
+async function checkExecutors(genesis: Genesis, bundle: Bundle, ask: Ask) {
   if (!genesis.rollups.some(({ kind }) => kind === "external")) return;
-  const [status, directory] = await Promise.all([ask("seq_status"), ask("seq_getDirectory")]);
+  const [status, directory] = await Promise.all([ask<RollupReports>("seq_status"), ask<RollupReports>("seq_getDirectory")]);
   bundle.legs.forEach((leg, i) => {
     const sends = leg.operations.filter(({ name }) => name === "send").map((send) => Number(send.arguments[0]));
     for (const { id, name } of genesis.rollups.filter(({ id }) => id === leg.rollup || sends.includes(id))) {
       const needsVerdict = id === leg.rollup && !bundle.noVerdict;
-      const isUnresponsive = needsVerdict && status.rollups.some((rollup) => rollup.name === name && rollup.is_suspended);
+      const isSuspended = status.rollups.some((rollup) => rollup.name === name && rollup.is_suspended);
+      // Only a timeout suspends a rollup, so an idle one can be dead without that.
+      const isUnresponsive = needsVerdict && (isSuspended || `roots_overdue:${name}` in (status.warnings ?? {}));
       const isNew = directory.rollups.some((rollup) => rollup.name === name && rollup.awaits_first_roots);
       c.check(!isUnresponsive && !isNew, `bundle.legs[${i}]`, `sent once the executors of ${name} are back, or it is revealed without running`);
     }
@@ -137,8 +171,7 @@ export async function encryptBundle(genesis: Genesis, bundle: Bundle, accounts: 
   const deadlines = bundle.legs
     .flatMap((leg) => leg.conditions)
     .flatMap((condition) => (condition.kind === "timeWindow" ? [(condition.highMs - 999n) / 1000n] : []));
-  const operations = bundle.legs.flatMap((leg) => (leg.entries.length > 0 ? leg.operations : []));
-  const gas = operations.reduce((sum, each) => sum + (each.arguments[0] as bigint), 0n);
+  const gas = hiddenGas(genesis, bundle);
   const fields = limitValidity(bundle, deadlines);
   return seal(genesis.networkId, await signBundle(bundle, accounts), fields, roundGas(genesis, gas), accounts, committees);
 }
@@ -154,6 +187,7 @@ export const payerMarker = (genesis: Genesis, fields: PublicFields) =>
 
 function roundGas(genesis: Genesis, needed: bigint): bigint {
   const limit = BigInt(genesis.parameters.evmMaxItemGas);
+  c.check(needed <= limit, "bundle.legs", `split, because they need ${needed} gas and at most ${limit} can be declared`);
   let declared = needed && MIN_DECLARED_GAS;
   while (declared < needed) declared *= 2n;
   return declared < limit ? declared : limit;

@@ -341,14 +341,31 @@ test("an encrypted bundle expires no later than its plaintext", async () => {
   }
 });
 
-test("a bundle for a suspended rollup is not encrypted", async (t) => {
+for (const [state, status] of Object.entries({
+  suspended: { rollups: [{ name: "gamma", is_suspended: true }] },
+  silent: { rollups: [], warnings: { "roots_overdue:gamma": "" } },
+})) {
+  test(`a bundle for a ${state} rollup is not encrypted`, async (t) => {
+    const request = client.request.bind(client);
+    t.mock.method(client, "request", (method: string, params?: object) =>
+      method === "seq_status" ? Promise.resolve(status) : request(method, params),
+    );
+    await assert.rejects(client.encryptBundle({ payer: alice.address, legs: [{ rollup: "gamma" }] }, [alice]), /legs\[0\]: .*gamma/);
+    await client.encryptBundle({ payer: alice.address, legs: [{ rollup: "alpha" }] }, [alice]);
+  });
+}
+
+test("a bundle is not encrypted if its payer lacks the deposit, or before its window", async (t) => {
+  const conditions = [{ kind: "timeWindow" as const, lowMs: BigInt(Date.now() + 60_000), highMs: BigInt(Date.now() + 90_000) }];
+  await assert.rejects(client.encryptBundle({ payer: alice.address, legs: [{ rollup: "alpha", conditions }] }, [alice]), /windows/);
   const request = client.request.bind(client);
-  const rollups = [{ name: "gamma", is_suspended: true }];
-  t.mock.method(client, "request", (method: string, params?: object) =>
-    method === "seq_status" ? Promise.resolve({ rollups }) : request(method, params),
-  );
-  await assert.rejects(client.encryptBundle({ payer: alice.address, legs: [{ rollup: "gamma" }] }, [alice]), /legs\[0\]: .*gamma/);
-  await client.encryptBundle({ payer: alice.address, legs: [{ rollup: "alpha" }] }, [alice]);
+  t.mock.method(client, "request", async (method: string, params?: object) => {
+    const result = await request<object>(method, params);
+    return method === "seq_getAccount" ? { ...result, fee_balance: "55000" } : result;
+  });
+  const legs = [pay("alpha", bob.address, 1n), pay("gamma", bob.address, 1n)];
+  await assert.rejects(client.encryptBundle({ payer: alice.address, legs }, [alice]), /bundle\.payer: .*deposit/);
+  await client.encryptBundle({ payer: alice.address, legs: legs.slice(0, 1) }, [alice]);
 });
 
 test("an encrypted wrapper with a prepared header commits", async () => {
@@ -356,7 +373,7 @@ test("an encrypted wrapper with a prepared header commits", async () => {
   const nonce = Number(await client.requestChain("outer", "eth_getTransactionCount", account.address, "pending"));
   const legs = [{ rollup: "outer", account, to: newAddress(20), gas: 100_000n, nonce }];
   const wrapper = await buildWrapper(genesis, { ...header, legs });
-  const encrypted = await encryptBundle(genesis, wrapper, [alice], await client.getRecipients());
+  const encrypted = await client.encryptBundle(wrapper, [alice]);
   assert.equal((await client.sendEncrypted(encrypted)).status, "committed");
 });
 

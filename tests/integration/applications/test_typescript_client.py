@@ -13,11 +13,15 @@ from typing import Any
 import pytest
 
 from sequencer.api.typed_addresses import format_address
-from sequencer.sdk import private_rollups
+from sequencer.protocol.codec import encode
+from sequencer.protocol.items.extensions.secured_bundle import compute_hidden_gas
+from sequencer.sdk import Account, BundleBuilder, operation, private_rollups
+from sequencer.sdk.plaintext_costs import estimate_admission, estimate_waiting
 from sequencer.sdk.private_rollups.entries import open_entry
 from sequencer.sdk.private_rollups.keys import Secret
 from sequencer.testing import ledger
 from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.addresses import make_address
 from tests.support.devnet import start_devnet
 from tests.support.guides import read_blocks
@@ -147,6 +151,37 @@ def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(
         GAMMA_RPC=urls["gamma-0"],
         BOOK_RPC=urls["book-0"],
     )
+
+
+@pytest.mark.parametrize("validators", [1, 7])
+def test_plaintext_needs_the_same_funds_and_gas_as_in_python(package: Path, validators: int) -> None:
+    secured = "safe:transfer:executors=1:security=optimistic,vault:transfer:executors=1:security=validity"
+    layout = f"alpha:transfer,beta:transfer,gamma:transfer:executors=1,{secured}"
+    genesis = generate_network(DevnetConfig(validators=validators, rollups=layout, seed=1)).genesis
+    prices = {name: {"gas": 2, "slots": 3, "keys": 5} for name in ("alpha", "gamma", "safe", "vault")}
+    prices["alpha"]["state"] = 7
+    payer = Account(bytes(32))
+    payments = [operation("transfer", "gold", make_address(number), 1) for number in range(12)]
+    send = operation("send", genesis.get_rollup_by_name("vault").id, "gold", payer.address, 1)
+    cases = []
+    for legs in (
+        {"alpha": payments[:1]},
+        {"alpha": payments, "beta": [send]},
+        {"alpha": payments[:1], "gamma": payments[:1]},
+        {"gamma": payments[:1], "safe": payments},
+        {"vault": payments[:1]},
+    ):
+        builder = BundleBuilder(genesis)
+        for rollup, operations in legs.items():
+            builder.add_leg(rollup, payer, operations)
+        bundle = builder.build(payer, 0, 0)
+        costs = [estimate(bundle, genesis) for estimate in (estimate_admission, estimate_waiting)]
+        expected = [compute_hidden_gas(bundle, genesis.item_rules.secured_kinds)]
+        expected += [cost.compute_total(prices, 7, genesis) for cost in costs]
+        cases.append({"bundle": encode(bundle).hex(), "expected": expected})
+    values = {"genesis": genesis.to_bytes().hex(), "prices": prices, "cases": cases}
+    (package / "costs.json").write_text(json.dumps(values))
+    run_node(package, "dist/test/costs.test.js")
 
 
 def test_keys_are_respelt_or_refused_as_in_python(package: Path) -> None:
