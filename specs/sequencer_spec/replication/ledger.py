@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from sequencer_spec.claims import SumNode
 from sequencer_spec.encoding import decode
 from sequencer_spec.execution.block import admit_encrypted_bundles, apply_items, begin_block, end_block
-from sequencer_spec.execution.commitment import compute_commitment, list_execution_entries
+from sequencer_spec.execution.commitment import compute_commitment, list_execution_entries, list_outcomes
 from sequencer_spec.execution.decryption import Decryption
 from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.state import Environment
@@ -73,8 +73,7 @@ class Ledger:
             _COMMITMENTS[key] = compute_commitment(self.state, self._header, parent_digest)
         self.commitments.append(_COMMITMENTS[key])
 
-        leaves = [decision.leaf for decision in self.state.decisions]
-        self.outcomes.append(sorted(leaves))
+        self.outcomes.append(list_outcomes(self.state))
         return self.commitments[-1]
 
     def get_committee(self, epoch: Epoch) -> Committee:

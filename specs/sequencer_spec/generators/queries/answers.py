@@ -15,7 +15,7 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.evm_blocks import encode_receipts
 from sequencer_spec.evm_calls import encode_system_transaction
 from sequencer_spec.execution.certificates import check_attestation, find_undecided
-from sequencer_spec.execution.commitment import list_execution_entries
+from sequencer_spec.execution.commitment import list_execution_entries, list_outcomes
 from sequencer_spec.execution.deadlines import count_ticks_left
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.development import list_mined_items
@@ -160,7 +160,7 @@ class _Answers:
         return to_wire(self._prove_item(self._state.height, index)) if 0 <= index < len(self._state.items) else None
 
     def answer_outcome(self, item_id: str, height: Height) -> Json:
-        outcomes = sorted(decision.leaf for decision in self._state.decisions)
+        outcomes = list_outcomes(self._state)
         index = [outcome.bundle_id for outcome in outcomes].index(from_hex(item_id))
         entry, _ = self._find_decision(item_id)
         inclusion = self._prove_item(height, entry.index)
