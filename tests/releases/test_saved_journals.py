@@ -31,10 +31,14 @@ def read_journals(file: Path, *, of_bridge: bool) -> dict[str, dict[str, str]]:
 
 @contextmanager
 def start_devnet(journals: dict[str, dict[str, str]]) -> Iterator[Devnet]:
-    """Start a devnet with the id of the journals' network, which an upgrade would have kept."""
+    """Start a devnet with the id of the journals' network, which an upgrade would have kept.
+
+    That is also its genesis hash, because an upgraded network accepts the evidence that was signed under it (K3).
+    """
     (network_id,) = {Path(saved["path"]).parts[1] for saved in journals.values()}
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Genesis, "network_id", property(lambda _: bytes.fromhex(network_id)))
+        for name in ("network_id", "hash"):
+            patch.setattr(Genesis, name, property(lambda _: bytes.fromhex(network_id)))
         with Devnet(1, ROLLUPS, options=OPTIONS, time="virtual", seed=1, strict=False) as devnet:
             yield devnet
 
