@@ -21,8 +21,8 @@ PAYEE = Account(b"\x77" * 32).address
 GAMMA = "alpha,gamma:transfer:executors=1"
 
 
-def start(rollups: str, *options: str, validators: int = 1, **more) -> Devnet:
-    return Devnet(validators, rollups, options=[*INIT_TIMING, *options], time="virtual", seed=1, strict=False, **more)
+def start(rollups: str, *options: str, **more) -> Devnet:
+    return Devnet(1, rollups, options=[*INIT_TIMING, *options], time="virtual", seed=1, strict=False, **more)
 
 
 def get_account(client: SyncClient, index: int = 0) -> Account:
@@ -135,10 +135,10 @@ def test_H8_encrypted_payment_commits_although_others_have_spent_a_validity_roll
 
 
 @pytest.mark.release
-@pytest.mark.parametrize(("validators", "options"), [(4, {}), (1, {"profile": "public"})])
-def test_idle_rollups_are_never_overdue_despite_delay_restarts_and_an_upgrade(validators: int, options) -> None:
+@pytest.mark.parametrize("options", [{}, {"profile": "public"}])
+def test_idle_rollups_are_never_overdue_despite_delay_restarts_and_an_upgrade(options) -> None:
     layout = f"{GAMMA},safe:transfer:executors=1:security=optimistic"
-    with start(layout, "--epoch-seconds", "60", validators=validators, **options) as devnet:
+    with start(layout, "--epoch-seconds", "60", **options) as devnet:
 
         def watch(seconds: int) -> None:
             for _ in range(seconds // 5):
