@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-import time
 from pathlib import Path
+from threading import Event
 
 import pytest
 
@@ -44,7 +44,7 @@ def test_idle_rollup_with_dead_executors_gets_no_encrypted_bundle_until_they_ret
     with start(GAMMA) as devnet, SyncClient(devnet.get_url("val0")) as client:
         alice = get_account(client)
         devnet.kill("gamma-0")
-        time.sleep(120)
+        Event().wait(120)
         status = client.get_status()
         assert (list(status.warnings), status.problems) == (["roots_overdue:gamma"], {})
         assert devnet.get_metrics("val0")['sequencer_roots_overdue{rollup="gamma"}'] == 0
@@ -130,7 +130,7 @@ def test_H8_encrypted_payment_commits_although_others_have_spent_a_validity_roll
         height = client.transact(make_payment(client, alice, "vault"), alice).height
         payment = make_payment(client, bob, "vault")
         client.send_many([sign_bundle(payment.build(bob, number, height), [bob]) for number in range(20)])
-        time.sleep(0.3)
+        Event().wait(0.3)
         assert client.transact(make_payment(client, alice, "vault"), alice, encrypt=True).status is Status.COMMIT
 
 
@@ -142,7 +142,7 @@ def test_idle_rollups_are_never_overdue_despite_delay_restarts_and_an_upgrade(op
 
         def watch(seconds: int) -> None:
             for _ in range(seconds // 5):
-                time.sleep(5)
+                Event().wait(5)
                 assert not [code for code in get_warnings(devnet) if code.startswith("roots_overdue")]
 
         for node in ("val0", "gamma-0", "safe-0"):
