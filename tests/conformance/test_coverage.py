@@ -25,6 +25,7 @@ COMBINATIONS: dict[str, list[str]] = {
     Extension.ENCRYPTION: [
         "H4.4",  # An encrypted bundle cannot be forced through the L1.
         *("H5.3", "H5.4"),  # These concern the markers of Ethereum transactions.
+        "H8.3",  # This concerns the gas of secured rollups.
     ],
     Extension.BRIDGE: [
         *("B4.11", "B8.6", "B8.7"),  # These concern Ethereum transactions that are held back or forced.

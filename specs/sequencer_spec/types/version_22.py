@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
-from sequencer_spec.encoding import U64, convert, decode_value, encode, require, to_array
+from sequencer_spec.encoding import U64, DecodeError, convert, decode_value, encode, require, to_array
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.primitives import Digest
@@ -16,10 +16,6 @@ class Bundle22(Bundle):
     """A bundle of version 22, in the layout of a snapshot (U8)."""
 
     decide_within: U64 = 0
-
-    def validate(self) -> None:
-        """Check that `no_verdict`, which its id does not cover, follows from its timeout (U8)."""
-        require(self.no_verdict == (self.decide_within == 0), "no_verdict says whether decide_within is 0")
 
     @cached_property
     def id(self) -> Digest:
@@ -52,4 +48,6 @@ def _read_bundle_22(value: Any) -> Bundle22 | None:
         case _:
             return None
     bundle: Bundle22 = convert(fields, Bundle22)
+    # The id does not cover `no_verdict`.
+    require(bundle.no_verdict == (bundle.decide_within == 0), "no_verdict contradicts decide_within", DecodeError)
     return bundle
