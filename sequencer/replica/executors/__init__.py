@@ -15,6 +15,6 @@ and the inputs on which it relies. The verdict is *final* once the log has confi
 * `nonce_prediction` tells the former which Ethereum legs on embedded rollups will have the right nonces.
 * `root_schedule` chooses the heights at which the attester also signs the rollup's roots.
 * `verdict_lists` says which list holds a verdict, and who needs that list.
-* `verdict_pool` and `report_pool` combine votes into certificates. `early_votes` holds the lists on future blocks.
+* `verdict_pool` and `report_pool` combine votes into certificates. `future_lists` holds the lists on future blocks.
 * `attestation_exchange` connects the attester and the pools to the replica.
 """

@@ -22,7 +22,7 @@ from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVo
 from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.executors.attester import Attester, ExecutorStatus, pack_votes
-from sequencer.replica.executors.early_votes import EarlyVotes
+from sequencer.replica.executors.future_lists import FutureLists
 from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.replica.executors.report_pool import ReportPool, has_bonded_signers
 from sequencer.replica.executors.verdict_pool import VerdictPool
@@ -62,7 +62,7 @@ class AttestationExchange:
         self._verifier = verifier
         self._verdicts = VerdictPool(engine)
         self._reports = ReportPool(engine)
-        self._early = EarlyVotes()
+        self._future = FutureLists()
         self._counters = VoteCounters()
         self._identity = identity
         self._attester: Attester | None = None
@@ -128,7 +128,7 @@ class AttestationExchange:
                 self._verdicts.size, undecided * len(self._amended_genesis.rollups)
             ),
             **self._reports.get_bounds(),
-            **self._early.get_bounds(),
+            **self._future.get_bounds(),
             "client_results": self._bound_by_pending(
                 self.session.cached_results if self.session else 0, undecided * MAX_RESULTS_PER_BUNDLE
             ),
@@ -176,7 +176,7 @@ class AttestationExchange:
         if not self._has_validator_keys and (is_own_rollup or not is_list):
             return True  # An executor needs only the verdicts of other rollups.
         if is_list and attestation.height > self._engine.state.height:
-            if not self._early.add(vote, self._engine.state.height, self._seat_count):
+            if not self._future.add(vote, self._engine.state.height, self._seat_count):
                 self._counters.postponed += 1
             return True
         pool = self._verdicts if is_list else self._reports
@@ -240,7 +240,7 @@ class AttestationExchange:
             self._update_idleness(self._attester.rollup, executed)
         if self._engine.state.amended_genesis is not self._amended_genesis:
             self._follow_directory()
-        for vote in self._early.pop(self._engine.state.height):
+        for vote in self._future.pop(self._engine.state.height):
             self._add(vote)
 
     def _update_idleness(self, rollup: RollupId, executed: ExecutedBlock) -> None:

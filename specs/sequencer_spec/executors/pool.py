@@ -22,7 +22,7 @@ from sequencer_spec.types.attestation import (
 )
 from sequencer_spec.types.primitives import RollupId
 
-EARLY_HEIGHTS = 32
+FUTURE_HEIGHTS = 32
 
 
 def would_take_effect(state: ChainState, attestation: Attestation) -> bool:
@@ -91,7 +91,7 @@ class Pool:
         if vote.executor >= len(self._keys.get(attestation.rollup, [])):
             return False
 
-        if isinstance(attestation, VerdictList) and state.height < attestation.height <= state.height + EARLY_HEIGHTS:
+        if isinstance(attestation, VerdictList) and state.height < attestation.height <= state.height + FUTURE_HEIGHTS:
             self._early.append(vote)
             return True
 

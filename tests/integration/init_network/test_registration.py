@@ -20,7 +20,7 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.extensions.wrapper import make_plain_leg
-from sequencer.replica.executors.early_votes import EARLY_HEIGHTS
+from sequencer.replica.executors.future_lists import FUTURE_HEIGHTS
 from sequencer.replica.executors.report_pool import IDLE_HEIGHTS
 from tests.support.core.executors import make_list
 from tests.support.core.vote_receiver import VoteReceiver
@@ -110,13 +110,13 @@ def test_unsolicited_verdicts_are_never_verified_cost_a_block_nothing_and_expire
 
     before = count_calls(follow_block)
     ids = (os.urandom(32) for _ in range(8_192))
-    height = network.engine.state.height + EARLY_HEIGHTS
+    height = network.engine.state.height + FUTURE_HEIGHTS
     for bundle_id in ids:
         verdict = BundleVerdict(NEW, bundle_id, Verdict.YES, "", (), bundle_id)
         validator.receive(network.vote(make_list(verdict, height=height)))
-    assert validator.exchange.get_bounds()["early_votes"][0] == 8_192
+    assert validator.exchange.get_bounds()["future_lists"][0] == 8_192
     assert count_calls(follow_block) < before + 10
-    for _ in range(EARLY_HEIGHTS):
+    for _ in range(FUTURE_HEIGHTS):
         network.run()
         follow_block()
     assert {size for size, _ in validator.exchange.get_bounds().values()} == {0}

@@ -41,7 +41,7 @@ FLOODS: dict[str, Flood] = {
     "future_commitments": Flood(votes.sign_future_commitments, ("commitment_votes_per_signer",)),
     "evidence": Flood(votes.send_evidence, ("evidence_per_signer",)),
     "long_chain": Flood(votes.build_long_chain, ("headers_finalized", "own_commitments"), parameters=FAST_VIEWS),
-    "unknown_bundles": Flood(votes.attest_unknown_bundles, ("early_votes",)),
+    "unknown_bundles": Flood(votes.attest_unknown_bundles, ("future_lists",)),
     "long_lane": Flood(data.push_long_lane, ("lane_chain",)),
     "lane_gaps": Flood(data.push_with_gaps, ("lane_reorder_buffer",)),
     "large_batches": Flood(data.push_large_batches, ("lane_retained_bytes",)),

@@ -13,7 +13,7 @@ from sequencer.protocol.items.attestation import BundleVerdict, Verdict, Verdict
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.signing import SignatureKind
 from sequencer.replica.certification import certifier
-from sequencer.replica.executors.early_votes import EARLY_HEIGHTS, MAX_EARLY_WEIGHT
+from sequencer.replica.executors.future_lists import FUTURE_HEIGHTS, MAX_FUTURE_WEIGHT
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from tests.support.floods.harness import FloodHarness
 
@@ -93,9 +93,9 @@ def attest_unknown_bundles(harness: FloodHarness) -> None:
         (rollup.id, seat) for rollup in harness.simulation.genesis.rollups for seat in range(len(rollup.executors))
     ]
     for index, (rollup, seat) in enumerate(seats):
-        weight = MAX_EARLY_WEIGHT // (2 * len(seats) if index else 1)
+        weight = MAX_FUTURE_WEIGHT // (2 * len(seats) if index else 1)
         for revision in range(10 + weight // VERDICTS_PER_LIST):
-            harness.receive_attestation(_make_list(rollup, height + EARLY_HEIGHTS // 2, revision), seat)
+            harness.receive_attestation(_make_list(rollup, height + FUTURE_HEIGHTS // 2, revision), seat)
         harness.check_bounds()
 
 

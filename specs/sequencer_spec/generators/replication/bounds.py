@@ -81,7 +81,7 @@ def _add_executor_votes(suite: Suite) -> None:
     bundle = scenario.add_bundle(put(OWN))
     block = scenario.extend()
     yes = scenario.predict(bundle)
-    # The table `early_votes` holds 16,384 verdicts and outputs. Each list counts 1,024, so the 17th exceeds it.
+    # The table `future_lists` holds 16,384 verdicts and outputs. Each list counts 1,024, so the 17th exceeds it.
     _flood(scenario, yes, count=17, outputs=1_023)
     scenario.deliver(block)
     scenario.expect_relayed([])

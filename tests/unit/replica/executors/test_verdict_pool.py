@@ -24,7 +24,7 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
-from sequencer.replica.executors import attestation_exchange, early_votes, report_pool, verdict_pool
+from sequencer.replica.executors import attestation_exchange, future_lists, report_pool, verdict_pool
 from sequencer.replica.executors.verdict_lists import INITIAL_ALLOWANCE, MAX_SHARED_OUTPUTS
 from sequencer.testing.byzantine.executors import invert
 from tests.support.core.committee import INVALID_SIGNATURE
@@ -199,7 +199,7 @@ def test_A9_forged_vote_discards_the_rest_of_its_message_and_uses_no_allowance(q
 def test_A14k_early_lists_survive_a_flood_and_are_verified_only_after_their_block(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(early_votes, "MAX_EARLY_WEIGHT", 16)
+    monkeypatch.setattr(future_lists, "MAX_FUTURE_WEIGHT", 16)
     queue = Queue()
     for number in range(20):
         queue.receive(*sign([0], replace(queue.guess(number), rollup=DELTA)))

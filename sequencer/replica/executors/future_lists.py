@@ -1,6 +1,6 @@
 """Hold lists of verdicts on blocks that this node has not executed yet, without verifying them (A14k).
 
-Such a list may only be early, but nobody has paid for it until its bundles are ordered. It therefore costs one
+Such a list may only be ahead of this node, but nobody has paid for it until its bundles are ordered. It therefore costs one
 insertion and one removal, and nothing in the blocks between them.
 """
 
@@ -12,13 +12,13 @@ from sequencer.protocol.bounds import TableBounds, measure_miscount
 from sequencer.protocol.items.attestation import ExecutorVote, VerdictList
 from sequencer.protocol.primitives import Height, RollupId
 
-MAX_EARLY_WEIGHT = 16_384
+MAX_FUTURE_WEIGHT = 16_384
 """The limit on the held verdicts and their outputs. Half of it is reserved in equal shares for the seats."""
-EARLY_HEIGHTS = 32
+FUTURE_HEIGHTS = 32
 """A list is dropped if its block is further ahead than this."""
 
 
-class EarlyVotes:
+class FutureLists:
     """Holds unverified lists until their blocks are executed. Executors resend the ones that are dropped."""
 
     def __init__(self) -> None:
@@ -30,8 +30,8 @@ class EarlyVotes:
         """Return the size and limit of each table (I11)."""
         held = sum(_weigh(vote) for votes in self._votes.values() for vote in votes)
         return {
-            "early_votes": (self.weight, MAX_EARLY_WEIGHT),
-            "early_vote_miscount": measure_miscount(self.weight - held, self._weights.total() - held),
+            "future_lists": (self.weight, MAX_FUTURE_WEIGHT),
+            "future_list_miscount": measure_miscount(self.weight - held, self._weights.total() - held),
         }
 
     def add(self, vote: ExecutorVote, executed: Height, seat_count: int) -> bool:
@@ -43,12 +43,12 @@ class EarlyVotes:
         if vote in self._votes.get(height, ()):
             return True
         weight = _weigh(vote)
-        share = MAX_EARLY_WEIGHT // (2 * seat_count)
+        share = MAX_FUTURE_WEIGHT // (2 * seat_count)
         if self._weights[vote.attestation.rollup, vote.executor] + weight <= share:
-            limit = MAX_EARLY_WEIGHT
+            limit = MAX_FUTURE_WEIGHT
         else:
-            limit = MAX_EARLY_WEIGHT // 2 + share
-        if self.weight + weight > limit or height > executed + EARLY_HEIGHTS:
+            limit = MAX_FUTURE_WEIGHT // 2 + share
+        if self.weight + weight > limit or height > executed + FUTURE_HEIGHTS:
             return False
         self._votes.setdefault(height, {})[vote] = None
         self._count(vote, 1)
