@@ -11,7 +11,7 @@ While links are missing, a validator also adds the L1's entries without leading,
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
 from sequencer.execution.engine.executed_state import ExecutedState
@@ -19,6 +19,8 @@ from sequencer.ordering.lanes.lanes import Lanes
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.items.attestation import ExecutorCertificate
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.extensions.accusation import Accusation
 from sequencer.protocol.items.inbox_checks import CertifiedRange
 from sequencer.protocol.primitives import Cut, Instant, ValidatorIndex
@@ -42,11 +44,12 @@ class ItemSource(Protocol):
     def may_have_items(self) -> bool:
         """Whether `list_missing` can return anything. This is much cheaper than calling it."""
 
-    def list_missing(self, carried: Sequence[RelayedItem]) -> list[MissingItem]:
+    def list_missing(self, carried: Sequence[RelayedItem], bundles: Iterable[Bundle]) -> list[MissingItem]:
         """Return the items that the log would still lack after the `carried` ones, the most important first.
 
         The carried items have passed only the stateless checks. One that execution would refuse must not count, or a
         faulty validator could suppress an item for ever by putting a useless copy into each of its batches.
+        `bundles` are those of the same unexecuted batches.
         """
 
 
@@ -100,16 +103,22 @@ class LeaderRelay:
             return []
         carried: list[RelayedItem] = []
         unchecked: set[bytes] = set()
+        checked_batches = []
         for batch in self._list_unexecuted_batches(cut):
             results = self._checks.get_batch(batch)
             if results is None:
                 unchecked.update(decode_payload(batch.payload))
                 continue
+            checked_batches.append(results)
             for _, checked in results:
                 if not isinstance(checked, RelayedItem):
                     break  # A correct validator puts these items first.
                 carried.append(checked)
-        found = [missing for source in sources for missing in source.list_missing(carried)]
+
+        def iterate_bundles() -> Iterator[Bundle]:  # Usually no source needs them, and there can be thousands.
+            return (item.bundle for results in checked_batches for _, item in results if type(item) is SignedBundle)
+
+        found = [missing for source in sources for missing in source.list_missing(carried, iterate_bundles())]
         return [missing for missing in found if missing.item not in unchecked]
 
     def _list_unexecuted_batches(self, cut: Cut) -> Iterator[Batch]:

@@ -19,9 +19,11 @@ from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.effects import CallExecutionClient, PublishExecutorVotes, PublishItems
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote, VerdictList
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.executors.attester import Attester, ExecutorStatus, pack_votes
+from sequencer.replica.executors.early_pool import EarlyPool
 from sequencer.replica.executors.future_lists import FutureLists
 from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.replica.executors.report_pool import ReportPool, has_bonded_signers
@@ -63,6 +65,7 @@ class AttestationExchange:
         self._verdicts = VerdictPool(engine)
         self._reports = ReportPool(engine)
         self._future = FutureLists()
+        self._early = EarlyPool(engine, verifier)
         self._counters = VoteCounters()
         self._identity = identity
         self._attester: Attester | None = None
@@ -82,6 +85,7 @@ class AttestationExchange:
                 # The votes of a replaced key no longer count, and must not use up its successor's allowance (A52).
                 self._verdicts.forget_votes(rollup)
                 self._reports.forget_votes(rollup)
+                self._early = EarlyPool(self._engine, self._verifier)
         identity = self._identity
         if identity is None or identity.rollup not in self._amended_genesis.item_rules.executor_sets:
             return
@@ -101,6 +105,7 @@ class AttestationExchange:
             self._engine = engine
             self._verdicts = VerdictPool(engine)
             self._reports = ReportPool(engine)
+            self._early = EarlyPool(engine, self._verifier)
             if self._attester is not None:
                 self._attester.rebind(engine)
             self._follow_directory()
@@ -129,6 +134,8 @@ class AttestationExchange:
             ),
             **self._reports.get_bounds(),
             **self._future.get_bounds(),
+            **self._early.get_bounds(),
+            **({} if self._attester is None else self._attester.early_signer.get_bounds()),
             "client_results": self._bound_by_pending(
                 self.session.cached_results if self.session else 0, undecided * MAX_RESULTS_PER_BUNDLE
             ),
@@ -171,6 +178,10 @@ class AttestationExchange:
         if executors is None or vote.executor >= len(executors.public_keys):
             self._counters.rejected += 1
             return False
+        if isinstance(attestation, VerdictList) and attestation.is_early:
+            is_forged = self._has_validator_keys and not self._early.add(vote, attestation)
+            self._counters.rejected += is_forged
+            return not is_forged
         is_list = isinstance(attestation, VerdictList)
         is_own_rollup = self._identity is not None and attestation.rollup == self._identity.rollup
         if not self._has_validator_keys and (is_own_rollup or not is_list):
@@ -193,11 +204,11 @@ class AttestationExchange:
 
     @property
     def may_have_items(self) -> bool:
-        """Whether a bundle waits for verdicts, or a report may be missing from the log."""
-        return self._verdicts.size > 0 or self._reports.has_certificates
+        """Whether a bundle waits for verdicts, or a report or an early verdict may be missing from the log."""
+        return self._verdicts.size > 0 or self._early.size > 0 or self._reports.has_certificates
 
-    def list_missing(self, carried: Sequence[RelayedItem]) -> list[MissingItem]:
-        """Return the certificates that would take effect after the `carried` items (A14g)."""
+    def list_missing(self, carried: Sequence[RelayedItem], bundles: Iterable[Bundle] = ()) -> list[MissingItem]:
+        """Return the certificates that would take effect after the `carried` items and the `bundles` (A14g, A14p)."""
         effective = [
             item
             for item in carried
@@ -214,7 +225,7 @@ class AttestationExchange:
             is_report = not certificate.verdicts
             is_due = is_report or any(self._verdicts.needs_block(verdict, answered) for verdict in certificate.verdicts)
             missing.append(MissingItem(certificate.item_bytes, needs_block=is_due))
-        return missing
+        return missing + [MissingItem(early.item_bytes) for early in self._early.list_certificates(bundles, answered)]
 
     @property
     def is_yielding(self) -> bool:
@@ -235,6 +246,7 @@ class AttestationExchange:
         """Update the pools and the attester after a block was executed."""
         self._verdicts.on_executed(executed)
         self._reports.on_executed()
+        self._early.on_executed(executed)
         if self._attester is not None:
             self._attester.on_executed(executed)
             self._update_idleness(self._attester.rollup, executed)
@@ -257,17 +269,20 @@ class AttestationExchange:
         self.idle_rollup = rollup if engine.state.time_ms >= self._active_ms + IDLE_AFTER_MS else 0
 
     def poll(
-        self, lag: int, *, is_lag_known: bool, queued_blocks: int = 0
+        self, lag: int, *, is_lag_known: bool, queued_blocks: int = 0, public: Sequence[Bundle] = ()
     ) -> list[PublishExecutorVotes | PublishItems | CallExecutionClient]:
         """Return the votes to gossip and any call to the client.
 
         `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
         bundles it sees as pending have probably been decided. It still challenges, since attacks can make it lag (W13).
         The same holds until a peer has told it how far the chain is. `queued_blocks` are those that it can execute now.
+        `public` has the bundles that have just arrived or left by gossip.
         """
         effects: list[PublishExecutorVotes | PublishItems | CallExecutionClient] = []
         if self._attester is not None and is_lag_known and lag <= self._amended_genesis.parameters.max_delivery_lag:
             votes = self._attester.sign_due_votes(self._verdicts, self._verdicts.pop_has_news(), queued_blocks)
+            if public:
+                votes += self._attester.sign_early(public)
             self.on_votes(votes)
             effects.extend(pack_votes(votes))
         watcher = None if self._attester is None else self._attester.watcher

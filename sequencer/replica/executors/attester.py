@@ -39,8 +39,10 @@ from sequencer.protocol.items.attestation import (
     RootAttestation,
     VerdictList,
 )
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.executors.early_signer import EarlySigner
 from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.replica.executors.report_pool import find_report_height
 from sequencer.replica.executors.root_schedule import find_due_roots
@@ -122,6 +124,7 @@ class Attester:
         self._amended_genesis = amended_genesis
         self._engine = engine
         self._speculation = Speculation(engine, identity.rollup)
+        self.early_signer = EarlySigner(identity.rollup)
         supports = amended_genesis.get_rollup(identity.rollup).supports
         self.session = ExecutionSession(engine.state, identity.rollup) if supports.has_client else None
         """Set if an execution client runs the rollup."""
@@ -204,6 +207,7 @@ class Attester:
         """Prune the verdicts on decided bundles and schedule roots or a heartbeat if they are due (A11, A13f)."""
         self._forget(decision.item_id for decision in executed.decisions)
         self._speculation.on_executed(executed)
+        self.early_signer.on_executed(executed)
         if self.session is not None:
             self.session.on_executed()
         self._needs_pass = True
@@ -262,6 +266,14 @@ class Attester:
         if self.seat is None:
             return []
         return [self.seat.sign(self._amended_genesis.hash, attestation) for attestation in attestations]
+
+    def sign_early(self, bundles: Iterable[Bundle]) -> list[ExecutorVote]:
+        """Return a list of early verdicts on some of these public bundles, or none (A14n)."""
+        if self.seat is None or not self._can_attest():
+            return []
+        if not (verdicts := self.early_signer.compute_verdicts(self._engine, bundles)):
+            return []
+        return [self.seat.sign(self._amended_genesis.hash, VerdictList(self.rollup, 0, 0, 0, verdicts))]
 
     def _take_due_attestations(
         self, certified: CertifiedVerdicts, verdicts_changed: bool, queued_blocks: int

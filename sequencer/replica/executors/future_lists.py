@@ -1,7 +1,7 @@
 """Hold lists of verdicts on blocks that this node has not executed yet, without verifying them (A14k).
 
-Such a list may only be ahead of this node, but nobody has paid for it until its bundles are ordered. It therefore costs one
-insertion and one removal, and nothing in the blocks between them.
+Such a list may only be ahead of this node, but nobody has paid for it until its bundles are ordered. It therefore
+costs one insertion and one removal, and nothing in the blocks between them.
 """
 
 from __future__ import annotations

@@ -53,7 +53,7 @@ def concerns_other_rollups(attestation: Attestation) -> bool:
 
     They assume a YES, so a first list is news only if it has a NO or outputs. Any revision may take back a NO.
     """
-    if not isinstance(attestation, VerdictList):
+    if not isinstance(attestation, VerdictList) or attestation.is_early:
         return False
     if attestation.revision:
         return True

@@ -47,7 +47,7 @@ class Accuser:
         """Whether any offence is held."""
         return bool(self._offences)
 
-    def list_missing(self, carried: Sequence[RelayedItem]) -> list[MissingItem]:
+    def list_missing(self, carried: Sequence[RelayedItem], bundles: object = ()) -> list[MissingItem]:
         """Return an accusation against each offender that neither the log nor the `carried` items slash."""
         if self._account is None:
             return []

@@ -183,7 +183,7 @@ class InboxRelay:
         """Whether this node holds an unexecuted range."""
         return bool(self._ranges)
 
-    def list_missing(self, carried: Sequence[RelayedItem]) -> list[MissingItem]:
+    def list_missing(self, carried: Sequence[RelayedItem], bundles: object = ()) -> list[MissingItem]:
         """Return the next INBOX item, unless one of the `carried` items already continues the executed inbox."""
         for item in carried:
             if isinstance(item, CertifiedRange) and check_range(item, self._committee, self._executed) is None:

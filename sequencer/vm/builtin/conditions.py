@@ -9,9 +9,10 @@ from __future__ import annotations
 from sequencer.protocol.items.bundle import AtLeast, Condition, Equals, HeightWindow, InRange, NonceIs, TimeWindow
 from sequencer.protocol.primitives import Address, StateValue
 from sequencer.vm.builtin.context import LegContext, Revert
-from sequencer.vm.interface import BlockContext
 
 NONCE_PREFIX = "nonce/"
+UNREACHABLE_HEIGHT = 1 << 52
+"""No chain gets this long. The SDK makes a bundle unique with a window from 0 to a random height above it."""
 MAX_SHOWN_BYTES = 32
 """Longer values are truncated in explanations, which are held in memory."""
 
@@ -21,7 +22,7 @@ def make_account_nonce_key(account: Address) -> str:
     return NONCE_PREFIX + account.hex()
 
 
-def check_condition(condition: Condition, context: LegContext, block: BlockContext) -> None:
+def check_condition(condition: Condition, context: LegContext) -> None:
     """Raise `Revert` with the condition's failure code unless the condition holds."""
     match condition:
         case Equals(key, value):
@@ -32,10 +33,12 @@ def check_condition(condition: Condition, context: LegContext, block: BlockConte
             _check_within("OUT_OF_RANGE", context.get_amount(key), low, high)
         case NonceIs(account, nonce):
             _consume_nonce(context, account, nonce)
+        case HeightWindow(0, high) if high >= UNREACHABLE_HEIGHT:
+            pass  # It holds in every block, so its leg can get an early verdict.
         case HeightWindow(low, high):
-            _check_within("OUTSIDE_HEIGHTS", block.height, low, high)
+            _check_within("OUTSIDE_HEIGHTS", context.block.height, low, high)
         case TimeWindow(low_ms, high_ms):
-            _check_within("OUTSIDE_TIMES", block.time_ms, low_ms, high_ms)
+            _check_within("OUTSIDE_TIMES", context.block.time_ms, low_ms, high_ms)
 
 
 def _check_equals(actual: StateValue | None, value: StateValue | None) -> None:

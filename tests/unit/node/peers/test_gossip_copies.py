@@ -42,8 +42,8 @@ def test_indices_beyond_the_committee_are_disregarded() -> None:
 
 def test_executors_get_all_verdicts_but_no_transaction_that_a_quorum_has() -> None:
     copies = CopyFilter()
-    copies.add_executor("executor")
-    copies.add_executor(PEER_IDS[3])
+    copies.add_executor("executor", 4)
+    copies.add_executor(PEER_IDS[3], 4)
     quorum = set(PEER_IDS[:3])
     assert copies.select("items", make_message(b"a", reached=3), ACCEPT, COMMITTEE).omitted == {"executor", *quorum}
     assert copies.select("items", make_message(b"b", reached=2), ACCEPT, COMMITTEE).omitted == set(PEER_IDS[:2])

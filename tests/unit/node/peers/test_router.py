@@ -94,6 +94,7 @@ class RouterHarness:
             is_item_wanted=lambda item: item not in (b"unwanted", b"neglected"),
             is_item_neglected=lambda item: item == b"neglected",
             is_worth_gossiping=lambda checked: self.is_worth_gossiping,
+            find_early_rollups=lambda checked: (),
             find_paid_work=lambda attestation: None if attestation == VOTES[0].attestation else 9,
             followers=self.followers,
             event_queue=self.event_queue,
