@@ -26,6 +26,7 @@ class Tag(bytes, enum.Enum):
     LINK_REPORT = b"ssq-link"
     ATTESTATION = b"ssq-stmt"
     ASSUMPTION = b"ssq-asmp"
+    VERSION = b"ssq-vers"
     STEP = b"ssq-step"
     STEP_CHAIN = b"ssq-schn"
     UPLOAD = b"ssq-upld"

@@ -10,7 +10,7 @@ plain dicts and linear scans where a node needs journals and indexes. `layout` h
 | atomicity.md | `access` (A7c), `entry` and `dependencies` (A9b, A16), `admission` (A3b, A26), `limits` (A3c), |
 | | `legs` (A8b), `verdicts` (A8c), `commit_rule` and `decisions` (A8), `commitment` (A11b), `system_items` (A27) |
 | vms.md, plugins.md | `vm`, `plugins` (A40) |
-| verdicts.md, executors.md | `certificates` (A9d), `executor` (A12b) |
+| verdicts.md, executors.md | `certificates` (A9d, A9f), `versions` (A49e), `executor` (A12b) |
 | deadlines.md | `waiting` (A25) |
 | transfers.md | `transfers` and `deliveries` (A19, A19b), `reserves` (A24) |
 | fees.md | `fees` (A17), `waiting` (A25e), `growth` and `quotas` (A28), `meters` and `charges` (A54) |

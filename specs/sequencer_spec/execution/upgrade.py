@@ -40,3 +40,4 @@ def take_over(state: ChainState, block: BlockPosition) -> None:
     if state.directory.digest:
         state.directory.record_digest()
     reset_prices(state)
+    state.continued_at = block.height

@@ -83,6 +83,11 @@ class VerdictList(_Attestation):
     verdicts: Annotated[tuple[BundleVerdict, ...], Range(1, MAX_LISTED_VERDICTS)]
 
     @property
+    def is_early(self) -> bool:
+        """Whether the verdicts were signed before their bundles had a block (A9f)."""
+        return self.height == 0
+
+    @property
     def digest(self) -> Digest:
         """The digest that the executor signs, which does not depend on the order of the verdicts ("VerdictList")."""
         return self.compute_digest(self.revision, omitted=())
@@ -169,6 +174,11 @@ def compute_assumption(ancestors: Iterable[AncestorOutcome], inputs: Iterable[Le
     return hash_tagged(Tag.ASSUMPTION, encode((sorted(ancestors), sorted(inputs))))
 
 
+def compute_early_assumption(version: Height) -> Digest:
+    """Return the assumption of an early verdict on a bundle that has this version (A9f)."""
+    return hash_tagged(Tag.VERSION, version.to_bytes(8))
+
+
 @dataclass(frozen=True)
 class ExecutorVote:
     """One executor's signed attestation ("ExecutorVote")."""
@@ -198,6 +208,11 @@ class ExecutorCertificate:
     def verdicts(self) -> tuple[BundleVerdict, ...]:
         """The certified verdicts, of which only a list has any (A14)."""
         return self.attestation.verdicts if isinstance(self.attestation, VerdictList) else ()
+
+    @property
+    def is_early(self) -> bool:
+        """Whether the certificate holds early verdicts (A9f)."""
+        return isinstance(self.attestation, VerdictList) and self.attestation.is_early
 
     def check_differences(self) -> None:
         """Raise `DecodeError` unless the differences fit the attestation and the signers ("VerdictList")."""

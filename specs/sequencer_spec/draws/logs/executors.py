@@ -53,12 +53,12 @@ def _draw_difference(log: Log) -> ListDifference:
 
 
 def _add_list(log: Log, verdicts: list[BundleVerdict]) -> None:
-    """Certify verdicts of one rollup. Execution ignores the height and the group, so those are arbitrary."""
+    """Certify verdicts of one rollup. The group is arbitrary, and so is the height as long as it is not 0."""
     if not verdicts or verdicts[0].rollup in log.silent_rollups:
         return
     signed = VerdictList(
         rollup=verdicts[0].rollup,
-        height=log.rng.randint(0, log.state.height + 1),
+        height=log.rng.randint(1, log.state.height + 2),
         group=log.rng.randint(0, 2),
         revision=log.rng.choice((0, 0, 1)),
         verdicts=tuple(verdicts[:MAX_LISTED_VERDICTS]),

@@ -337,7 +337,7 @@ def _(scenario: Scenario) -> None:
     _control(scenario, MineItems((*invalid, *valid), Trigger.AUTOMATIC))
     _control(scenario, _mine_items(pay(TWO)), expect="BUSY")
     transact(scenario, pay(ONE, nonce=1))
-    scenario.apply_mined("SEQUENCE_GAP", "COMMIT", "SEQUENCE_USED", "COMMIT")
+    scenario.expect_mined("SEQUENCE_GAP", "COMMIT", "SEQUENCE_USED", "COMMIT")
     scenario.advance(restart=True)
     _expect_heads(scenario, number=1, timestamp=1)
 
@@ -349,7 +349,7 @@ def _(scenario: Scenario) -> None:
     _control(scenario, _mine_items(pay(ONE)))
     _control(scenario, MINE_ONE, expect="BUSY")
     transact(scenario, pay(TWO))
-    scenario.apply_mined("COMMIT")
+    scenario.expect_mined("COMMIT")
     scenario.advance()
     _control(scenario, MINE_ONE)
     _control(scenario, _mine_items(pay(ONE, nonce=1)), expect="BUSY")
@@ -361,7 +361,7 @@ def _(scenario: Scenario) -> None:
     _control(scenario, _mine_items(pay(ONE)))
     with scenario.inbox_range():
         scenario.entry(deposit(ONE, ALICE_ADDRESS, 10**9), "deposit to alice")
-    scenario.apply_mined("COMMIT")
+    scenario.expect_mined("COMMIT")
 
 
 @DEVELOPMENT.case("the trigger selects the rollups that seal a block, and can end one interval early", "A44e.4")
@@ -435,7 +435,7 @@ def _(scenario: Scenario) -> None:
     transact(scenario, pay(TWO), expect="GAS_FULL")
     for fragment in _split(_mine_items(pay(TWO)), size=100):
         _control(scenario, fragment)
-    scenario.apply_mined("COMMIT")
+    scenario.expect_mined("COMMIT")
 
 
 @DEVELOPMENT.case("a last fragment that aborts still deletes the stored fragments", "A44f.2")

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from sequencer_spec.encoding import InvalidError, decode
-from sequencer_spec.execution.block import admit_encrypted_bundles, apply_items, begin_block, end_block
+from sequencer_spec.execution.block import admit_encrypted_bundles, apply_items, begin_block, end_block, sort_results
 from sequencer_spec.execution.commitment import (
     compute_commitment,
     compute_execution_entry,
@@ -150,7 +150,7 @@ class Chain:
 
     def finish(self, item_results: list[ItemResult]) -> list[ItemResult]:
         """End the block, and return the results of its items followed by those of its deliveries."""
-        results = item_results + end_block(self.state)
+        results = sort_results(item_results + end_block(self.state))
         self.commitment = compute_commitment(self.state, self.header, self.commitment.digest)
         if self.executor is not None:
             admitted = [self.state.items[result.index][1] for result in results if result.status is Status.COMMIT]

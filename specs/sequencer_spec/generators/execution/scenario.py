@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.access import read_access
-from sequencer_spec.execution.block import apply_item, begin_block, end_block
+from sequencer_spec.execution.block import apply_item, begin_block, end_block, is_early
 from sequencer_spec.execution.deadlines import count_ticks_left
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.development import list_mined_items
@@ -58,7 +58,7 @@ from sequencer_spec.types.attestation import (
 from sequencer_spec.types.bundle import AccessMode, Argument, Bundle, Condition, Leg, Operation, OutputReference
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import DEPOSIT, InboxBody, ListedEntry
-from sequencer_spec.types.item import CheckedItem, SignedBundle
+from sequencer_spec.types.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer_spec.types.outcome import ItemResult, Status
 from sequencer_spec.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 
@@ -135,6 +135,8 @@ class Scenario:
         self._items: dict[Digest, tuple[bytes, str]] = {}
         self._entries: dict[Digest, LogEntry] = {}
         self._expected: list[tuple[ItemResult, str, Height | None]] = []
+        self._expected_last: list[str] = []
+        """The expectations for the block's early certificates and then its mined items, which run at its end."""
         self._outcomes: dict[Digest, tuple[str, Height]] = {}
         self._false_verdicts: set[tuple[Digest, RollupId]] = set()
         self._credits: dict[Height, list[int]] = {}
@@ -219,7 +221,9 @@ class Scenario:
     def _end_block(self) -> None:
         state = self.state
         height = self.state.height
-        end_block(state)
+        results = end_block(state)
+        self._expected += [(result, expect, None) for result, expect in zip(results, self._expected_last, strict=False)]
+        self._expected_last = []
         self._outcomes |= {decision.item_id: (decision.reason or "COMMIT", height) for decision in state.decisions}
         amounts = [entry.transfer.amount for entry in state.decided if entry.transfer and not entry.is_forced]
         if amounts:
@@ -280,16 +284,23 @@ class Scenario:
         return certify(self.genesis.hash, replace(body, **changes), signers)
 
     def _apply(self, item: bytes, checked: CheckedItem, text: str, expect: str, at: Height | None) -> Digest:
+        if is_early(checked):
+            self.state.items.append((item, checked))
+            self._expected_last.append(expect)
+            item_id = compute_item_id(item, checked)
+            self._items[item_id] = item, text
+            return item_id
+
         result = apply_item(self.state, item, checked, self._range is not None)
         self._items[result.item_id] = item, text
         self._entries |= {entry.item_id: entry for entry in self.state.entries + self.state.decided}
         self._expected.append((result, expect, at))
         return result.item_id
 
-    def apply_mined(self, *expected: str) -> None:
-        """Apply the items that the block's control names. No other item may follow in this block."""
-        for (item, checked), expect in zip(list_mined_items(self.state), expected, strict=True):
-            self._apply(item, checked, "mined item", expect, None)
+    def expect_mined(self, *expected: str) -> None:
+        """State the outcomes of the items that the block's control names. No other item may follow in this block."""
+        assert len(list_mined_items(self.state)) == len(expected)
+        self._expected_last += expected
 
     def repeat(self, item_id: Digest, expect: str = "COMMIT") -> Digest:
         """Add another copy of an item."""

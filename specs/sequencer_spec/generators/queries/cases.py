@@ -173,7 +173,7 @@ def _(scenario: Scenario) -> None:
     item = encode((EvmBundle.KIND, EvmTerms(), [payment.raw]))
     control = MineItems((item,), Trigger.AUTOMATIC)
     scenario.bundle(leg(0, op("control"), entries=[encode(control)]))
-    scenario.apply_mined("COMMIT")
+    scenario.expect_mined("COMMIT")
     _ask(scenario, "appended")
 
 
