@@ -11,7 +11,7 @@ from sequencer_spec.draws.logs.oracle import VerdictOracle
 from sequencer_spec.encoding import U64_MAX
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.executor import make_root_attestation
-from sequencer_spec.execution.legs import get_inputs, list_verdict_outputs, select_outputs
+from sequencer_spec.execution.legs import LegsResult, get_inputs, list_verdict_outputs, select_outputs
 from sequencer_spec.execution.verdicts import run_on_rollup
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.types.attestation import (
@@ -25,6 +25,7 @@ from sequencer_spec.types.attestation import (
     VerdictList,
     compute_assumption,
 )
+from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import Digest, RollupId
 
@@ -72,7 +73,7 @@ def add_verdicts(log: Log) -> None:
     for rollup in log.rng.shuffled(sorted(log.state.rollups.external)):
         ready = [entry for entry in log.state.undecided if rollup in entry.assumption_known_since]
         chosen = [entry for entry in ready if log.rng.chance(0.1 if rollup in entry.verdicts else 0.8)]
-        verdicts = [_draw_verdict(log, entry, rollup, entry.compute_assumption(rollup)) for entry in chosen]
+        verdicts = [draw_verdict(log, entry, rollup, entry.compute_assumption(rollup)) for entry in chosen]
         _add_list(log, log.rng.shuffled(verdicts))
 
 
@@ -87,7 +88,7 @@ def add_predicted_list(log: Log) -> None:
         for entry in log.state.undecided:
             if entry.needs_executors and rollup in entry.access:
                 others = [other for other in aborted if other is not entry]
-                verdict = _draw_verdict(log, entry, rollup, _assume(entry, rollup, others, {}))
+                verdict = draw_verdict(log, entry, rollup, _assume(entry, rollup, others, {}))
                 verdicts.append(_reverse(log, verdict) if log.rng.chance(0.6) else verdict)
         _add_list(log, verdicts)
 
@@ -121,7 +122,7 @@ def add_speculative_verdicts(log: Log) -> None:
     for index in rng.parts(rng.choice((1, 1, 1, 2, 2, 11))):
         aborted = [other for other in log.state.entries if other is not entry and _guess_abort(log, other)]
         assumption = _assume(entry, rollup, aborted, {}) if index < 2 else rng.randbytes(32)
-        _add_list(log, [_draw_verdict(log, entry, rollup, assumption)])
+        _add_list(log, [draw_verdict(log, entry, rollup, assumption)])
 
 
 def _guess_abort(log: Log, entry: LogEntry) -> bool:
@@ -142,20 +143,25 @@ def _assume(entry: LogEntry, rollup: RollupId, aborted: Collection[LogEntry], kn
     return known[entry]
 
 
-def _draw_verdict(log: Log, entry: LogEntry, rollup: RollupId, assumption: Digest) -> BundleVerdict:
+def draw_verdict(log: Log, entry: LogEntry, rollup: RollupId, assumption: Digest) -> BundleVerdict:
+    """Return a verdict on an undecided bundle, from running it at its position."""
     assert entry.bundle is not None
-    run = run_on_rollup(log.state, entry, entry.bundle, rollup)
+    return make_verdict(log, entry.bundle, rollup, run_on_rollup(log.state, entry, entry.bundle, rollup), assumption)
+
+
+def make_verdict(log: Log, bundle: Bundle, rollup: RollupId, run: LegsResult, assumption: Digest) -> BundleVerdict:
+    """Return the verdict of a run, which dishonest executors occasionally falsify."""
     reason = run.rejection
-    outputs = list_verdict_outputs(entry.bundle, rollup, run.outputs)
+    outputs = list_verdict_outputs(bundle, rollup, run.outputs)
     if Feature.HONEST_EXECUTORS not in log.features:
-        if entry.item_id in log.overdrafts:
+        if bundle.id in log.overdrafts:
             reason = ""
         if log.errs() or (reason and log.rng.chance(0.1)):
             reason = "" if reason else "REVERT@legs[0]"
         if log.errs():
             outputs = tuple((leg, name, log.rng.integer(0, U64_MAX)) for leg, name, _ in outputs or [(0, "value", 0)])
     verdict = Verdict.NO if reason else Verdict.YES
-    return BundleVerdict(rollup, entry.item_id, verdict, reason, () if reason else outputs, assumption)
+    return BundleVerdict(rollup, bundle.id, verdict, reason, () if reason else outputs, assumption)
 
 
 def add_heartbeats(log: Log) -> None:

@@ -20,6 +20,7 @@ from sequencer_spec.generators.execution.run import Chain
 from sequencer_spec.generators.execution.scenario import leg
 from sequencer_spec.generators.samples import get_key, get_seed, to_wire
 from sequencer_spec.signatures import sign
+from sequencer_spec.types.attestation import VerdictList
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.bundle import Bundle, Leg, Operation
 from sequencer_spec.types.encryption import ValidatorShares
@@ -55,6 +56,8 @@ class Log:
         """The external rollups whose executors currently certify no verdicts."""
         self.overdrafts: set[Digest] = set()
         """The bundles on which executors certify YES whatever the result."""
+        self.early_lists: list[VerdictList] = []
+        """The early lists that executors have signed, which anybody can replay."""
         self.key_names: dict[bytes, str] = {}
         """The name from which each public key derives."""
         self._unapplied_counts: Counter[tuple[Address, int]] = Counter()
