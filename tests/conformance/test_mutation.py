@@ -28,6 +28,7 @@ CRITICAL_HANDLERS = (
     *("signing_permissions", "finalized_chain", "vote_steps", "proposal_steps", "epoch_steps", "certificate_steps"),
     *("execution_external", "execution_certificates", "execution_timeouts", "execution_blocking", "execution_legs"),
     *("execution_failure_order", "execution_embedded", "execution_wrappers", "block_queries", "timer_steps"),
+    "execution_early_verdicts",
 )
 """These suffice for the voting and commit rules. Most of the time would go to running the others without a mutant."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from sequencer_spec.execution.access import Access
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.state import BUCKETS_PER_ROW, ChainState
 from sequencer_spec.hashing import Tag, hash_tagged
@@ -38,9 +39,8 @@ def raise_versions(state: ChainState, entry: LogEntry) -> None:
                 state.written.setdefault((rollup, row), [0] * BUCKETS_PER_ROW)[column] = state.height
 
 
-def compute_version(state: ChainState, entry: LogEntry, rollup: RollupId) -> Height:
+def compute_version(state: ChainState, rollup: RollupId, access: Access) -> Height:
     """Return the latest height at which one of a bundle's keys on a rollup may have changed (A49e)."""
-    access = entry.access[rollup]
     if access is None:
         return max(state.changed.get(rollup, 0), state.continued_at)
 

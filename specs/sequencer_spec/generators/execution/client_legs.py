@@ -9,7 +9,7 @@ from typing import Any
 from sequencer_spec.encoding import decode
 from sequencer_spec.execution.client_blocks import Cursor
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, FEED, make_genesis
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, make_early, op, put, ref
 from sequencer_spec.generators.execution.wrappers import (
     DECLARED_PUT,
     GETH,
@@ -217,3 +217,9 @@ def _(scenario: Scenario) -> None:
     scenario.no(first, LEDGER, "OUT_OF_GAS@legs[0]")
     scenario.advance()
     assert _read_cursor(scenario).last_taken == 3
+
+
+@CLIENT_LEGS.case("a client rollup takes no early verdict", "A9f.2")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(execute(), expect="PENDING")
+    scenario.early(make_early(bundle, 0, LEDGER), expect="STALE")

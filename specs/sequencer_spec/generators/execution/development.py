@@ -21,9 +21,18 @@ from sequencer_spec.execution.evm.transactions import CodeResult, compute_contra
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, count_words
 from sequencer_spec.generators.execution.devnet import THREE, bind, make_devnet_genesis, mark, transact
-from sequencer_spec.generators.execution.network import ALPHA, BOB, change_rollup
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, system_leg
-from sequencer_spec.generators.execution.wrappers import ALICE_ADDRESS, ONE, TWO, encode_plain, get_chain_id, pay, wrap
+from sequencer_spec.generators.execution.network import ALPHA, BOB, DELTA, change_rollup
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, make_early, op, put, system_leg
+from sequencer_spec.generators.execution.wrappers import (
+    ALICE_ADDRESS,
+    ONE,
+    TWO,
+    encode_plain,
+    get_chain_id,
+    make_ethereum_genesis,
+    pay,
+    wrap,
+)
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.samples import fill, sign_as_sender
 from sequencer_spec.types.control import (
@@ -362,6 +371,18 @@ def _(scenario: Scenario) -> None:
     with scenario.inbox_range():
         scenario.entry(deposit(ONE, ALICE_ADDRESS, 10**9), "deposit to alice")
     scenario.expect_mined("COMMIT")
+
+
+def _make_genesis_with_executors(is_development: bool) -> Genesis:
+    return replace(make_ethereum_genesis(), is_development=is_development)
+
+
+@DEVELOPMENT.case("mined items follow early certificates", "A9f.1 A44e.2", make=_make_genesis_with_executors)
+def _(scenario: Scenario) -> None:
+    mixed = wrap(scenario, pay(ONE), put(DELTA), at=1)
+    _control(scenario, _mine_items(pay(ONE)))
+    scenario.early(make_early(mixed, 0))
+    scenario.expect_mined("SEQUENCE_USED")
 
 
 @DEVELOPMENT.case("the trigger selects the rollups that seal a block, and can end one interval early", "A44e.4")

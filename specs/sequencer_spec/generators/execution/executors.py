@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sequencer_spec.generators.execution import directory
 from sequencer_spec.generators.execution.network import ALPHA, BETA, BOB, DELTA, EPSILON
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, make_early, op, put, ref
 from sequencer_spec.types.bundle import Equals, HeightWindow, TimeWindow
 
 EXECUTOR = Suite(has_executors=True, executes=DELTA)
@@ -201,3 +201,24 @@ def _(scenario: Scenario) -> None:
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(leg(DELTA, op("withdraw", BOB[:20], 1)), expect="NO:delta:NO_BRIDGE@*")
     scenario.no(bundle, reason="NO_BRIDGE@legs[0].operations[0]")
+
+
+@EXECUTOR.case("an executor applies a bundle that commits on an early verdict", "A9f.4 A11.1")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(leg(DELTA, op("transfer", "usd", BOB, 5)), put(ALPHA), at=1)
+    scenario.early(make_early(bundle, 0))
+
+
+@EXECUTOR.case("the dispute of a false early NO survives a restart", "A9f.4 A12b.1")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(put(DELTA), expect="NO:delta:*")
+    scenario.early(make_early(bundle, 0, reason="REVERT@legs[0]"), is_false=True)
+    scenario.advance(restart=True)
+
+
+@EXECUTOR.case("a false early YES from before a restart is disputed, and freezes the rollup", "A9f.4 A12 A12b.1")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(fail(DELTA), put(EPSILON))
+    scenario.early(make_early(bundle, 0), signers={1: 1, 2: 2}, is_false=True)
+    scenario.advance(restart=True)
+    scenario.yes(bundle, EPSILON)

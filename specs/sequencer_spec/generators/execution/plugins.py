@@ -7,7 +7,7 @@ from typing import Any
 
 from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA, balance, make_genesis
-from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, Suite, leg, op, put
+from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, Suite, leg, make_early, op, put
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.genesis import Genesis, Plugin
 
@@ -110,3 +110,12 @@ def _(scenario: Scenario) -> None:
 @PLUGINS.case("the key of an EVM's coinbase needs room on another VM", "A28d.1", rollup_room=0)
 def _(scenario: Scenario) -> None:
     scenario.bundle(leg(ALPHA, op("write", f"a/{bytes(20).hex()}", 1)), expect="STATE_FULL")
+
+
+@PLUGINS.case("an external plug-in has versions and takes early verdicts", "A49e.1 A9f.2 A9f.4")
+def _(scenario: Scenario) -> None:
+    scenario.early(make_early(scenario.bundle(put(DELTA), at=1), 0))
+    scenario.advance()
+    bundle = scenario.bundle(put(DELTA), at=2)
+    scenario.early(make_early(bundle, 0), expect="STALE")
+    scenario.early(make_early(bundle, 1))

@@ -54,6 +54,7 @@ from sequencer_spec.types.attestation import (
     Verdict,
     compute_assumption,
     compute_attestation_signing_bytes,
+    compute_early_assumption,
 )
 from sequencer_spec.types.bundle import AccessMode, Argument, Bundle, Condition, Leg, Operation, OutputReference
 from sequencer_spec.types.genesis import Genesis
@@ -107,6 +108,14 @@ def put(rollup: RollupId, key: str = "kv/a", value: Argument = 1) -> Leg:
 def fail(rollup: RollupId) -> Leg:
     """Return a leg that touches no key and reverts."""
     return leg(rollup, op("require_equal", 1, 2))
+
+
+def make_early(
+    bundle: Digest, version: Height, rollup: RollupId = DELTA, reason: str = "", outputs: Sequence[LegOutput] = ()
+) -> BundleVerdict:
+    """Return an early YES, or with a `reason` an early NO."""
+    verdict = Verdict.NO if reason else Verdict.YES
+    return BundleVerdict(rollup, bundle, verdict, reason, tuple(outputs), compute_early_assumption(version))
 
 
 class Scenario:
@@ -423,6 +432,22 @@ class Scenario:
             for bundle in bundles
         ]
         return self.certify(make_list(*verdicts), f"YES on {', '.join(map(_shorten, bundles))}", expect=expect)
+
+    def early(self, *verdicts: BundleVerdict, is_false: bool = False, **options: Any) -> Digest:
+        """Certify a list of verdicts from `make_early`. `is_false` and the options are those of `no`."""
+        versions = {compute_early_assumption(version): version for version in range(self.state.height + 2)}
+        texts = []
+        for verdict in verdicts:
+            version = versions.get(verdict.assumption, "unknown")
+            texts.append(f"early {verdict.verdict.name} on {_shorten(verdict.bundle_id)} at version {version}")
+            if is_false:
+                self._false_verdicts.add((verdict.bundle_id, verdict.rollup))
+        return self.certify(replace(make_list(*verdicts), height=0), ", ".join(texts), **options)
+
+    def move_to_front(self) -> None:
+        """List the last item first in its block. It must be the only early certificate, so that no outcome changes."""
+        items = self.blocks[-1]["items"]
+        items.insert(0, items.pop())
 
     def _assume(
         self, entry: LogEntry, rollup: RollupId, aborted: Collection[Digest], inputs: Sequence[LegOutput] | None

@@ -7,8 +7,8 @@ from typing import Any
 
 from sequencer_spec.execution.secured_rollups.execution import make_true_assertion
 from sequencer_spec.generators.execution import directory, staking
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, GAMMA, change_rollup
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, put
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, EPSILON, GAMMA, change_rollup
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, make_early, put
 from sequencer_spec.generators.execution.secured_rollups.network import SEND, make_secured_genesis
 from sequencer_spec.generators.execution.staking import accuse, equivocate
 from sequencer_spec.generators.execution.wrappers import ONE, REMOTE, encode_plain, make_ethereum_genesis, pay, publish
@@ -292,3 +292,36 @@ def _(scenario: Scenario) -> None:
     _continue(scenario, is_recovery=False, registration=replace(directory.OPEN, gas_per_second=0))
     directory.register(scenario, "late", vm="evm", state_quota=1, expect="NO:system:QUOTA_FULL@*")
     directory.register(scenario, "news", vm="data")
+
+
+def _expect_raised_versions(scenario: Scenario, is_recovery: bool) -> None:
+    """Continue after block 2, which makes 3 the version of a waiting bundle, a new one and an undeclared one."""
+    scenario.yes(scenario.bundle(put(DELTA, "kv/a")))
+    waiting = scenario.bundle(put(DELTA, "kv/a"), at=3)
+    scenario.advance()
+    _continue(scenario, is_recovery=is_recovery)
+    new = scenario.bundle(put(DELTA, "kv/b"), at=3)
+    scenario.early(make_early(waiting, 1), make_early(new, 0), expect="STALE")
+    scenario.early(make_early(waiting, 3), make_early(new, 3))
+    scenario.advance(restart=True)
+    undeclared = scenario.bundle(put(EPSILON), undeclared=[EPSILON], at=4)
+    scenario.early(make_early(undeclared, 0, EPSILON), expect="STALE")
+    scenario.early(make_early(undeclared, 3, EPSILON))
+
+
+@UPGRADES.case("an upgrade raises every version", "U4.2 A9f.3", has_executors=True, epoch_ms=2_000)
+def _(scenario: Scenario) -> None:
+    _expect_raised_versions(scenario, is_recovery=False)
+
+
+@UPGRADES.case("a recovery raises every version", "U4.2 A9f.3", has_executors=True)
+def _(scenario: Scenario) -> None:
+    _expect_raised_versions(scenario, is_recovery=True)
+
+
+@UPGRADES.case("a stored early verdict still counts after an upgrade", "U4.1 A9f.4", has_executors=True, epoch_ms=1_000)
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(put(DELTA), put(EPSILON), at=2)
+    scenario.early(make_early(bundle, 0))
+    _continue(scenario, is_recovery=False)
+    scenario.yes(bundle, EPSILON)

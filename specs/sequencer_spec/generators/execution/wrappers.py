@@ -27,7 +27,7 @@ from sequencer_spec.execution.evm.vault import RELEASE_SELECTOR, VAULT_ADDRESS
 from sequencer_spec.execution.vm import State, measure
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, encode_crossing, encode_send, encode_take
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, DELTA, FEED, balance, make_genesis
-from sequencer_spec.generators.execution.scenario import WRITE, Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.generators.execution.scenario import WRITE, Scenario, Suite, fail, leg, make_early, op, put, ref
 from sequencer_spec.generators.samples import (
     authorize,
     fill,
@@ -599,6 +599,12 @@ def _(scenario: Scenario) -> None:
     scenario.yes(overdraft, is_false=True)
     with_same_nonces = wrap(scenario, pay(ONE), pay(REMOTE), DECLARED_PUT)
     scenario.yes(with_same_nonces, REMOTE)
+
+
+@WRAPPERS.case("an Ethereum rollup takes no early verdict, but another rollup of a mixed bundle does", "A9f.2 A48.1")
+def _(scenario: Scenario) -> None:
+    scenario.early(make_early(wrap(scenario, pay(REMOTE), DECLARED_PUT, expect="PENDING"), 0, REMOTE), expect="STALE")
+    scenario.early(make_early(wrap(scenario, pay(ONE), put(DELTA), at=1), 0))
 
 
 @WRAPPERS.case("the EVM legs of a mixed bundle see the state and the time of its decision", "A48.1 A48.3")

@@ -244,6 +244,7 @@ _SUBJECTS = (
     "development",
     "devnet",
     "directory",
+    "early_verdicts",
     "embedded",
     "encrypted",
     "epochs",

@@ -17,7 +17,7 @@ from sequencer_spec.generators.execution.network import (
     EPSILON,
     ZETA,
 )
-from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put, ref
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, make_early, op, put, ref
 from sequencer_spec.generators.execution.secured_rollups.network import (
     BOND,
     FAULTY,
@@ -53,6 +53,14 @@ STEPS = Suite(make_secured_genesis, executes=DELTA)
 @STEPS.case("a committed bundle becomes the first step", "W2.2")
 def _(scenario: Scenario) -> None:
     bundle = scenario.bundle(put(DELTA))
+    scenario.yes(bundle)
+
+
+@STEPS.case("a secured rollup takes no early verdict", "A9f.2")
+def _(scenario: Scenario) -> None:
+    bundle = scenario.bundle(put(DELTA), at=2)
+    scenario.early(make_early(bundle, 0), expect="STALE")
+    scenario.advance()
     scenario.yes(bundle)
 
 
