@@ -25,6 +25,8 @@ COLUMNS = 32
 """The buckets form a table, of which each row is one system key."""
 CONTINUED_KEY = "written/all"
 """Holds the first height of the latest continuation, at which every key of every rollup counts as written."""
+MAX_EARLY_WORK = 16
+"""Executors run no larger bundle early, because nobody has paid for it yet (A14q)."""
 
 _HEIGHT_BYTES = 8
 _EMPTY_ROW = bytes(_HEIGHT_BYTES * COLUMNS)

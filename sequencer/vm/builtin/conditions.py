@@ -22,6 +22,11 @@ def make_account_nonce_key(account: Address) -> str:
     return NONCE_PREFIX + account.hex()
 
 
+def holds_in_every_block(window: HeightWindow | TimeWindow) -> bool:
+    """Return whether a window includes every height that a chain can reach (A14n)."""
+    return isinstance(window, HeightWindow) and window.low == 0 and window.high >= UNREACHABLE_HEIGHT
+
+
 def check_condition(condition: Condition, context: LegContext) -> None:
     """Raise `Revert` with the condition's failure code unless the condition holds."""
     match condition:
@@ -33,8 +38,8 @@ def check_condition(condition: Condition, context: LegContext) -> None:
             _check_within("OUT_OF_RANGE", context.get_amount(key), low, high)
         case NonceIs(account, nonce):
             _consume_nonce(context, account, nonce)
-        case HeightWindow(0, high) if high >= UNREACHABLE_HEIGHT:
-            pass  # It holds in every block, so its leg can get an early verdict.
+        case HeightWindow() if holds_in_every_block(condition):
+            pass  # The leg does not read its block, and so can get an early verdict.
         case HeightWindow(low, high):
             _check_within("OUTSIDE_HEIGHTS", context.block.height, low, high)
         case TimeWindow(low_ms, high_ms):

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
+import pytest
+from msgspec import structs
+
 from sequencer.api.encoding import to_hex, to_json
+from sequencer.execution.engine.explanations import AncestorWait
 from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.node.rpc.methods.bundles import make_bundle_receipt
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.items.attestation import BundleVerdict, Verdict
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict, VerdictList
 from sequencer.protocol.items.bundle import AtLeast, Bundle, Leg
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Status
@@ -94,3 +99,67 @@ def test_external_leg_lists_the_signers_of_the_certificate_that_counted() -> Non
     assert (delta["verdict"], delta["source"], delta["signers"]) == ("no", "certificate", ["executor-0", "executor-2"])
     assert [(entry["height"], entry["verdict"]) for entry in response["certificates"]] == [(8, "yes"), (9, "no")]
     assert (response["ordered_at"], response["decided_at"]) == ({"height": 7, "index": 2}, {"height": 9})
+
+
+def order_yes(trace, height, *, is_early, signers=(0, 1), others=0, reason=""):
+    """Return delta's YES on the bundle, in a certificate at index 0 that also lists `others` further bundles."""
+    yes = BundleVerdict(DELTA, trace.bundle_id, Verdict.YES, "", (), bytes(32))
+    further = [structs.replace(yes, bundle_id=bytes([number]) * 32) for number in range(others)]
+    certificate = sign_attestation(VerdictList(DELTA, 0 if is_early else 7, 0, 0, (yes, *further)), signers)
+    result = ItemResult(0, bytes(32), Status.INADMISSIBLE if reason else Status.COMMIT, reason, 0)
+    return OrderedCertificate(height, 0, bytes(32), certificate, yes, result, is_early)
+
+
+def make_committed_trace(*certificates, **fields):
+    """Return the response for a commit. Each of the `certificates` is a height and the options of `order_yes`."""
+    trace = make_external_trace()
+    verdicts = (trace.decision.verdicts[0], RollupVerdict(DELTA, Verdict.YES, "", VerdictSource.CERTIFICATE))
+    decision = Decision(trace.bundle_id, 7, 2, Status.COMMIT, "", 12, verdicts)
+    ordered = tuple(order_yes(trace, height, **options) for height, options in certificates)
+    trace = dataclasses.replace(trace, decision=decision, certificates=ordered, **fields)
+    return to_json(make_bundle_receipt(trace, None, EXTERNAL_GENESIS, {}))
+
+
+EARLY = {"is_early": True}
+ORDINARY = {"is_early": False}
+OTHER_SIGNERS = {"signers": (1, 2)}
+
+
+@pytest.mark.parametrize(
+    ("certificates", "path", "accepted"),
+    [
+        pytest.param([(7, EARLY)], "early", [True], id="before its bundle"),
+        pytest.param([(8, EARLY | {"others": 1})], "early", [True], id="in the next block"),
+        pytest.param([(7, EARLY), (8, ORDINARY | OTHER_SIGNERS)], "early", [True, True], id="before a needless one"),
+        pytest.param([(8, ORDINARY)], "missing", [True], id="none"),
+        pytest.param([(7, EARLY | {"reason": "STALE"}), (8, ORDINARY)], "stale", [False, True], id="rejected"),
+        pytest.param(
+            [(7, EARLY | OTHER_SIGNERS | {"others": 1}), (8, ORDINARY)], "stale", [False, True], id="skipped in a list"
+        ),
+        pytest.param(
+            [(8, ORDINARY), (8, EARLY | OTHER_SIGNERS | {"others": 1})], "missing", [True, False], id="too late"
+        ),
+    ],
+)
+def test_A9f_trace_shows_whether_an_early_verdict_counted(certificates, path, accepted):
+    response = make_committed_trace(*certificates)
+    assert response["verdict_path"] == path
+    assert [entry["accepted"] for entry in response["certificates"]] == accepted
+    assert response["legs"][1]["signers"] == ["executor-0", "executor-1"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "path"),
+    [
+        ({"waits": (AncestorWait(DELTA, bytes(32)),)}, "conflict"),
+        ({"waits": (AncestorWait(ALPHA, bytes(32)),)}, "missing"),
+        ({"is_decrypted": True}, "encrypted"),
+        ({"precedes_early_verdicts": True}, None),
+    ],
+)
+def test_trace_gives_only_a_reason_that_concerns_the_ordinary_verdict(fields, path):
+    assert make_committed_trace((8, ORDINARY), **fields)["verdict_path"] == path
+
+
+def test_trace_that_lacks_the_certificate_names_no_path():
+    assert make_committed_trace()["verdict_path"] is None

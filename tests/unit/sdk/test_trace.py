@@ -11,6 +11,7 @@ from sequencer.api.results.common import FailureInfo
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.api.results.traces import BundleReceiptResponse, LogPosition, WaitInfo
 from sequencer.node.rpc.methods.bundles import make_bundle_receipt
+from sequencer.protocol.results.executed import VerdictPath
 from sequencer.sdk.trace import explain, format_steps
 from tests.integration.rpc.test_bundle_receipt import make_external_trace
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
@@ -22,13 +23,14 @@ def make_receipt(**changes: Any) -> BundleReceiptResponse:
 
 
 def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -> None:
-    receipt = make_receipt(waited_for=(WaitInfo("delta", b"\x12"),))
+    receipt = make_receipt(waited_for=(WaitInfo("delta", b"\x12"),), verdict_path=VerdictPath.CONFLICT)
     expected = [
         ("height 7", "index 2"),
         ("delta", "0x12"),
         ("alpha", "yes"),
         ("height 8", "delta", "yes", "executor-0, executor-1"),
         ("height 9", "delta", "verdict no,", "executor-0, executor-2"),
+        ("ordinary path", "waited for an earlier one"),
         ("height 9", "aborted"),
         ("delta refused condition 0 of leg 1: the amount is too low.",),
     ]

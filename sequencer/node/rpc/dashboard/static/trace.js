@@ -5,6 +5,18 @@ import { code, heightLink, html, searchUrl, statusLabel } from "./dom.js";
 import { describeFailure } from "./reasons.js";
 import { call } from "./rpc.js";
 
+const PATHS = {
+  early: "fast: the executors signed before the bundle was ordered",
+  rollup_kind: "ordinary: one of its rollups is of a kind that takes no early verdicts",
+  encrypted: "ordinary: it was encrypted until it was ordered",
+  input: "ordinary: a leg on an external rollup takes a value from another rollup",
+  reads_block: "ordinary: a leg on an external rollup has a send, or a window of time or height",
+  large: "ordinary: it is too large for an early verdict",
+  conflict: "ordinary: it waited for an earlier bundle with the same keys",
+  stale: "ordinary: an early verdict did not count, because its keys may have changed",
+  missing: "ordinary: no early verdict reached the log in time",
+};
+
 const step = (name, ...content) => html("li", {}, html("b", {}, name), " ", html("span", {}, content));
 
 /** Returns a result of `seq_getBundleReceipt`. A devnet adds the failures that only its executors have seen. */
@@ -38,6 +50,7 @@ export async function describeTrace(receipt) {
     ordered && step("Order", `index ${ordered.index} at height `, heightLink(ordered.height), author && `, in a batch of ${author}`),
     [...embedded.values()].map((leg) => step("Verdict", describeVerdict(leg), ", computed by the validators")),
     receipt.certificates.map(describeCertificate),
+    receipt.verdict_path && step("Path", PATHS[receipt.verdict_path]),
     decided && step("Decision", statusLabel(describeStatus(receipt)), " at height ", heightLink(decided.height)),
   );
 }
@@ -53,6 +66,6 @@ function describeVerdict({ rollup, verdict, reason }) {
 }
 
 function describeCertificate(certificate) {
-  const { signers, height, accepted } = certificate;
-  return step("Verdict", describeVerdict(certificate), `, signed by ${signers.join(", ")} and ordered at height `, heightLink(height), !accepted && ", but ignored");
+  const { signers, height, accepted, is_early: isEarly } = certificate;
+  return step("Verdict", describeVerdict(certificate), `, signed${isEarly ? " early" : ""} by ${signers.join(", ")} and ordered at height `, heightLink(height), !accepted && ", but ignored");
 }
