@@ -73,7 +73,12 @@ from sequencer.testing.checker.progress import ProgressMonitor
 from sequencer.testing.checker.replay import Replay
 from sequencer.testing.checker.sampler import PAGE_BLOCKS, POLL_SECONDS, StateSampler
 from sequencer.testing.checker.seats import SeatHolders
-from sequencer.testing.checker.summary import summarize_atomicity, summarize_bundles, summarize_predictions
+from sequencer.testing.checker.summary import (
+    summarize_atomicity,
+    summarize_bundles,
+    summarize_predictions,
+    summarize_verdict_paths,
+)
 from sequencer.testing.checker.vote_audit import VoteAudit
 from sequencer.testing.checker.workload import ChaosBundle, ChaosWorkload
 from sequencer.testing.devnet.accounts import HOT_ACCOUNT
@@ -329,6 +334,7 @@ class Checker:
         coverage = self._replay(self.chain.height).coverage
         summarize_atomicity(devnet, self.workload, coverage, self._untrusted)
         gaps = summarize_bundles(devnet, self.workload, coverage)
+        gaps += summarize_verdict_paths(devnet, self._urls.values())
         summarize_predictions(devnet, self.workload, self._rollup_nodes)
         if self.application.commits:
             devnet.checked.append(f"commits through the SDK ({self.application.commits})")

@@ -20,6 +20,18 @@ def read_undrained_queues(url: str, among: Collection[str] | None = None) -> dic
     Raises:
         CallError: The node did not answer with its metrics.
     """
+    sizes = read_metric(url, QUEUE_METRIC, "queue")
+    if sizes is None:
+        return None
+    return {name: size for name, size in sizes.items() if size and (among is None or name in among)}
+
+
+def read_metric(url: str, name: str, label: str) -> dict[str, int] | None:
+    """Return the counts of a metric by the value of its label, or None if the node lacks that metric.
+
+    Raises:
+        CallError: The node did not answer with its metrics.
+    """
     try:
         status, body = rpc.send(f"{url.rstrip('/')}/metrics", "", rpc.CALL_SECONDS, method="GET")
     except OSError as error:
@@ -29,7 +41,6 @@ def read_undrained_queues(url: str, among: Collection[str] | None = None) -> dic
     if status != HTTPStatus.OK:
         raise rpc.CallError(f"/metrics at {url}: status {status}")
     for family in text_string_to_metric_families(body.decode()):
-        if family.name == QUEUE_METRIC:
-            sizes = {sample.labels["queue"]: int(sample.value) for sample in family.samples}
-            return {name: size for name, size in sizes.items() if size and (among is None or name in among)}
+        if family.name == name:
+            return {sample.labels[label]: int(sample.value) for sample in family.samples}
     return None

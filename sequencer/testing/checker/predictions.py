@@ -104,14 +104,17 @@ def _add_claim(draft: BundleDraft, rollup: Rollup, shared: Mark) -> None:
 
 
 def find_revising_executors(messages: Iterable[Message]) -> set[str]:
-    """Return the nodes that have signed verdicts on one bundle under several assumptions, of which one was wrong."""
+    """Return the nodes that have signed verdicts on one bundle under several assumptions, of which one was wrong.
+
+    An early verdict predicts nothing, and always has another assumption than an ordinary one.
+    """
     first_assumptions: dict[tuple[str, Digest], Digest] = {}
     executors = set()
     for message in messages:
         if not isinstance(message.body, PublishExecutorVotes):
             continue
         lists = [vote.attestation for vote in message.body.votes if isinstance(vote.attestation, VerdictList)]
-        for verdict in (verdict for listed in lists for verdict in listed.verdicts):
+        for verdict in (verdict for listed in lists if not listed.is_early for verdict in listed.verdicts):
             first = first_assumptions.setdefault((message.sender, verdict.bundle_id), verdict.assumption)
             if verdict.assumption != first:
                 executors.add(message.sender)

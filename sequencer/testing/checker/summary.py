@@ -7,18 +7,22 @@ say nothing about the scenario's faults, so only the report lists them.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
+from contextlib import suppress
 from statistics import median
 from typing import get_args
 
 from sequencer.ordering.mempool.window import is_small
 from sequencer.protocol.items.bundle import Condition
+from sequencer.protocol.results.executed import VerdictPath
 from sequencer.testing.checker.dependencies import DependencyState
+from sequencer.testing.checker.leaks import read_metric
 from sequencer.testing.checker.predictions import find_revising_executors
 from sequencer.testing.checker.replay import Coverage
 from sequencer.testing.checker.sizes import BOUNDARY_SIZES
 from sequencer.testing.checker.workload import ChaosBundle, ChaosWorkload
 from sequencer.testing.devnet.api import Devnet
+from sequencer.testing.rpc import CallError
 
 _DELIVERY = "was a delivery"
 _SEVERAL = "was one of several"
@@ -86,6 +90,21 @@ def summarize_bundles(devnet: Devnet, workload: ChaosWorkload, coverage: Coverag
         listing = ", ".join(f"{cause} ({count})" for cause, count in sorted(causes.items()))
         devnet.unchecked.append(f"the reasons of some aborts, which the model cannot predict: {listing}")
     return gaps
+
+
+def summarize_verdict_paths(devnet: Devnet, urls: Iterable[str]) -> list[str]:
+    """Say how many bundles of any sender took each path to a verdict, and return the paths that none took."""
+    if not devnet.executors:
+        return []
+    counts: Counter[str] = Counter()
+    for url in urls:
+        with suppress(CallError):  # A node counts only since its start, so the highest count has missed the least.
+            counts = max(counts, Counter(read_metric(url, "sequencer_verdict_paths", "path")), key=Counter.total)
+    early = counts.pop(VerdictPath.EARLY.value, 0)
+    paths = {"early verdicts": early, "ordinary verdicts": counts.total()}
+    if phrases := [f"{path} ({count})" for path, count in paths.items() if count]:
+        devnet.exercised.append(f"bundles decided by {' and by '.join(phrases)}")
+    return [path for path, count in paths.items() if not count]
 
 
 def summarize_predictions(devnet: Devnet, workload: ChaosWorkload, executors: Mapping[str, Collection[str]]) -> None:

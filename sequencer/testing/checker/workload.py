@@ -26,13 +26,14 @@ from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import accumulate, cycle
+from itertools import accumulate, cycle, islice
 from pathlib import Path
 from typing import Any
 
 from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
+from sequencer.execution.atomicity.versions import has_versions
 from sequencer.execution.extensions.secured_rollups.segments import MAX_UNPROVEN_STEPS
 from sequencer.node.http.limits import RpcLimits
 from sequencer.ordering.mempool.queues import MAX_AGE_MS
@@ -42,7 +43,7 @@ from sequencer.protocol.committee import Committee, Validators, make_committee
 from sequencer.protocol.crypto.pvss import Recipients
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
-from sequencer.protocol.items.bundle import Leg, Operation
+from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
 from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.extensions.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.transfer import list_sends
@@ -82,6 +83,8 @@ BULK_PERIOD = 400
 """After this many requests each, one validator and one other node get a bulk request."""
 PREDICTION_PERIOD = 100
 """After this many requests, the executors of a pair of rollups are made to predict wrongly again."""
+EARLY_PERIOD = 8
+"""After this many requests, a node that gossips gets a bundle that early verdicts can decide."""
 MAX_REQUEST_BYTES = RpcLimits().max_body_bytes
 ITEM_FRAMING_BYTES = 128
 """An upper bound on what a request needs for each item, apart from its hexadecimal digits."""
@@ -196,6 +199,8 @@ class ChaosWorkload:
         self.pairs = list_pairs(self._legs.rollups, untrusted)
         """The rollups that together get the bundles which force a wrong prediction."""
         self._next_series_requests = [0] * len(self.pairs)
+        self._early_rollups = [rollup for rollup in self._legs.rollups if has_versions(rollup.supports)]
+        self._next_early_request = 0
         self._promises = Promises(frozenset(), frozenset(), frozenset())
         """What the network owes at present."""
         self._contests = Contests(self._legs, random.Random(secrets.token_bytes()), untrusted)
@@ -256,7 +261,7 @@ class ChaosWorkload:
         """
         self._refresh_recipients(url)
         with self._lock:
-            series = self._sign_due_series(node)
+            due = [*self._sign_due_series(node), *self._sign_due_early(node)]
             name, number = next(self._turns)
             group = [rollup for rollup in self.groups[name] if not self.is_finished(rollup.name)] or self.groups[name]
             if number % 2 == 0:
@@ -266,7 +271,7 @@ class ChaosWorkload:
             else:
                 submissions = self._sign_independent(node, group, number)
             self._requests += 1
-            submissions = [*series, *self._sign_bulk(node), *submissions]
+            submissions = [*due, *self._sign_bulk(node), *submissions]
         _submit(submissions, node, url)
 
     def _sign_due_series(self, node: str) -> list[ChaosBundle]:
@@ -285,6 +290,27 @@ class ChaosWorkload:
                 self._next_series_requests[index] = self._requests + PREDICTION_PERIOD
                 submissions += self._sign_series(pair)
         return submissions
+
+    def _sign_due_early(self, node: str) -> list[ChaosBundle]:
+        """Sign a small bundle that declares its key on an external rollup, if one is due and the node gossips.
+
+        The other bundles rarely get early verdicts, because most are contended, encrypted or large (A14n).
+        """
+        if node in self._validators or self._requests < self._next_early_request:
+            return []
+        if not (candidates := list(filter(self._owes_commits, self._early_rollups))):
+            return []
+        external = self._contests.choose("early rollup", candidates)
+        rollups = [*islice(filter(self._contests.has_conditions, self._embedded_rollups), 1), external]
+        if not self._has_room(node, rollups, reserved_senders=0):
+            return []
+        self._next_early_request = self._requests + EARLY_PERIOD
+        payer = self._nonce_keys.popleft()
+        mark = Mark.draw()
+        draft = BundleDraft(payer.account.address, mark.key)
+        access = ((mark.key, AccessMode.WRITE),)
+        draft.legs += [Leg(rollup.id, draft.payer, (), (operation("set", mark.key, 1),), access) for rollup in rollups]
+        return [self._sign(draft, rollups, payer, number=0)]
 
     def _sign_series(self, pair: Pair) -> list[ChaosBundle]:
         rollups = list(pair)

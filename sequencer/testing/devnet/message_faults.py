@@ -64,7 +64,7 @@ class Selection:
     def matches(self, message: Message, receivers: Iterable[str]) -> bool:
         """Return whether a message is selected on its way to one of these receivers."""
         return (
-            (not self.kinds or message.kind in self.kinds)
+            (not self.kinds or any(map(message.has_kind, self.kinds)))
             and (not self.senders or message.sender in self.senders)
             and (not self.receivers or any(receiver in self.receivers for receiver in receivers))
             and self.epoch in (None, message.epoch)

@@ -70,8 +70,9 @@ class DevnetFaults(DevnetReports):
         - "notarization", "nullification" and "finalization" are certificates that travel alone. A proposal, a nullify
           vote, a "hello" or a "sync_response" can carry one too.
         - "transactions", "verdicts" and "attestations" are gossip, whose sender is its origin. The last kind is an
-          executor's message without a verdict.
+          executor's message without a verdict. "early_verdicts" selects the "verdicts" that have an early one.
         - "batch", "commitment_vote", "sync_response" and so on are the other messages of `specs/core/messages.md`.
+          A "commitment_vote" also goes to the followers whose clients wait.
 
         Args:
             kinds: Any number of those kinds. The default is all of them.
