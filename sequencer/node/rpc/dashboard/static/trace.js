@@ -6,7 +6,7 @@ import { describeFailure } from "./reasons.js";
 import { call } from "./rpc.js";
 
 const PATHS = {
-  early: "fast: the executors signed before the bundle was ordered",
+  early: "fast: the executors signed early, without waiting for its block",
   rollup_kind: "ordinary: one of its rollups is of a kind that takes no early verdicts",
   encrypted: "ordinary: it was encrypted until it was ordered",
   input: "ordinary: a leg on an external rollup takes a value from another rollup",
@@ -67,5 +67,5 @@ function describeVerdict({ rollup, verdict, reason }) {
 
 function describeCertificate(certificate) {
   const { signers, height, accepted, is_early: isEarly } = certificate;
-  return step("Verdict", describeVerdict(certificate), `, signed${isEarly ? " early" : ""} by ${signers.join(", ")} and ordered at height `, heightLink(height), !accepted && ", but ignored");
+  return step("Verdict", describeVerdict(certificate), `, signed by ${signers.join(", ")}${isEarly ? " (early)" : ""} and ordered at height `, heightLink(height), !accepted && ", but ignored");
 }
