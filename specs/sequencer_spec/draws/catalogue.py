@@ -50,12 +50,12 @@ def _log(
     *,
     is_default: bool = False,
 ) -> Draw:
-    """Return a draw of logs that have all of `features` and some of the `optional` ones."""
+    """Return a draw of logs that have early verdicts, all of `features` and some of the `optional` ones."""
     return Draw(
         handler=handler,
         name=name,
         sections=rules,
-        make_input=lambda rng: draw_log(rng, features, optional).to_input(),
+        make_input=lambda rng: draw_log(rng, features | Feature.EARLY_VERDICTS, optional).to_input(),
         weight=weight,
         is_default=is_default,
         extensions=list_extensions(features | optional),

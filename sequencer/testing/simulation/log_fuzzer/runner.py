@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.testing.simulation.log_fuzzer.checks import LogChecker
 from sequencer.testing.simulation.log_fuzzer.log import make_log
 from sequencer.testing.simulation.log_fuzzer.nodes import NodeChecker
@@ -33,6 +34,9 @@ def check_log(seed: int, features: Feature) -> Counter[str]:
             counts.update(reason.partition("@")[0].split(":"))
         counts["commits"] += sum(not decision.reason for decision in reference.decisions)
         counts["deliveries"] += len(results) - len(block.items)
+        for (_, checked), result in zip(block.items, results, strict=False):
+            if isinstance(checked, ExecutorCertificate) and checked.is_early:
+                counts[f"early_{result.reason or 'admitted'}".lower()] += 1
         counts["restarts"] += block.follows_restart
     counts["freezes"] = len(reference.frozen)
     for secured in reference.secured.values():
