@@ -1,4 +1,4 @@
-// The atomic commit of the core: A8, A9, A13, A15, A16, A25 and A55. README.md states the bounds.
+// The atomic commit of the core: A8, A9, A13, A15, A16, A25, A49e and A55. README.md states the bounds.
 // Each rollup has one counter. Executors compute honestly, but under any prediction and at any time.
 // The names i and j stand for positions in the log l, k for the index of a leg g in a bundle b, and r for a rollup.
 module commit {
@@ -29,6 +29,7 @@ module commit {
     deps: Set[int],       // It has at most one element.
     ordered: Block,
     status: str,          // "PENDING", "COMMIT" or the reason of an abort.
+    decided: int,         // The height of its commit, if it has committed.
     wasPending: bool,     // Whether it was still undecided after its own position.
     used: int,            // The ticks that it has used.
     foreign: int -> int,  // The ticks in which it has awaited only this rollup, without touching it. No rule reads them.
@@ -38,7 +39,9 @@ module commit {
   /// The hash of A9c is taken to be injective, so the model keeps the facts themselves.
   type Assumption = { facts: Set[Fact], input: int }
   type Certificate = { bundle: int, leg: int, assumption: Assumption, verdict: str, output: int }
-  type Event = Order(int) | Certify(Certificate) | Heartbeat(int) | EndBlock(Block)
+  /// A9f: An early verdict assumes a version instead.
+  type EarlyCertificate = { bundle: int, leg: int, version: int, verdict: str, output: int }
+  type Event = Order(int) | Certify(Certificate) | CertifyEarly(EarlyCertificate) | Heartbeat(int) | EndBlock(Block)
 
   var log: List[Bundle]
   var certificates: Set[Certificate]
@@ -110,7 +113,7 @@ module commit {
           else if (not(deps.subseteq(Set("PENDING", "COMMIT")))) "DEP"
           else if ("".in(verdicts) or "PENDING".in(deps)) "PENDING"
           else "COMMIT"
-        l.replaceAt(i, { ...b, status: status }))
+        l.replaceAt(i, { ...b, status: status, decided: current.height }))
 
   /// A9b: An item that is decided at its own position is never an ancestor.
   pure def makeLeg(l: List[Bundle], r: int, op: str, limit: int): Leg =
@@ -176,7 +179,7 @@ module commit {
       a.append(log.makeLeg(route[k], if (k == 0 and ops.get(k) == "copy") "add" else ops.get(k), limits.get(k))))
     val refused = route.select(r => r.in(EXTERNAL) and suspended.get(r) > 0) != []
     val admitted = { legs: legs, deps: log.indices().intersect(Set(dep)), ordered: block, wasPending: false, used: 0,
-                     foreign: EXTERNAL.mapBy(_ => 0), status: if (refused) "SUSPENDED" else "PENDING" }
+                     decided: 0, foreign: EXTERNAL.mapBy(_ => 0), status: if (refused) "SUSPENDED" else "PENDING" }
     val b = log.append(admitted).settle(certificates, block)[log.length()]
     log' = log.append({ ...b, wasPending: b.status == "PENDING" }),
     event' = Order(log.length()), certificates' = certificates, block' = block, suspended' = suspended,
@@ -210,6 +213,37 @@ module commit {
       lastAnswer' = if (isStored) lastAnswer.set(g.rollup, now) else lastAnswer,
     },
     block' = block, suspended' = suspended, down' = down,
+  }
+
+  /// The bundles that have committed on rollup r by the end of block h.
+  pure def committedBy(l: List[Bundle], r: int, h: int): Set[int] =
+    l.before(l.length(), r).filter(j => l[j].status == "COMMIT" and l[j].decided <= h)
+
+  /// A49e: The latest height up to h at which a bundle that writes the counter of rollup r has committed.
+  pure def versionAt(l: List[Bundle], r: int, h: int): int =
+    val writes = l.committedBy(r, h).filter(j => l[j].leg(r).op != "read").map(j => l[j].decided)
+    writes.fold(0, (a, height) => if (height > a) height else a)
+
+  /// A14n: An executor signs no early verdict on a leg that has an input.
+  val waitingWithoutInput = waiting.filter(((i, k)) => log[i].legs[k].op != "copy")
+
+  /// A9f: The log applies an early certificate. Its executors have run the leg after any earlier block, which covers
+  /// those that were behind, a signature from before the bundle was ordered, and a replay.
+  action certifyEarly = all {
+    waitingWithoutInput != Set(),
+    nondet target = waitingWithoutInput.oneOf()
+    nondet signedAfter = 0.to(block.height - 1).oneOf()
+    val g = log[target._1].legs[target._2]
+    val value = log.counter(log.committedBy(g.rollup, signedAfter).map(j => log.fact(j, g.rollup)), g.rollup)
+    val early = { bundle: target._1, leg: target._2, version: log.versionAt(g.rollup, signedAfter),
+                  verdict: if (value <= g.limit) "YES" else "NO", output: value + g.effect(0) }
+    val isCurrent = early.version == log.versionAt(g.rollup, block.height)
+    val facts = g.ancestors.map(j => log.fact(j, g.rollup))
+    val ordinary = { bundle: early.bundle, leg: early.leg, verdict: early.verdict, output: early.output,
+                     assumption: { facts: facts, input: log[target._1].inputOf(target._2) } }
+    val cs = certificates.union(if (g.known > 0 and isCurrent) Set(ordinary) else Set())
+    all { certificates' = cs, log' = log.settle(cs, block), event' = CertifyEarly(early) },
+    block' = block, suspended' = suspended, down' = down, lastAnswer' = lastAnswer,
   }
 
   /// A13c: A heartbeat for the previous height lifts an earlier suspension.
@@ -246,6 +280,12 @@ module commit {
     }
 
   action step = any { order, certify, heartbeat, endBlock }
+
+  /// Early certificates come last in their block. They have a step of their own, because they make timeouts rare.
+  action stepWithEarlyVerdicts = match event {
+    | CertifyEarly(_) => any { certifyEarly, endBlock }
+    | _ => any { order, certify, heartbeat, certifyEarly, endBlock }
+  }
 
   /// Every verdict and output that counts is what a serial run of the committed bundles gives.
   val serial = log.indices().forall(i => log[i].legs.indices().forall(k =>

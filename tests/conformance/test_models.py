@@ -52,6 +52,19 @@ BROKEN_COMMIT = {
 These seeds fail in their first trace. After a change to the model, `pytest -rP` shows the new ones.
 """
 
+BROKEN_EARLY_VERDICTS = {
+    "A9f the log does not check the version": ("g.known > 0 and isCurrent", "g.known > 0", 0x461),
+    "A9f a verdict is stored while an ancestor is undecided": (
+        "if (g.known > 0 and isCurrent) Set(ordinary)",
+        "if (isCurrent) Set({ ...ordinary, assumption: { facts: facts.map(f => { ...f, commits: true }), input: 0 } })",
+        0x461,
+    ),
+    "A49e a write gets the height of its position": ("map(j => l[j].decided)", "map(j => l[j].ordered.height)", 0xB1B2),
+    "A14n an executor signs a leg that has an input": ('log[i].legs[k].op != "copy"', "true", 0x239),
+}
+"""Like `BROKEN_COMMIT`, but all of these violate the invariant `serial`."""
+EARLY_STEP = "--step=stepWithEarlyVerdicts"
+
 BROKEN_COORDINATORS = (
     "ancestors_untracked",
     "timeout_late",
@@ -67,6 +80,14 @@ BROKEN_COORDINATORS = (
     "suspension_without_grace",
 )
 """The mutants of the node that the replay must notice."""
+BROKEN_EARLY_COORDINATORS = (
+    "version_checked_only_by_leader",
+    "read_key_left_out_of_version",
+    "read_raises_version",
+    "early_certificate_applied_in_place",
+    "early_verdict_counts_as_answer",
+)
+"""Those that it must notice in the traces with early verdicts."""
 
 
 def write_variant(name: str, old: str, new: str, directory: Path) -> Path:
@@ -113,13 +134,21 @@ def test_a_broken_voting_rule_violates_an_assertion(name: str, tmp_path: Path) -
     assert f"assertion violated {assertion}" in report
 
 
+def sample_traces(directory: Path, *options: str) -> list[Trace]:
+    """Sample traces of the commit model, and check its invariants in each of their states."""
+    options += (f"--max-samples={TRACES}", f"--n-traces={TRACES}")
+    run_quint(MODELS / "commit.qnt", directory, "--invariant=safe", "--seed=1", "--out-itf={seq}.itf.json", *options)
+    return [read_trace(directory / f"{number}.itf.json") for number in range(TRACES)]
+
+
 @pytest.fixture(scope="module")
 def traces(tmp_path_factory: pytest.TempPathFactory) -> list[Trace]:
-    """Sample traces of the commit model, and check its invariants in each of their states."""
-    directory = tmp_path_factory.mktemp("traces")
-    counts = (f"--max-samples={TRACES}", f"--n-traces={TRACES}")
-    run_quint(MODELS / "commit.qnt", directory, "--invariant=safe", "--seed=1", "--out-itf={seq}.itf.json", *counts)
-    return [read_trace(directory / f"{number}.itf.json") for number in range(TRACES)]
+    return sample_traces(tmp_path_factory.mktemp("traces"))
+
+
+@pytest.fixture(scope="module")
+def early_traces(tmp_path_factory: pytest.TempPathFactory) -> list[Trace]:
+    return sample_traces(tmp_path_factory.mktemp("early_traces"), EARLY_STEP)
 
 
 @needs_quint
@@ -142,3 +171,25 @@ def test_a_broken_commit_rule_violates_its_invariant(name: str, tmp_path: Path) 
     model = write_variant("commit.qnt", old, new, tmp_path)
     report = run_quint(model, tmp_path, f"--invariant={invariant}", f"--seed={seed}", "--max-samples=1000", status=1)
     assert "[violation]" in report
+
+
+@needs_quint
+def test_A9f_the_coordinator_agrees_with_traces_that_have_early_verdicts(early_traces: list[Trace]) -> None:
+    outcomes = {outcome for trace in early_traces for outcome in replay(trace)}
+    assert outcomes >= {"COMMIT", "NO", "DEP"}
+
+
+@needs_quint
+@pytest.mark.parametrize("name", BROKEN_EARLY_COORDINATORS)
+def test_a_broken_coordinator_diverges_from_a_trace_with_early_verdicts(name: str, early_traces: list[Trace]) -> None:
+    with MUTANTS[name].apply(), pytest.raises(DivergenceError):
+        list(map(replay, early_traces))
+
+
+@needs_quint
+@pytest.mark.parametrize("name", BROKEN_EARLY_VERDICTS)
+def test_a_broken_rule_of_early_verdicts_violates_serializability(name: str, tmp_path: Path) -> None:
+    old, new, seed = BROKEN_EARLY_VERDICTS[name]
+    model = write_variant("commit.qnt", old, new, tmp_path)
+    options = (EARLY_STEP, "--invariant=serial", f"--seed={seed}", "--max-samples=1000")
+    assert "[violation]" in run_quint(model, tmp_path, *options, status=1)

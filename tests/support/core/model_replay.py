@@ -11,7 +11,14 @@ from typing import Any
 from sequencer.execution.atomicity.clock import CLOCK_DELAY_KEY
 from sequencer.execution.atomicity.system_state import make_answered_key, make_suspended_key
 from sequencer.protocol.chain.block import FLAG_LAGGING
-from sequencer.protocol.items.attestation import BundleVerdict, HeartbeatAttestation, Verdict, compute_assumption
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.items.attestation import (
+    BundleVerdict,
+    HeartbeatAttestation,
+    Verdict,
+    VerdictList,
+    compute_assumption,
+)
 from sequencer.protocol.items.bundle import Bundle, InRange, Leg, Operation, OutputReference
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
@@ -59,6 +66,7 @@ def replay(trace: Trace) -> set[str]:
     executor = ExternalHarness(GENESIS, runs=frozenset({DELTA, EPSILON}))
     bundles: list[Bundle] = []
     items: list[Item] = []
+    early_count = 0
     for previous, state in pairwise(trace):
         value = state["event"]["value"]
         log = state["log"]
@@ -70,6 +78,10 @@ def replay(trace: Trace) -> set[str]:
                 items.append(bundles[-1])
             case "Certify":
                 items.append(_make_verdict(value, log, bundles))
+            case "CertifyEarly":
+                # The model applies it after the other items, so the node must do that from any place in the block.
+                items.insert(early_count, _make_early_list(value, log, bundles))
+                early_count += 1
             case "Heartbeat":
                 items.append(HeartbeatAttestation(value, state["block"]["height"] - 1))
             case "EndBlock":
@@ -81,6 +93,7 @@ def replay(trace: Trace) -> set[str]:
                 # The model's step has also begun the next block, and counted its tick.
                 _compare_used_ticks(executor, previous["log"], bundles)
                 items = []
+                early_count = 0
             case unknown:
                 raise ValueError(f"the replay does not know the event {unknown}")
     return set(_get_outcomes(executor).values())
@@ -116,6 +129,22 @@ def _make_verdict(certificate: Record, log: list[Record], bundles: list[Bundle])
         return compute_assumption(links, [(number - 1, "value", fact["input"])] if has_input else [])
 
     assumption = hash_fact({"bundle": position, "commits": True, "input": certificate["assumption"]["input"]})
+    return _make_verdict_under(assumption, certificate, log, bundles)
+
+
+def _make_early_list(certificate: Record, log: list[Record], bundles: list[Bundle]) -> VerdictList:
+    assumption = hash_tagged(Tag.VERSION, certificate["version"].to_bytes(8))
+    verdict = _make_verdict_under(assumption, certificate, log, bundles)
+    return VerdictList(verdict.rollup, height=0, group=0, revision=0, verdicts=(verdict,))
+
+
+def _make_verdict_under(
+    assumption: Digest, certificate: Record, log: list[Record], bundles: list[Bundle]
+) -> BundleVerdict:
+    position = certificate["bundle"]
+    index = certificate["leg"]
+    legs = log[position]["legs"]
+    rollup = legs[index]["rollup"]
     if certificate["verdict"] == "NO":
         reason = f"OUT_OF_RANGE@legs[{index}].conditions[0]"
         return BundleVerdict(rollup, bundles[position].id, Verdict.NO, reason, (), assumption)
