@@ -24,6 +24,7 @@ from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.executors.attester import Attester, ExecutorStatus, pack_votes
 from sequencer.replica.executors.early_pool import EarlyPool
+from sequencer.replica.executors.early_signer import MAX_UNORDERED_RUNS
 from sequencer.replica.executors.future_lists import FutureLists
 from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.replica.executors.report_pool import ReportPool, has_bonded_signers
@@ -135,7 +136,7 @@ class AttestationExchange:
             **self._reports.get_bounds(),
             **self._future.get_bounds(),
             **self._early.get_bounds(),
-            **({} if self._attester is None else self._attester.early_signer.get_bounds()),
+            "early_runs": (0 if self._attester is None else self._attester.early_signer.size, MAX_UNORDERED_RUNS),
             "client_results": self._bound_by_pending(
                 self.session.cached_results if self.session else 0, undecided * MAX_RESULTS_PER_BUNDLE
             ),
