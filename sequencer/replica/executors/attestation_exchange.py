@@ -136,7 +136,7 @@ class AttestationExchange:
             **self._reports.get_bounds(),
             **self._future.get_bounds(),
             **self._early.get_bounds(),
-            "early_runs": (0 if self._attester is None else self._attester.early_signer.size, MAX_UNORDERED_RUNS),
+            **(self._attester.early_signer.get_bounds() if self._attester else {"early_runs": (0, MAX_UNORDERED_RUNS)}),
             "client_results": self._bound_by_pending(
                 self.session.cached_results if self.session else 0, undecided * MAX_RESULTS_PER_BUNDLE
             ),
