@@ -146,6 +146,12 @@ VARIANTS = {
             },
         ),
     ),
+    "never signs early": Variant(
+        "executor_steps", set_constants("replica.executors", {"early_signer.MAX_UNORDERED_RUNS": 0})
+    ),
+    "holds no early lists": Variant(
+        "relay_steps", set_constants("replica.executors", {"early_pool.MAX_EARLY_VERDICTS": 0})
+    ),
     "bids higher for challenges": Variant(
         "executor_steps",
         set_constants("replica.extensions", {"watcher.MAX_CHALLENGE_PRICE": 40, "watcher.RESEND_HEIGHTS": 4}),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -11,6 +11,7 @@ from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.execution.layout import MS_PER_SECOND
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.executors.client import Client
+from sequencer_spec.executors.early import make_early_lists
 from sequencer_spec.executors.lists import ListId, compute_allowance, count_missing_final, group_undecided, is_missing
 from sequencer_spec.executors.pool import Pool
 from sequencer_spec.executors.prediction import predict_verdicts
@@ -27,6 +28,7 @@ from sequencer_spec.types.attestation import (
     VerdictList,
     compute_attestation_signing_bytes,
 )
+from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.primitives import Digest, Height, RollupId
 
 RESEND_HEIGHTS = 4
@@ -128,10 +130,10 @@ class Attester:
             return True
         return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height - first.height >= ASSERTION_HEIGHTS
 
-    def sign_votes(self, state: ChainState, pool: Pool, lag: int) -> list[ExecutorVote]:
+    def sign_votes(self, state: ChainState, pool: Pool, lag: int, heard: Sequence[Bundle]) -> list[ExecutorVote]:
         """Sign the attestations that are due, unless the executor may not attest or has lost its seat (A13e, A14, A52).
 
-        `lag` is the number of final blocks that the node has not executed.
+        `lag` is the number of final blocks that the node has not executed. `heard` has just arrived by gossip.
         """
         self.client.build_blocks(state)
         if not self._may_attest(state, lag):
@@ -140,6 +142,8 @@ class Attester:
         self._complete_roots(state)
         due = list(self._due.values())
         due.extend(self._revise_lists(state, pool))
+        if state.height >= state.amended_genesis.header.height:
+            due.extend(make_early_lists(state, heard, self.seat.rollup))
         self._due = {}
 
         executors = state.amended_genesis.get_rollup(self.seat.rollup).executors

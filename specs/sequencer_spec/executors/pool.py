@@ -47,8 +47,10 @@ class Pool:
         """Start without any lists or other votes of executors (A14f)."""
         self._groups: dict[ListId, VerdictGroup] = {}
         self._reports: dict[Attestation, dict[int, ExecutorVote]] = {}
-        self._early: list[ExecutorVote] = []
+        self._future: list[ExecutorVote] = []
         """The unverified lists on blocks that the node has not executed."""
+        self.early: list[ExecutorVote] = []
+        """The valid lists of early verdicts (A14p)."""
         self._keys: dict[RollupId, list[bytes]] = {}
 
     def follow_log(self, state: ChainState) -> None:
@@ -63,6 +65,7 @@ class Pool:
         changed = [rollup for rollup in keys if keys[rollup] != self._keys.get(rollup)]
         self._keys = keys
         self._reports = {report: votes for report, votes in self._reports.items() if report.rollup not in changed}
+        self.early = [vote for vote in self.early if vote.attestation.rollup not in changed]
 
         previous = self._groups
         self._groups = {}
@@ -74,9 +77,9 @@ class Pool:
                 group = VerdictGroup(group.entries, group.threshold)
             self._groups[list_id] = group
 
-        early = self._early
-        self._early = []
-        for vote in early:
+        future = self._future
+        self._future = []
+        for vote in future:
             self._add_vote(state, vote)
 
     def add_votes(self, state: ChainState, votes: Iterable[ExecutorVote]) -> None:
@@ -92,7 +95,7 @@ class Pool:
             return False
 
         if isinstance(attestation, VerdictList) and state.height < attestation.height <= state.height + FUTURE_HEIGHTS:
-            self._early.append(vote)
+            self._future.append(vote)
             return True
 
         if lacks_bond(state, attestation.rollup, vote.executor):
@@ -100,6 +103,10 @@ class Pool:
 
         message = compute_attestation_signing_bytes(state.amended_genesis.hash, attestation)
         is_valid = verify(self._keys[attestation.rollup][vote.executor], message, vote.signature)
+        if isinstance(attestation, VerdictList) and attestation.is_early:
+            if is_valid:
+                self.early.append(vote)
+            return True  # A node need not verify this list until a bundle needs it.
         if isinstance(attestation, VerdictList):
             group = self._groups.get(ListId(attestation.rollup, attestation.height, attestation.group))
             if group is None or not group.wants(state, vote.executor, attestation):

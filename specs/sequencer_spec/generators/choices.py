@@ -8,6 +8,7 @@ class Choice(StrEnum):
 
     ANNOUNCEMENTS = "when a validator sends a HAVE"
     BANS = "whether a node bans the sender of a message that it disregards"
+    EARLY_VERDICTS = "whether an executor signs early verdicts, and whether a leader certifies them"
     ENCRYPTION = "how a client finds its recipients and derives its randomness"
     EVIDENCE = "which further offences a node detects, keeps and shares"
     MEMPOOL = "which transactions a node admits, and when it batches them"

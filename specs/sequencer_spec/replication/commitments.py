@@ -55,6 +55,13 @@ def on_vote(node: Node, signer: int, vote: CommitmentVote) -> None:
     assemble_certificate(node, vote)
 
 
+def on_vote_as_follower(node: Node, peer: int, vote: CommitmentVote) -> None:
+    """Count a commitment vote that a member has sent to a follower (p2p.md, "Requesting blocks")."""
+    ids = [validator.id for validator in node.committee.validators]
+    if peer in ids:
+        on_vote(node, ids.index(peer), vote)
+
+
 def assemble_certificate(node: Node, vote: CommitmentVote) -> None:
     """Form a commitment certificate if a quorum has validly signed the same commitment as this vote (E2)."""
     signatures = {}

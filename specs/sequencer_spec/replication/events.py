@@ -229,6 +229,8 @@ def _dispatch(node: Node, peer: int, message: messages.Message) -> None:
             evidence.store_invalid(node, invalid)
         case CommitmentCertificate() if message.epoch == node.epoch.number:
             commitments.on_certificate(node, message)
+        case CommitmentVote() if message.epoch == node.epoch.number and node.index is None:
+            commitments.on_vote_as_follower(node, peer, message)
         case messages.SyncRequest():
             serving.serve_blocks(node, peer, message)
         case messages.GetBatches():
@@ -422,6 +424,8 @@ def advance(node: Node) -> None:
 
 def publish_as_executor(node: Node) -> None:
     """Publish an executor's votes once it knows how far it lags (A13e), and its uploads as a watcher (W13)."""
+    heard = node.heard
+    node.heard = []
     if node.attester is None or node.has_alarm:
         return
 
@@ -430,7 +434,7 @@ def publish_as_executor(node: Node) -> None:
     lag = chain_height - node.head.height
 
     if node.is_lag_known:
-        node.published += node.attester.sign_votes(node.ledger.state, node.pool, lag)
+        node.published += node.attester.sign_votes(node.ledger.state, node.pool, lag, heard)
     node.published += node.attester.watcher.publish(node.head.height, lag)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from sequencer_spec.evidence import Equivocation
 from sequencer_spec.execution.vm import Revert
+from sequencer_spec.executors.early import certify_early
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.peer_messages import LinkReport
 from sequencer_spec.replication import inbox
@@ -14,7 +15,7 @@ from sequencer_spec.types.attestation import ExecutorCertificate
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.extension import Extension
-from sequencer_spec.types.item import CertifiedRange, EvmBundle, read_item_kind
+from sequencer_spec.types.item import CertifiedRange, EvmBundle, SignedBundle, read_item_kind
 from sequencer_spec.types.primitives import Address
 from sequencer_spec.types.staking import Accusation, ConsensusOffence
 
@@ -36,7 +37,10 @@ def may_create_batch(node: Node) -> bool:
 
 
 def list_certificates(node: Node) -> Iterator[bytes]:
-    """Yield the executor certificates that the node can form, and that neither the log nor its own lane has (A14h)."""
+    """Yield the executor certificates that the node can form, and that neither the log nor its own lane has (A14h).
+
+    The early ones are for the bundles in that lane (A14p).
+    """
     state = node.ledger.state
     checked = (check_item(item, state.amended_genesis) for item in node.epoch.relayed)
     carried = [item for item in checked if isinstance(item, ExecutorCertificate)]
@@ -49,6 +53,13 @@ def list_certificates(node: Node) -> Iterator[bytes]:
     for certificate in node.pool.certify_reports(state):
         if certificate.attestation not in attestations:
             yield certificate.item_bytes
+
+    answered = {(verdict.bundle_id, verdict.rollup) for verdict in verdicts}
+    for item in node.submitted:
+        signed = check_item(item, state.amended_genesis)
+        if node.pool.early and isinstance(signed, SignedBundle) and (node.epoch.number, item) in node.lane:
+            for certificate in certify_early(state, node.pool.early, signed.bundle, answered):
+                yield certificate.item_bytes
 
 
 def list_accusations(node: Node, accuser: Address) -> Iterator[bytes]:

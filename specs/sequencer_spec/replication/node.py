@@ -242,6 +242,8 @@ class Node:
         self.deferred: int | None = None
         """While a snapshot is being persisted, the number of messages that have arrived."""
         self.pool = Pool()
+        self.heard: list[Bundle] = []
+        """The bundles that the current event has brought by gossip (A14n)."""
         self.attester = Attester(self.settings.seat, self.client) if self.settings.seat else None
         self.take_seat(self.head.epoch)
 

@@ -13,7 +13,7 @@ from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.scenario import put
 from sequencer_spec.generators.inbox import deposit
 from sequencer_spec.generators.obligations import GRACE_MS, other_than
-from sequencer_spec.generators.replication.network import STAKE_UNIT, Network
+from sequencer_spec.generators.replication.network import PEERS, STAKE_UNIT, Network
 from sequencer_spec.generators.replication.rollups import OWN, RollupScenario
 from sequencer_spec.generators.replication.scenario import (
     ALL,
@@ -52,6 +52,7 @@ def add_cases(suite: Suite) -> None:
     """Add the cases of this module."""
     suite.case("Without any step, a full node stays at height 0", "O1.2", Scenario(Network(), "sync_request"))
     _add_valid_blocks(suite)
+    _add_commitment_votes(suite)
     _add_faulty_runs(suite)
     _add_block_proofs(suite)
     _add_attached_proofs(suite)
@@ -131,9 +132,33 @@ def _add_valid_blocks(suite: Suite) -> None:
 
     for height in (1, 3):
         name = f"A certificate for another result of block {height} raises the alarm"
-        scenario = suite.case(name, "R2b.4 p2p#requesting-blocks.5 p2p#requesting-blocks.6", start_follower(network))
+        scenario = suite.case(name, "R2b.4 p2p#requesting-blocks.5 p2p#requesting-blocks.7", start_follower(network))
         scenario.respond(0, *blocks, commitment=network.certify_height(height, exec_root=WRONG_DIGEST))
         scenario.expect(alarm=True)
+
+
+def _add_commitment_votes(suite: Suite) -> None:
+    """Add cases in which members send the node their commitment votes."""
+    network = Network()
+    block = network.extend(network.make_item())
+
+    name = "A full node accepts the commitment votes of members"
+    scenario = suite.case(name, "p2p#requesting-blocks.6", start_follower(network, observe=""))
+    scenario.rely_on(Choice.OPTIONAL_MESSAGES)
+    scenario.respond(0, block)
+    for peer in PEERS:
+        scenario.receive(peer, network.vote(peer, height=1))
+    scenario.forbid("p2p#requesting-blocks.6", banned="*")
+
+    name = "A quorum of commitment votes for another result raises the alarm"
+    scenario = suite.case(name, "E2", start_follower(network, observe=""), is_negative=True)
+    scenario.rely_on(Choice.OPTIONAL_MESSAGES)
+    scenario.respond(0, block)
+    for peer in PEERS[:-1]:
+        scenario.receive(peer, network.vote(peer, height=1, exec_root=WRONG_DIGEST))
+    scenario.expect(alarm=None)
+    scenario.receive(PEERS[-1], network.vote(PEERS[-1], height=1, exec_root=WRONG_DIGEST))
+    scenario.expect(alarm=True)
 
 
 def _add_faulty_runs(suite: Suite) -> None:

@@ -44,6 +44,7 @@ from sequencer_spec.types.bundle import Bundle, Leg
 from sequencer_spec.types.directory import ExecutorKey, compute_possession_bytes
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.genesis import Rollup, RollupKind, Security
+from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.primitives import Digest
 
 ALPHA = 1
@@ -101,7 +102,7 @@ class RollupScenario(Scenario):
         self.network.may_lead_next = not self._is_member
         self.state = self.network.ledger.state
         self._items = list[bytes]()
-        self._sequences = Counter[bytes]()
+        self._sequences = Counter[tuple[bytes, int]]()
         self._list_ids: dict[tuple[int, Digest], ListId] = {}
         self._revisions: dict[ListId, dict[tuple[BundleVerdict, ...], int]] = {}
         self._known: set[str] = set()
@@ -126,24 +127,27 @@ class RollupScenario(Scenario):
         super().step(**step)
 
     def add_bundle(self, *legs: Leg, **changes: Any) -> Digest:
-        """Put a bundle in the next block, and return its id.
+        """Put a bundle in the next block, and return its id."""
+        signed = self.make_bundle(*legs, **changes)
+        self._items.append(signed.item_bytes)
+        return signed.bundle.id
 
-        Its first signer pays, and its legs declare their implied access sets.
-        """
+    def make_bundle(self, *legs: Leg, nonce_key: int = 0, **changes: Any) -> SignedBundle:
+        """Return the next bundle of its first signer, who pays. Its legs declare their implied access sets."""
         payer = legs[0].signer
         bundle = make_bundle(
             *legs,
             network_id=self.genesis.network_id,
             payer=payer,
-            sequence=self._sequences[payer],
+            nonce_key=nonce_key,
+            sequence=self._sequences[payer, nonce_key],
             **changes,
         )
-        self._sequences[payer] += 1
+        self._sequences[payer, nonce_key] += 1
         if not bundle.no_verdict and not self.state.rollups.external.isdisjoint(bundle.rollups):
             declared = [part if part.gas or part.client_gas else self._declare(bundle, part) for part in legs]
             bundle = replace(bundle, legs=tuple(declared))
-        self._items.append(sign_bundle(bundle).item_bytes)
-        return bundle.id
+        return sign_bundle(bundle)
 
     def _declare(self, bundle: Bundle, part: Leg) -> Leg:
         """Return a leg that declares the keys which it would access if its rollup were embedded."""

@@ -32,6 +32,7 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import RangeVote
+from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.outcome import Rejection
 from sequencer_spec.types.uploads import Announcement, Challenge, UploadContent
@@ -249,6 +250,9 @@ class Run:
                 node.submitted += (
                     item for item in self._submitted if not isinstance(check_item(item, genesis), Rejection)
                 )
+            case {"gossip": items}:
+                checked = (check_item(from_hex(item), node.ledger.state.amended_genesis) for item in items)
+                node.heard = [item.bundle for item in checked if isinstance(item, SignedBundle)]
             case {"lead": _}:
                 lane.add_relayed_items(node)
             case {"l1_changed": _}:
