@@ -12,9 +12,11 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from sequencer.execution.atomicity.pending_item import merge_access
+from sequencer.execution.atomicity.versions import compute_early_assumption
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.host.effects import PublishExecutorVotes, StoreExecution
-from sequencer.protocol.host.events import ExecutorVotesReceived
+from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped, ItemsSubmitted
 from sequencer.protocol.items.assets import ETHER
 from sequencer.protocol.items.attestation import (
     Assertion,
@@ -25,8 +27,11 @@ from sequencer.protocol.items.attestation import (
     Verdict,
     VerdictList,
 )
+from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.extensions.steps import L1_DESTINATION, Applied, Void
+from sequencer.protocol.items.item import check_items
 from sequencer.protocol.items.transfer import Transfer
+from sequencer.replica.executors.early_signer import MAX_EARLY_VERDICTS
 from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.host import BehaviourHost, Effect, Event
@@ -36,6 +41,7 @@ FORGED_REASON = "FALSE@legs[0].conditions[0]"
 THIEF = (0xBAD).to_bytes(20)
 STOLEN_GWEI = 10**9
 MAX_REPLAYED_LISTS = 16
+MAX_STALE_LISTS = 4
 
 
 def invert(verdict: BundleVerdict) -> BundleVerdict:
@@ -59,6 +65,11 @@ def get_own_attestations(effect: Effect) -> tuple[Attestation, ...]:
     if isinstance(effect, PublishExecutorVotes):
         return tuple(vote.attestation for vote in effect.votes)
     return ()
+
+
+def is_early_list(vote: ExecutorVote) -> bool:
+    """Return whether a vote is on a list of early verdicts (A14n)."""
+    return isinstance(vote.attestation, VerdictList) and vote.attestation.is_early
 
 
 class ExecutorBehaviour(Behaviour):
@@ -301,7 +312,7 @@ class LateVerdicts(ExecutorBehaviour):
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if isinstance(effect, PublishExecutorVotes):
-            if any(map(self._is_early, effect.votes)):
+            if any(map(self._can_wait, effect.votes)):
                 self.record_fired()
             return self._publish_due(effect.votes)
         if isinstance(effect, StoreExecution):
@@ -310,12 +321,64 @@ class LateVerdicts(ExecutorBehaviour):
 
     def _publish_due(self, new_votes: tuple[ExecutorVote, ...]) -> tuple[Effect, ...]:
         votes = (*self._withheld, *new_votes)
-        self._withheld = tuple(filter(self._is_early, votes))
-        due = tuple(vote for vote in votes if not self._is_early(vote))
+        self._withheld = tuple(filter(self._can_wait, votes))
+        due = tuple(vote for vote in votes if not self._can_wait(vote))
         return (PublishExecutorVotes(due),) if due else ()
 
-    def _is_early(self, vote: ExecutorVote) -> bool:
+    def _can_wait(self, vote: ExecutorVote) -> bool:
         if not isinstance(vote.attestation, VerdictList):
             return False
         deadlines = (self.engine.state.get_deadline(verdict.bundle_id) for verdict in vote.attestation.verdicts)
         return self.engine.state.height + 1 + vote.attestation.height % 3 < min(filter(None, deadlines), default=0)
+
+
+class StaleEarlyVerdicts(ExecutorBehaviour):
+    """Withholds each early list until after the next block, and repeats it after later ones, when it may be stale."""
+
+    name = "stale_early_verdicts"
+    forges = False
+
+    def __init__(self, node: BehaviourHost, rng: random.Random) -> None:
+        super().__init__(node, rng)
+        self._lists: deque[ExecutorVote] = deque(maxlen=MAX_STALE_LISTS)
+
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        if isinstance(effect, PublishExecutorVotes) and any(map(is_early_list, effect.votes)):
+            self._lists.extend(filter(is_early_list, effect.votes))
+            return _omit_early_lists(effect)
+        if isinstance(effect, StoreExecution) and self._lists:
+            self.record_fired()
+            return (effect, *(PublishExecutorVotes((vote,)) for vote in self._lists))
+        return (effect,)
+
+
+class FalseEarlyVerdicts(ExecutorBehaviour):
+    """Signs an early YES at the current version on every bundle of which it hears, without running its legs."""
+
+    name = "false_early_verdicts"
+
+    def on_event(self, event: Event) -> bool:
+        if not isinstance(event, ItemsSubmitted | ItemsGossiped) or self.node.replica is None:
+            return True
+        state = self.engine.state
+        rollup = self.identity.rollup
+        verdicts = {}
+        for item in check_items(event.items, state.amended_genesis.item_rules, self.node.config.verifier):
+            if isinstance(item, SignedBundle) and rollup in item.bundle.rollups and len(verdicts) < MAX_EARLY_VERDICTS:
+                access = merge_access(item.bundle, rollup, None)
+                assumption = compute_early_assumption(state.system.journal, rollup, access)
+                verdicts[item.id] = BundleVerdict(rollup, item.id, Verdict.YES, "", (), assumption)
+        if verdicts:
+            self.record_fired()
+            self.perform(self.attest([VerdictList(rollup, 0, 0, 0, tuple(verdicts.values()))]))
+        return True
+
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        if isinstance(effect, PublishExecutorVotes) and any(map(is_early_list, effect.votes)):
+            return _omit_early_lists(effect)
+        return (effect,)
+
+
+def _omit_early_lists(effect: PublishExecutorVotes) -> tuple[Effect, ...]:
+    others = tuple(vote for vote in effect.votes if not is_early_list(vote))
+    return (PublishExecutorVotes(others),) if others else ()

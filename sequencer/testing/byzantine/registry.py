@@ -17,11 +17,13 @@ from sequencer.testing.byzantine.epoch_forger import EpochForger
 from sequencer.testing.byzantine.executors import (
     EquivocatingExecutor,
     FalseAttestations,
+    FalseEarlyVerdicts,
     ForgedOutputs,
     ForgedSends,
     ForgedTransfers,
     LateVerdicts,
     ReplayedLists,
+    StaleEarlyVerdicts,
     WithheldLists,
 )
 from sequencer.testing.byzantine.field_mutator import FieldMutator
@@ -78,6 +80,8 @@ BEHAVIOURS: dict[str, type[Behaviour]] = {
         ReplayedLists,
         WithheldLists,
         LateVerdicts,
+        StaleEarlyVerdicts,
+        FalseEarlyVerdicts,
     )
 }
 SIMULATOR_BEHAVIOURS = ("slow_reader", "twins", "dead_executor", "forged_burns", "misleading_executor")

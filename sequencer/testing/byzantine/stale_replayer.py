@@ -1,6 +1,7 @@
 """A validator that replays old messages, including those of other validators and of earlier epochs (G4, E6).
 
 Some replayed votes and handshakes are changed to another epoch or genesis hash, which tests domain separation (G2).
+It also orders early certificates whatever their version is, which a correct leader would not do (A9f).
 """
 
 from __future__ import annotations
@@ -11,13 +12,21 @@ from dataclasses import replace
 
 from sequencer.protocol.chain.vote import Vote
 from sequencer.protocol.host.effects import Broadcast, Send
-from sequencer.protocol.host.events import MessageReceived
+from sequencer.protocol.host.events import ExecutorVotesReceived, MessageReceived
 from sequencer.protocol.host.peer_messages import Hello, PeerMessage
+from sequencer.protocol.items.attestation import (
+    BundleVerdict,
+    ExecutorCertificate,
+    ExecutorVote,
+    VerdictList,
+    make_executor_certificate,
+)
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.host import MILLISECOND, BehaviourHost, Effect, Event
+from sequencer.testing.byzantine.host import MILLISECOND, BehaviourHost, BoundedDict, Effect, Event
 
 MAX_RECORDED_MESSAGES = 400
+MAX_RECORDED_CERTIFICATES = 4
 INTERVAL_US = 400 * MILLISECOND
 
 
@@ -31,6 +40,9 @@ class StaleReplayer(Behaviour):
         self._recorded: deque[PeerMessage] = deque(maxlen=MAX_RECORDED_MESSAGES)
         self._earlier: tuple[PeerMessage, ...] = ()
         """The last messages of the previous epoch."""
+        self._early_votes: dict[BundleVerdict, dict[int, ExecutorVote]] = BoundedDict()
+        """The lists that have each early verdict, by seat."""
+        self._certificates: deque[ExecutorCertificate] = deque(maxlen=MAX_RECORDED_CERTIFICATES)
 
     def on_epoch(self) -> None:
         self._earlier = tuple(self._recorded)
@@ -41,7 +53,22 @@ class StaleReplayer(Behaviour):
     def on_event(self, event: Event) -> bool:
         if isinstance(event, MessageReceived):
             self._recorded.append(event.message)
+        elif isinstance(event, ExecutorVotesReceived):
+            for vote in event.votes:
+                self._record_early_list(vote)
         return True
+
+    def _record_early_list(self, vote: ExecutorVote) -> None:
+        listed = vote.attestation
+        if self.node.replica is None or not isinstance(listed, VerdictList) or not listed.is_early:
+            return
+        executors = self.node.replica.engine.state.amended_genesis.item_rules.executor_sets.get(listed.rollup)
+        for verdict in listed.verdicts:
+            votes = self._early_votes.setdefault(verdict, {})
+            is_new = vote.executor not in votes
+            votes[vote.executor] = vote
+            if is_new and executors is not None and len(votes) == executors.threshold:
+                self._certificates.append(make_executor_certificate(votes.values()).select([verdict.bundle_id]))
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if isinstance(effect, Broadcast | Send):
@@ -49,6 +76,8 @@ class StaleReplayer(Behaviour):
         return (effect,)
 
     def _replay(self) -> None:
+        if self._certificates and self.node.replica is not None:
+            self.node.replica.add_to_lane(self.rng.choice(self._certificates), self.now)
         messages = self._earlier if self._earlier and self.rng.random() < 0.5 else self._recorded
         if messages:
             message = messages[self.rng.randrange(len(messages))]

@@ -81,10 +81,10 @@ class SimulatedClient(Observer):
         self._request += 1
         (node or self._rng.choice(self.nodes)).submit(self._request, tuple(items))
 
-    def send(self, transactions: Sequence[TrackedTransaction]) -> None:
-        """Submit transactions in one request, and resend them until none is pending."""
+    def send(self, transactions: Sequence[TrackedTransaction], node: SimulatedNode | None = None) -> None:
+        """Submit transactions in one request, and resend them to random nodes until none is pending."""
         if transactions:
-            self.submit(transaction.item for transaction in transactions)
+            self.submit((transaction.item for transaction in transactions), node)
             self.watch(transactions)
 
     def watch(self, transactions: Sequence[TrackedTransaction]) -> None:

@@ -62,6 +62,8 @@ class CampaignResult:
     transactions_final: int = 0
     bundles_committed: int = 0
     bundles_aborted: int = 0
+    verdicts: int = 0
+    early_verdicts: int = 0
     restarts: int = 0
     evidence: int = 0
     """The number of offences for which correct validators stored evidence."""
@@ -108,6 +110,8 @@ class CampaignResult:
         self.transactions_final += result.transactions_final
         self.bundles_committed += result.bundles_committed
         self.bundles_aborted += result.bundles_aborted
+        self.verdicts += result.verdicts
+        self.early_verdicts += result.early_verdicts
         self.restarts += result.restarts
         self.evidence += result.evidence
         self.seeds_with_evidence += result.evidence > 0
@@ -155,6 +159,8 @@ class CampaignResult:
             "transactions_final": self.transactions_final,
             "bundles_committed": self.bundles_committed,
             "bundles_aborted": self.bundles_aborted,
+            "verdicts": self.verdicts,
+            "early_verdicts": self.early_verdicts,
             "restarts": self.restarts,
             "evidence": self.evidence,
             "seeds_with_evidence": self.seeds_with_evidence,

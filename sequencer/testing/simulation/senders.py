@@ -14,6 +14,7 @@ from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.primitives import Address
 from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, SimulatedClient, TrackedTransaction
 from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
 
@@ -37,7 +38,9 @@ class Senders:
         stop_us: float = STOP_US,
         max_price: int = DEFAULT_MAX_PRICE,
         encrypt: Callable[[SignedBundle], SignedBundle] = lambda signed: signed,
+        choose_node: Callable[[], SimulatedNode | None] = lambda: None,
     ) -> None:
+        """Prepare to send. `choose_node` says where to try first, instead of the client's choice."""
         self._scheduler = scheduler
         self._rng = rng
         self._reference = reference
@@ -48,6 +51,7 @@ class Senders:
         self._stop_us = stop_us
         self._max_price = max_price
         self._encrypt = encrypt
+        self._choose_node = choose_node
 
     def add(self, signer: Signer, draw: Draw) -> None:
         """Schedule an account's first turn."""
@@ -58,7 +62,7 @@ class Senders:
             return
         if not any(transaction.is_pending() for transaction in sent):
             sent = self._sign(signer, draw(signer.public_key))
-            self._client.send(sent)
+            self._client.send(sent, self._choose_node())
         wait_us = SECOND // 2 if signer.public_key in self._eager else self._rng.randint(SECOND, RETRY_US)
         self._scheduler.call_after(wait_us, self._take_turn, signer, draw, sent)
 

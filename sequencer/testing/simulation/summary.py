@@ -34,6 +34,9 @@ def _list_rows(result: CampaignResult) -> Iterator[tuple[str, str]]:
     yield "Chain", f"{sum(result.heights):,} blocks, {result.epoch_changes:,} epoch changes"
     bundles = f"{result.bundles_committed:,} bundles committed and {result.bundles_aborted:,} aborted"
     yield "Transactions", f"{result.transactions_final:,} final; {bundles}"
+    if result.verdicts:
+        share = result.early_verdicts / result.verdicts
+        yield "Verdicts", f"{result.verdicts:,} stored, of which {result.early_verdicts:,} ({share:.0%}) were early"
     kinds = f"{len(result.seeds_fired)} of {len(result.seeds_enabled)} enabled kinds had an effect"
     yield "Faults", f"{kinds}; {result.restarts:,} restarts, {result.evidence:,} proven offences"
     own_first = sorted(result.behaviour_actions, key=lambda name: (name in BEHAVIOURS, name))

@@ -33,6 +33,7 @@ from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.users import Users
 from sequencer.testing.simulation.workload import MARKER_PREFIX, find_markers
 from sequencer_spec.execution.vm import State
+from sequencer_spec.types.attestation import ExecutorCertificate
 
 
 class _Expected(NamedTuple):
@@ -160,6 +161,9 @@ class ExecutorChecker(Observer):
     def _count(self, block: ExecutedBlock) -> None:
         for decision in block.decisions:
             self.counts.update(self._classify(decision, block.header.height))
+        for (_, item), result in zip(self._reference.items, block.results, strict=False):
+            if isinstance(item, ExecutorCertificate) and item.is_early and result.reason == "STALE":
+                self.counts["stale_early_certificates"] += 1
         self.counts["false_verdicts_certified"] = len(self._reference.false_verdicts)
         self.counts["rollups_frozen"] = len(self._reference.frozen)
 

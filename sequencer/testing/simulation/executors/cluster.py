@@ -25,6 +25,7 @@ from sequencer.testing.simulation.executors.node import (
     make_executor,
 )
 from sequencer.testing.simulation.executors.recovery import RecoveryChecker
+from sequencer.testing.simulation.executors.versions import VersionChecker
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SharedServices, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
@@ -82,7 +83,8 @@ class ExecutorCluster:
             ]
         self.checker = ExecutorChecker(history, reference, users, self.nodes)
         self.recovery = RecoveryChecker(history, reference, client, users.workload, self.nodes, self.checker.counts)
-        for observer in (recorder, NodeHealthChecker(history), self.checker, AttestationChecker(history, validators)):
+        checkers = (self.checker, VersionChecker(history, self.checker.counts), AttestationChecker(history, validators))
+        for observer in (recorder, NodeHealthChecker(history), *checkers):
             observers.add(observer)
 
     def _add_nodes(

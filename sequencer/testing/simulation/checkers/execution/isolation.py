@@ -103,10 +103,16 @@ class IsolationChecker(LogObserver):
             self._count_certificate(attestation, lanes=len(block.header.cut))
 
     def _count_certificate(self, attestation: Attestation, lanes: int) -> None:
-        """Allow one certificate per lane and height for each list that is owed, and for each other kind (A14k)."""
+        """Allow one certificate per lane and height for each list that is owed, and for each other kind (A14k).
+
+        Each lane may also have one early certificate for each of the rollup's bundles (A14p).
+        """
         rollup = attestation.rollup
         kind = attestation.KIND
-        if isinstance(attestation, VerdictList):
+        if isinstance(attestation, VerdictList) and attestation.is_early:
+            ordered = self._certified.setdefault(get_list_id(attestation), set())
+            heights = sum(isinstance(item, Bundle) and rollup in item.rollups for item in self._ordered.values())
+        elif isinstance(attestation, VerdictList):
             ordered = self._certified.setdefault(get_list_id(attestation), set())
             heights = self._height - attestation.height if (rollup, attestation.height) in self._paid else 0
         else:
