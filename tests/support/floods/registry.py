@@ -42,6 +42,7 @@ FLOODS: dict[str, Flood] = {
     "evidence": Flood(votes.send_evidence, ("evidence_per_signer",)),
     "long_chain": Flood(votes.build_long_chain, ("headers_finalized", "own_commitments"), parameters=FAST_VIEWS),
     "unknown_bundles": Flood(votes.attest_unknown_bundles, ("future_lists",)),
+    "early_lists": Flood(votes.attest_early, ("early_verdicts",)),
     "long_lane": Flood(data.push_long_lane, ("lane_chain",)),
     "lane_gaps": Flood(data.push_with_gaps, ("lane_reorder_buffer",)),
     "large_batches": Flood(data.push_large_batches, ("lane_retained_bytes",)),

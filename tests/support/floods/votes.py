@@ -13,6 +13,8 @@ from sequencer.protocol.items.attestation import BundleVerdict, Verdict, Verdict
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.signing import SignatureKind
 from sequencer.replica.certification import certifier
+from sequencer.replica.executors.early_pool import MAX_HELD_VERDICTS
+from sequencer.replica.executors.early_signer import MAX_EARLY_VERDICTS
 from sequencer.replica.executors.future_lists import FUTURE_HEIGHTS, MAX_FUTURE_WEIGHT
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from tests.support.floods.harness import FloodHarness
@@ -97,6 +99,15 @@ def attest_unknown_bundles(harness: FloodHarness) -> None:
         for revision in range(10 + weight // VERDICTS_PER_LIST):
             harness.receive_attestation(_make_list(rollup, height + FUTURE_HEIGHTS // 2, revision), seat)
         harness.check_bounds()
+
+
+def attest_early(harness: FloodHarness) -> None:
+    """Send early lists on twice as many unknown bundles as a validator holds."""
+    for _ in range(2 * MAX_HELD_VERDICTS // MAX_EARLY_VERDICTS):
+        bundle_ids = [harness.attacker.draw_digest() for _ in range(MAX_EARLY_VERDICTS)]
+        verdicts = tuple(BundleVerdict(EXTERNAL_ROLLUP, each, Verdict.YES, "", (), ZERO_DIGEST) for each in bundle_ids)
+        harness.receive_attestation(VerdictList(EXTERNAL_ROLLUP, 0, 0, 0, verdicts), 0)
+    harness.check_bounds()
 
 
 def _make_list(rollup: RollupId, height: Height, revision: int) -> VerdictList:

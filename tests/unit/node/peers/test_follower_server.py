@@ -15,10 +15,13 @@ from sequencer.node.peers.follower_server import (
     ALLOWED_PEER_WEIGHT,
     MAX_REQUESTS,
     MAX_REQUESTS_PER_FOLLOWER,
+    MAX_WAITING_FOLLOWERS,
     MIN_RESPONSE_COST_BYTES,
     RESPONSE_BYTES_PER_SECOND,
+    WAITING_SECONDS,
     FollowerServer,
 )
+from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.chain.evidence import Evidence, InvalidBatch, SignedDigest, find_equivocation
 from sequencer.protocol.host.peer_messages import (
     MAX_MESSAGE_BYTES,
@@ -34,6 +37,7 @@ from sequencer.protocol.host.peer_messages import (
     SyncRequest,
     SyncResponse,
     decode_open_message,
+    encode_message,
 )
 from sequencer.protocol.parameters import MAX_BATCH_PAYLOAD_BYTES
 from sequencer.protocol.results.executed import NamespaceList
@@ -426,3 +430,27 @@ async def test_deferral_of_an_idle_executor_ends(at_head: ServerHarness, mock_cl
         at_head.followers.receive("executor", SyncRequest(2, 32))
     await wait_all_tasks_blocked()
     assert at_head.list_served_heights() == [list(range(2, at_head.progress.height + 1))]
+
+
+async def test_E2_commitment_votes_go_to_the_latest_paying_followers_for_a_while(
+    nursery: trio.Nursery, mock_clock: MockClock
+) -> None:
+    harness = ServerHarness(nursery, height=0)
+    vote = CommitmentVote(0, 1, bytes(32), bytes(64))
+
+    def list_recipients() -> set[str]:
+        harness.network.sent.clear()
+        harness.followers.send_vote(encode_message(vote))
+        assert all(message == vote for _, message in harness.network.sent)
+        return {name for name, _ in harness.network.sent}
+
+    assert list_recipients() == set()
+    names = [f"follower{number}" for number in range(MAX_WAITING_FOLLOWERS + 1)]
+    for name in names:
+        harness.followers.on_paying_gossip(name)
+    assert list_recipients() == set(names[1:])
+    mock_clock.jump(WAITING_SECONDS - 1)
+    harness.followers.on_paying_gossip(names[1])
+    mock_clock.jump(2)
+    assert list_recipients() == {names[1]}
+    nursery.cancel_scope.cancel()

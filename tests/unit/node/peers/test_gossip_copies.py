@@ -79,3 +79,11 @@ def test_only_the_latest_withheld_entries_are_remembered(monkeypatch: pytest.Mon
     copies.select("items", make_message(b"a", b"b", b"c"), ACCEPT, COMMITTEE)
     results = [copies.select("items", make_message(entry), IGNORE, COMMITTEE).result for entry in (b"a", b"b")]
     assert results == [IGNORE, ACCEPT]
+
+
+def test_A14n_executor_gets_a_transaction_that_a_quorum_has_only_if_it_could_sign_it_early() -> None:
+    copies = CopyFilter()
+    copies.add_executor("gamma-0", 4)
+    copies.add_executor("delta-0", 5)
+    validation = copies.select("items", make_message(b"swap"), ACCEPT, COMMITTEE, early_rollups={4})
+    assert validation.omitted == {"delta-0", *PEER_IDS}

@@ -24,6 +24,7 @@ from sequencer.node.peers.gossip import Recipients
 from sequencer.node.peers.peer_limiter import RESPONSE_BURST_BYTES, PeerLimiter
 from sequencer.node.peers.router import MessageRouter
 from sequencer.protocol.chain.batch import Batch, BatchHeader
+from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import encode
@@ -368,3 +369,24 @@ async def test_only_an_executors_first_vote_on_paid_work_is_refunded(nursery: tr
             await harness.router.on_gossip(GossipArrived("peer", pack(vote), "verdicts"))
             refunds.append(refund.call_count)
     assert refunds == [0, 1, 1, 1]
+
+
+async def test_E2_only_the_origin_of_paying_gossip_gets_commitment_votes_and_no_other_broadcast(
+    nursery: trio.Nursery, genesis: Genesis
+) -> None:
+    harness = RouterHarness(genesis)
+    await harness.start(nursery)
+    account = Account(bytes(32))
+    builder = BundleBuilder(genesis).add_leg("alpha", account, [operation("set", "kv/a", 1)])
+    payload = encode((bytes(8), sign_bundle(builder.build(account, 0, 1), (account,)).item_bytes))
+    for origin in ("paying", "unfunded"):
+        harness.is_worth_gossiping = origin == "paying"
+        await harness.router.on_gossip(GossipArrived(origin, payload))
+    vote = CommitmentVote(0, 1, bytes(32), bytes(64))
+    with patch.object(harness.own, "send") as send:
+        harness.router.broadcast(MESSAGE)
+        harness.router.broadcast(vote)
+    assert [call.args for call in send.call_args_list if call.args[1] == "open"] == [
+        ("paying", "open", encode_message(vote))
+    ]
+    nursery.cancel_scope.cancel()
