@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator
 
 from sequencer_spec.execution.access import Access, read_access
-from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.legs import get_inputs, list_verdict_outputs, run_legs
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.versions import compute_version, has_versions
@@ -29,8 +28,8 @@ UNREACHABLE_HEIGHT = 2**52
 
 def find_assumption(state: ChainState, bundle: Bundle, rollup: RollupId) -> Digest:
     """Return the assumption of an early verdict at the bundle's version after the latest block (A49e, A9f)."""
-    entry = LogEntry(bundle.id, index=0, block=state.block, access=read_access(bundle, state.rollups))
-    return compute_early_assumption(compute_version(state, entry, rollup))
+    access = read_access(bundle, state.rollups)[rollup]
+    return compute_early_assumption(compute_version(state, rollup, access))
 
 
 def uses_only_keys(leg: Leg) -> bool:
