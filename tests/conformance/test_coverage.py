@@ -14,7 +14,10 @@ from tests.support.repository import ROOT
 
 COVERAGE = read_coverage()
 COMBINATIONS: dict[str, list[str]] = {
-    CORE: ["A21.3"],  # Only an extension lets a bundle commit without a verdict.
+    CORE: [
+        "A21.3",  # Only an extension lets a bundle commit without a verdict.
+        *("A9f.2", "A14n.3"),  # Only an extension has an external rollup without versions, or a VM that ignores keys.
+    ],
     Extension.STAKING: ["K4.3"],  # Stake is held until the L1 has anchored its epochs.
     Extension.DIRECTORY: [
         # These concern registration, which implies every kind of rollup (N1).
