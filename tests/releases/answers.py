@@ -17,8 +17,8 @@ COMMAND = "command"
 IGNORED_FIELDS: dict[str, set[str]] = {
     # The node keeps these in memory, and only for recent bundles.
     "seq_getTransactionReceipt": {"failures"},
-    "seq_getBundleReceipt": {"failures", "gossip", "waited_for", "expected", "actual"},
-    "bundle trace": {"failures", "gossip", "waited_for", "expected", "actual"},
+    "seq_getBundleReceipt": {"failures", "gossip", "waited_for", "verdict_path", "expected", "actual"},
+    "bundle trace": {"failures", "gossip", "waited_for", "verdict_path", "expected", "actual"},
 }
 """The fields that describe the node's present instead of the history, by method."""
 

@@ -16,7 +16,9 @@ SAMPLED_BLOCKS = 3
 SAMPLED_ITEMS = 6
 PREFIX_DIGITS = range(13, 65)
 _CERTIFICATE = frozenset({"certificate"})
-_DIAGNOSTICS = frozenset({"proof", "finality", "is_final", "steps", "gossip", "replaced_by", "failures", "waited_for"})
+_DIAGNOSTICS = frozenset(
+    {"proof", "finality", "is_final", "steps", "gossip", "replaced_by", "failures", "waited_for", "verdict_path"}
+)
 RECEIPT_DETAILS = _DIAGNOSTICS | {"legs"}
 """The members of a receipt that depend on a node's memory, or on the certificates that it has."""
 _TRACE = _DIAGNOSTICS | {"position", "expected", "actual", "lines"}
