@@ -47,11 +47,6 @@ def send(devnet, node, signed):
         return client.send_and_wait(signed)
 
 
-def get_trace(devnet, signed):
-    with sdk.SyncClient(devnet.get_url("val0")) as client:
-        return client.get_trace(signed.id)
-
-
 def test_A14n_swap_on_a_table_of_operations_takes_one_block_like_a_built_in_one(tmp_path, monkeypatch):
     install_example(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
@@ -70,39 +65,41 @@ def test_A14n_swap_on_a_table_of_operations_takes_one_block_like_a_built_in_one(
 
 @pytest.mark.release
 def test_A9f_validator_and_executor_sync_a_snapshot_that_holds_an_early_certificate():
-    rollups = "alpha,gamma:transfer:executors=1,delta:transfer:executors=1"
+    rollups = "alpha,gamma:transfer:executors=3,delta:transfer:executors=1"
     options = [*SHORT_RETENTION.split(), "--param=snapshot_interval_heights=10", "--param=timeout_ticks=256"]
     with Devnet(4, rollups, time="virtual", seed=1, options=options) as devnet:
         blocker = sign(devnet, "alice", {"alpha": add("kv/hot"), "delta": add("kv/a")})
         swap = sign(devnet, "bob", {"alpha": add("kv/hot"), "gamma": add("kv/a")})
-        devnet.kill("val3")
-        for name in ("val0", "val1", "val2"):
+        running = ["val0", "val1", "val2"]
+        synced = ["val3", "gamma-2"]
+        for name in synced:
+            devnet.kill(name)
+        for name in running:
             devnet.delay(name, 50)
         held = devnet.hold("verdicts", sender="delta-0")
         submit(devnet, "val0", blocker)
         held.wait_for_message()
-        with devnet.drop(sender=["val0", "val1", "val2"], receiver="gamma-0"):  # It can give no ordinary verdict.
-            submit(devnet, "gamma-0", swap)
-            time.sleep(1)
-            devnet.kill("gamma-0")
-        ordered = get_trace(devnet, swap).ordered_at.height
-        for name in ("val0", "val1", "val2"):
-            wait_until(lambda name=name: devnet.call(name, "seq_status")["oldest_height"] > ordered + 2)
-        assert get_trace(devnet, swap).decided_at is None
+        submit(devnet, "gamma-0", swap)
+        time.sleep(2)
+        ordered = devnet.get_height("val0")
 
-        synced = ["val3", "gamma-0"]
+        def has_pruned(names):
+            return all(devnet.call(name, "seq_status")["oldest_height"] > ordered for name in names)
+
+        def read(name, rollup, key):
+            devnet.wait_for_height([name], devnet.get_height("val0"))
+            return devnet.call(name, "seq_getState", rollup=rollup, key=key)["value"]
+
+        wait_until(lambda: has_pruned(running), 120, "pruning")
         for name in synced:
             devnet.restart(name)
-        devnet.wait_for_height(synced, devnet.get_height("val0") + 2)
-        assert all(devnet.call(name, "seq_status")["oldest_height"] > ordered for name in synced)
+        assert (read("val3", "alpha", "kv/hot"), read("gamma-2", "gamma", "kv/a")) == (None, None)
+        assert has_pruned(synced)
+
         held.release()
-        wait_until(lambda: get_trace(devnet, swap).decided_at is not None)
-        assert get_trace(devnet, swap).status.value == "committed"
-        devnet.wait_for_height(synced, devnet.get_height("val0") + 2)
-        assert devnet.call("val3", "seq_getState", {"rollup": "alpha", "key": "kv/hot"})["value"] == "2"
-        assert devnet.call("gamma-0", "seq_getState", {"rollup": "gamma", "key": "kv/a"})["value"] == "1"
-        lists = devnet.list_messages("verdicts", sender="gamma-0")
-        assert lists == devnet.list_messages("early_verdicts", sender="gamma-0")
+        wait_until(lambda: read("val3", "alpha", "kv/hot") == "2", 60, "both commits")
+        assert read("gamma-2", "gamma", "kv/a") == "1"
+        assert devnet.get_metrics("val0")['sequencer_verdict_paths_total{path="early"}'] == 1
 
 
 @pytest.mark.release
