@@ -33,6 +33,8 @@ FIELDS = {
     "optimistic",
     "validity",
     "transactions_final",
+    "verdicts",
+    "early_verdicts",
     "bundles_committed",
     "bundles_aborted",
     "restarts",

@@ -31,6 +31,7 @@ from sequencer.protocol.items.client_item import SignedBundle
 from sequencer.protocol.items.extensions.steps import L1_DESTINATION, Applied, Void
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.items.transfer import Transfer
+from sequencer.protocol.primitives import Digest
 from sequencer.replica.executors.early_signer import MAX_EARLY_VERDICTS
 from sequencer.replica.executors.identity import RollupNodeIdentity
 from sequencer.testing.byzantine.behaviour import Behaviour
@@ -362,7 +363,7 @@ class FalseEarlyVerdicts(ExecutorBehaviour):
             return True
         state = self.engine.state
         rollup = self.identity.rollup
-        verdicts = {}
+        verdicts: dict[Digest, BundleVerdict] = {}
         for item in check_items(event.items, state.amended_genesis.item_rules, self.node.config.verifier):
             if isinstance(item, SignedBundle) and rollup in item.bundle.rollups and len(verdicts) < MAX_EARLY_VERDICTS:
                 access = merge_access(item.bundle, rollup, None)
