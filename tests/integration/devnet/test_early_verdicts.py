@@ -14,6 +14,7 @@ from sequencer.protocol.host.events import ItemsGossiped, ItemsSubmitted, Messag
 from sequencer.protocol.host.peer_messages import encode_message
 from sequencer.replica.executors.early_signer import EarlySigner
 from sequencer.testing import Devnet, behaviours, wait_until
+from sequencer.testing.byzantine.executors import FalseEarlyVerdicts
 from sequencer_spec.types.attestation import compute_early_assumption
 from tests.support.devnet import SHORT_RETENTION
 from tests.support.plugins import install_example
@@ -116,14 +117,14 @@ def test_U4_false_early_verdict_of_an_executor_without_its_state_does_not_count(
                 self.perform(behaviours.FollowerResponse(event.follower, behaviours.SyncResponse((), None)))
             return False
 
-    class YesAtVersionZero(behaviours.ExecutorBehaviour):
+    class YesAtVersionZero(FalseEarlyVerdicts):
         def on_event(self, event):
             if isinstance(event, ItemsSubmitted):
                 rollup = self.identity.rollup
                 assumption = compute_early_assumption(0)
                 yes = behaviours.BundleVerdict(rollup, second.id, behaviours.Verdict.YES, "", (), assumption)
                 self.perform(self.attest([behaviours.VerdictList(rollup, 0, 0, 0, (yes,))]))
-            return not isinstance(event, ItemsGossiped)
+            return True
 
     def sign_purchase(buyer):
         legs = {"alpha": add(f"kv/paid/{buyer}"), "gamma": add("kv/sold")}
@@ -145,6 +146,8 @@ def test_U4_false_early_verdict_of_an_executor_without_its_state_does_not_count(
         for path in devnet.get_home("gamma-0").iterdir():
             if not path.name.startswith(FILES_BESIDE_THE_STORE):
                 shutil.rmtree(path) if path.is_dir() else path.unlink()
+        for name in devnet.nodes:
+            devnet.delay(name, 50)  # Otherwise a block could be executed before any leader has seen its bundles.
         devnet.hold(sender=["val0", "val1", "val2"], receiver="gamma-0")
         devnet.hold("transactions", receiver=["val0", "val1", "val2"])
         is_restarted = True
