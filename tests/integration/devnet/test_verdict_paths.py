@@ -34,6 +34,16 @@ def test_trace_and_metric_agree_on_the_path_of_each_bundle(devnet: Devnet):
     assert count_paths(devnet, "val0") == {"early": 1, "missing": 1, "reads_block": 1}
 
 
+def test_proof_of_a_verdict_holds_the_early_one_that_counted(devnet: Devnet):
+    devnet.delay("val0", 50)
+    trace = send_swap(devnet, "gamma-0")
+    with sdk.SyncClient(devnet.get_url("val0")) as client:
+        client.fetch_genesis()
+        proof = client.get_proof_file("verdict", rollup="gamma", id=trace.id)
+    assert proof.attestation.is_early
+    assert [verdict.bundle_id for verdict in proof.attestation.verdicts] == [trace.id]
+
+
 @pytest.mark.parametrize("verb", ["hold", "drop"])
 def test_bundle_commits_without_early_verdicts_and_without_commitment_votes_to_its_node(devnet: Devnet, verb):
     intercept = getattr(devnet, verb)
