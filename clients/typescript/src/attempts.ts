@@ -5,7 +5,6 @@
  */
 import type { Hex } from "viem";
 import type { Bundle } from "./bundle.js";
-import { OutdatedGenesisError, RpcError, TransportError } from "./errors.js";
 import type { Receipt } from "./receipts.js";
 
 const QUEUE_TIMEOUT = "TIMEOUT";
@@ -25,7 +24,7 @@ type Send = (begin: (bundle: Bundle) => number) => Promise<Receipt>;
 /**
  * Returns the receipt of the last attempt, and the attempts before it, which an error also has as `earlierAttempts`.
  *
- * All attempts share `timeoutMs`. If no node takes a further one, the result is the abort of the one before it.
+ * All attempts share `timeoutMs`. If a further one cannot be signed, the result is the abort of the one before it.
  */
 export async function sendInAttempts(send: Send, timeoutMs: number): Promise<[Receipt, Attempt[]]> {
   let bundle!: Bundle;
@@ -46,7 +45,7 @@ export async function sendInAttempts(send: Send, timeoutMs: number): Promise<[Re
   return [receipt, earlier];
 }
 
-/** Returns the receipt of a further attempt, or null if that has reached no node. */
+/** Returns the receipt of a further attempt, or null if that has ended before it was submitted. */
 function sendSuccessor(send: Send, deadline: number): Promise<Receipt | null> {
   const spareMs = deadline - MIN_REMAINING_MS - Date.now();
   if (spareMs < 0) return Promise.resolve(null);
@@ -65,8 +64,8 @@ function sendSuccessor(send: Send, deadline: number): Promise<Receipt | null> {
     };
     send(begin).then(resolve, (error) => {
       clearTimeout(timer);
-      const isRefusal = [RpcError, TransportError, OutdatedGenesisError].some((kind) => error instanceof kind);
-      if (state === "sending" && !isRefusal) reject(error);
+      // A node can reject an attempt and still pass it on, so the earlier abort would promise too much.
+      if (state === "sending") reject(error);
       else resolve(null);
     });
   });

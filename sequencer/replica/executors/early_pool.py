@@ -66,9 +66,12 @@ class EarlyPool:
         return {"early_verdicts": (self.size, MAX_HELD_VERDICTS)}
 
     def add(self, vote: ExecutorVote, listed: VerdictList) -> bool:
-        """Hold the early list of an existing seat unless it is too large. Return False if it proves to be forged."""
+        """Hold the early list of an existing seat, and return False if it proves to be forged.
+
+        A list that is too large is ignored. So is one of another group than 0, because a certificate has one group.
+        """
         has_many_outputs = any(len(verdict.outputs) > MAX_SHARED_OUTPUTS for verdict in listed.verdicts)
-        if len(listed.verdicts) > MAX_EARLY_VERDICTS or has_many_outputs:
+        if listed.group != 0 or len(listed.verdicts) > MAX_EARLY_VERDICTS or has_many_outputs:
             return True
         new = _HeldList(vote, {verdict.bundle_id: verdict for verdict in listed.verdicts}, self._engine.state.height)
         for bundle_id in new.verdicts:

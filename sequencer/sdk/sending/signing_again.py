@@ -83,7 +83,7 @@ class Attempts:
     async def run(self, send: Callable[[], Awaitable[VerifiedReceipt]]) -> VerifiedReceipt:
         """Call `send` for each attempt, and return the last receipt with its `earlier_attempts`.
 
-        If no node takes a further attempt, the result is the abort of the one before it.
+        If a further attempt cannot be signed, the result is the abort of the one before it.
         """
         receipt = await self._send(send)
         while receipt.reason == QUEUE_TIMEOUT:
@@ -103,13 +103,14 @@ class Attempts:
         return replace(receipt, earlier_attempts=self.earlier) if self.earlier else receipt
 
     async def _send_successor(self, send: Callable[[], Awaitable[VerifiedReceipt]]) -> VerifiedReceipt | None:
-        """Return the receipt of a further attempt, or None if that has reached no node."""
+        """Return the receipt of a further attempt, or None if that has ended before it was submitted."""
         previous = self._submission
         with anyio.CancelScope(deadline=self._deadline) as self._preparation:
             try:
                 return await self._send(send)
             except SequencerError:
-                if self._submission is not previous and self._submission is not None and self._submission.is_exposed:
+                # A node can reject an attempt and still pass it on, so the earlier abort would promise too much.
+                if self._submission is not previous:
                     raise
         return None
 

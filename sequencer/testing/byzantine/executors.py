@@ -354,7 +354,10 @@ class StaleEarlyVerdicts(ExecutorBehaviour):
 
 
 class FalseEarlyVerdicts(ExecutorBehaviour):
-    """Signs an early YES at the current version on every bundle of which it hears, without running its legs."""
+    """Signs an early YES at the current version on every bundle of which it hears, without running its legs.
+
+    Some of its lists have a group or a revision that no correct executor uses.
+    """
 
     name = "false_early_verdicts"
 
@@ -371,7 +374,8 @@ class FalseEarlyVerdicts(ExecutorBehaviour):
                 verdicts[item.id] = BundleVerdict(rollup, item.id, Verdict.YES, "", (), assumption)
         if verdicts:
             self.record_fired()
-            self.perform(self.attest([VerdictList(rollup, 0, 0, 0, tuple(verdicts.values()))]))
+            group, revision = self.rng.choice(((0, 0), (0, 0), (0, 1), (1, 0)))
+            self.perform(self.attest([VerdictList(rollup, 0, group, revision, tuple(verdicts.values()))]))
         return True
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:

@@ -60,7 +60,7 @@ class StaleReplayer(Behaviour):
 
     def _record_early_list(self, vote: ExecutorVote) -> None:
         listed = vote.attestation
-        if self.node.replica is None or not isinstance(listed, VerdictList) or not listed.is_early:
+        if self.node.replica is None or not isinstance(listed, VerdictList) or not listed.is_early or listed.group:
             return
         executors = self.node.replica.engine.state.amended_genesis.item_rules.executor_sets.get(listed.rollup)
         for verdict in listed.verdicts:

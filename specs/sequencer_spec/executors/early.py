@@ -97,6 +97,8 @@ def _find_certificate(
     supporters: dict[BundleVerdict, dict[int, ExecutorVote]] = {}
     for vote in sorted(votes, key=lambda vote: vote.executor):
         assert isinstance(vote.attestation, VerdictList)
+        if vote.attestation.group != 0:
+            continue
         for verdict in vote.attestation.verdicts:
             if (verdict.rollup, verdict.bundle_id, verdict.assumption) != (rollup, bundle.id, assumption):
                 continue

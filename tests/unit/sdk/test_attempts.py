@@ -47,8 +47,7 @@ async def run(script, bundle=BUNDLE, seconds=60, entry=None, max_price=None, on_
         if outcome is None:
             await trio.sleep_forever()
         limits.append((attempts.seconds, attempts.max_price))
-        is_exposed = not isinstance(outcome, RejectedError)
-        attempts.begin(SimpleNamespace(deadline=trio.current_time() + attempts.seconds, is_exposed=is_exposed), bundle)
+        attempts.begin(SimpleNamespace(deadline=trio.current_time() + attempts.seconds), bundle)
         if entry is not None:
             entry.record(Signed(IDS[len(limits)], b""))
         on_sent()
@@ -95,13 +94,13 @@ async def test_there_is_only_one_attempt(autojump_clock, reason, options):
     assert (receipt.reason, receipt.earlier_attempts, len(limits)) == (reason, (), 1)
 
 
-@pytest.mark.parametrize("second", [RejectedError(0, "underpriced", {}), None])
-async def test_an_attempt_that_reaches_no_node_leaves_the_abort(autojump_clock, second):
-    receipt, _ = await run(["TIMEOUT", second])
+async def test_an_attempt_that_is_not_signed_in_time_leaves_the_abort(autojump_clock):
+    receipt, _ = await run(["TIMEOUT", None])
     assert (receipt.bundle_id, receipt.earlier_attempts) == (IDS[1], ())
 
 
-async def test_an_attempt_that_may_still_run_is_an_error_with_the_earlier_ones(autojump_clock):
-    with pytest.raises(NotFinalError) as raised:
-        await run(["TIMEOUT", NotFinalError(IDS[2], "is not final")])
+@pytest.mark.parametrize("error", [NotFinalError(IDS[2], "is not final"), RejectedError(0, "underpriced", {})])
+async def test_an_attempt_that_a_node_has_seen_is_an_error_with_the_earlier_ones(autojump_clock, error):
+    with pytest.raises(type(error)) as raised:
+        await run(["TIMEOUT", error])
     assert [attempt.bundle_id for attempt in raised.value.earlier_attempts] == [IDS[1]]

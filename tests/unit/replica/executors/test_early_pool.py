@@ -93,6 +93,14 @@ def test_A14p_lying_seat_neither_counts_nor_blocks_the_others():
     assert [certificate.signers for certificate in node.certify()] == [(1, 2)]
 
 
+@pytest.mark.parametrize(("field", "signers"), [("group", (1, 2)), ("revision", (0, 1))])
+def test_A14p_true_verdict_in_an_unusual_list_does_not_stop_the_leader(field, signers):
+    node = Validator()
+    unusual = sign_vote(replace(make_list(node.yes, height=0), **{field: 1}), 0)
+    node.receive(unusual, vote(1, node.yes), vote(2, node.yes))
+    assert [certificate.signers for certificate in node.certify()] == [signers]
+
+
 def test_A14p_bundle_is_certified_on_all_of_its_rollups_or_on_none():
     node = Validator(put(DELTA, "d"))
     node.receive(vote(0, node.yes), vote(1, node.yes))
