@@ -4,7 +4,7 @@ import { test, type TestContext } from "node:test";
 import { toHex } from "viem";
 import { sendInAttempts } from "../src/attempts.js";
 import type { Bundle } from "../src/bundle.js";
-import { DroppedError, TransportError } from "../src/errors.js";
+import { DroppedError, RpcError } from "../src/errors.js";
 import type { Receipt } from "../src/receipts.js";
 
 /** Ends each attempt with the next reason or error after `attemptMs`, and records the time that it was given. */
@@ -44,10 +44,8 @@ for (const [name, [reason, fields, attemptMs]] of Object.entries(single)) {
   });
 }
 
-test("an attempt that no node has taken leaves the abort", async (t) => {
-  const [receipt, earlier] = await run(t, ["TIMEOUT", Object.create(TransportError.prototype)]).result;
-  assert.deepEqual([receipt.id, earlier], ["0x1", []]);
-});
+test("an attempt that a node has rejected is an error, because that node can still pass it on", (t) =>
+  assert.rejects(run(t, ["TIMEOUT", Object.create(RpcError.prototype)]).result, { earlierAttempts: [first] }));
 
 test("an attempt that may still run is an error with the earlier ones", (t) =>
   assert.rejects(run(t, ["TIMEOUT", new DroppedError("0x2", "evicted", "")]).result, { earlierAttempts: [first] }));
