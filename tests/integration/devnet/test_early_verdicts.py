@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import sys
 import time
 
 import pytest
@@ -15,6 +16,7 @@ from sequencer.protocol.host.peer_messages import encode_message
 from sequencer.replica.executors.early_signer import EarlySigner
 from sequencer.testing import Devnet, behaviours, wait_until
 from sequencer.testing.byzantine.executors import FalseEarlyVerdicts
+from sequencer.vm import discovery
 from sequencer_spec.types.attestation import compute_early_assumption
 from tests.support.devnet import SHORT_RETENTION
 from tests.support.plugins import install_example
@@ -48,9 +50,18 @@ def send(devnet, node, signed):
         return client.send_and_wait(signed)
 
 
-def test_A14n_swap_on_a_table_of_operations_takes_one_block_like_a_built_in_one(tmp_path, monkeypatch):
+@pytest.fixture
+def plugin(tmp_path, monkeypatch):
     install_example(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
+    discovery._list_entry_points.cache_clear()
+    yield
+    discovery._list_entry_points.cache_clear()
+    sys.modules.pop("counter_vm", None)
+
+
+@pytest.mark.usefixtures("plugin")
+def test_A14n_swap_on_a_table_of_operations_takes_one_block_like_a_built_in_one():
     with Devnet(1, "alpha,gamma:transfer:executors=1,far:counter:executors=1", time="virtual", seed=1) as devnet:
         devnet.delay("val0", 50)
 

@@ -132,7 +132,7 @@ def test_report_names_a_behaviour_and_a_bad_file_leaves_no_evidence(tmp_path, fa
     with pytest.raises(DevnetError, match="line 1"), make_devnet() as devnet:
         inject_faults(devnet, seconds=1, faults=tmp_path / "faults.txt")
     assert not failures.exists()
-    (tmp_path / "faults.txt").write_text("0 misbehave('val3', 'silent_leader')\n4 heal()")
+    (tmp_path / "faults.txt").write_text("0 misbehave('val3', 'silent_leader')\n8 heal()")
     with make_devnet(4) as devnet:
         inject_faults(devnet, seconds=1, faults=tmp_path / "faults.txt")
         labels = [span.label for node in devnet.make_report().nodes for span in node.faults]
