@@ -50,8 +50,21 @@ def list_journals(directory: Path | None = None) -> list[Path]:
 def _list_entries(directory: Path) -> list[Path]:
     try:
         return sorted(directory.iterdir())  # `glob` would take an unreadable directory for an empty one.
+    except OSError:
+        if is_absent(directory) or directory.is_file():
+            return []
+        raise
+
+
+def is_absent(path: Path) -> bool:
+    """Return whether it is known that nothing is at a path. A broken link may lead to a volume that is not mounted."""
+    try:
+        path.lstat()
     except FileNotFoundError, NotADirectoryError:
-        return []
+        return not any(parent.is_symlink() and not parent.exists() for parent in path.parents)
+    except OSError:
+        pass
+    return False
 
 
 def delete_journals(genesis: Genesis) -> None:

@@ -167,6 +167,27 @@ def test_fault_of_the_journal_leaves_the_payment_open(devnet: Devnet, fault) -> 
     assert (run_json(devnet, *payment.words)["status"], payment.count()) == ("committed", 1)
 
 
+def test_state_directory_behind_a_broken_link_leaves_the_payment_open(devnet: Devnet, journals, monkeypatch) -> None:
+    (volume := journals / "volume").mkdir()
+    (journals / "link").symlink_to(volume)
+    monkeypatch.setenv("XDG_STATE_HOME", str(journals / "link"))
+    payment = Payment(devnet, "native")
+    interrupt(devnet, payment.words, "finish")
+    unmounted = volume.rename(journals / "unmounted")
+    command = run_cli(devnet, *payment.words)
+    assert (command.returncode, "XDG_STATE_HOME" in command.stderr) == (3, False)
+    unmounted.rename(volume)
+    assert (run_json(devnet, *payment.words)["status"], payment.count()) == ("committed", 1)
+
+
+def test_damaged_journal_promises_no_safe_repetition(devnet: Devnet) -> None:
+    payment = Payment(devnet, "native")
+    interrupt(devnet, payment.words, "finish")
+    list_journals()[0].write_text("{")
+    command = run_cli(devnet, *payment.words)
+    assert (command.returncode, "is damaged" in command.stderr, "not pay again" in command.stderr) == (3, True, False)
+
+
 @pytest.mark.parametrize("position", [40, -8], ids=["body", "signature"])
 @pytest.mark.parametrize("kind", KINDS)
 def test_changed_transaction_in_a_journal_without_a_checksum_is_noticed(devnet: Devnet, kind: str, position) -> None:

@@ -16,6 +16,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.cli.commands import bundle
 from sequencer.cli.common import CommandError
 from sequencer.cli.sending import evm
+from sequencer.cli.sending.payments import guard_payment
 from sequencer.cli.tracing.abi_decoder import load_decoder
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -81,10 +82,15 @@ async def test_simulation_at_the_url_in_the_environment_decodes_a_known_custom_e
     (tmp_path / "out" / "Sale.json").write_text(json.dumps({"abi": [TOO_LATE]}))
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("SEQUENCER_RPC", node.url)
+
+    def simulate(legs) -> None:
+        with guard_payment(False, str):
+            evm.simulate_legs(None, legs, False)
+
     for name, expected in (("TooLate", "reverted with TooLate(deadline: 5)"), ("Other", "custom error 0x")):
         legs = evm.parse_legs(["--leg", "evm-b", to_hex(reverter), f"{name}(uint256)", "5"], KEYS[ALICE], None)
         with pytest.raises(Exit):
-            await trio.to_thread.run_sync(evm.simulate_legs, None, legs, False)
+            await trio.to_thread.run_sync(simulate, legs)
         assert expected in capsys.readouterr().out
 
 

@@ -65,7 +65,7 @@ async def test_new_key_can_send_after_the_faucet(client: Client, capsys: pytest.
     )
     assert [await run(client, command) for command in commands] == [2, 0, 0, 2, 0, 0]
     _, unfunded, funds, sent, repeated, paid, balance = map(json.loads, capsys.readouterr().out.splitlines())
-    assert (unfunded["error"], repeated["error"]) == ("UNFUNDED", "SEQUENCE_USED")
+    assert (unfunded["error"], funds["status"], repeated["error"]) == ("UNFUNDED", "committed", "SEQUENCE_USED")
     assert int(balance["fee_balance"]) == int(funds["fees"]) - int(sent["fee"]) + 7
     assert int(balance["alpha/gold"]) == int(funds["alpha/gold"]) - 5
     assert await run(client, f"bundle trace {paid['id']}") == 0
@@ -130,7 +130,7 @@ async def test_second_submission_is_reported_as_known(homes: Homes, client: Clie
     parked = sign_payment(homes, 1, sequence=1)
     assert [result.already_known for result in await client.send_many([parked, parked])] == [False, True]
     (tmp_path / "signed").write_text(json.dumps({"item": "0x" + parked.item_bytes.hex()}))
-    assert await run(client, f"bundle send {tmp_path}/signed --no-wait") == 2
+    assert await run(client, f"bundle send {tmp_path}/signed --no-wait") == 0  # An error would say that it cannot run.
 
 
 async def test_send_many_acknowledges_a_transaction_that_has_already_run(homes: Homes, client: Client) -> None:

@@ -216,7 +216,7 @@ async def test_unknown_rollup_and_expired_bundle_are_refused(client: EvmClient) 
 def test_faucet_funds_an_ethereum_address_on_every_chain(devnet: DevnetProcess) -> None:
     address = "0x" + "09" * 20
     expected = {"address": address, "evm-a/wei": str(10**20), "evm-b/wei": str(10**20)}
-    assert devnet.run_json("account", "faucet", address) == expected
+    assert devnet.run_json("account", "faucet", address) == {"status": "committed", **expected}
     assert devnet.run_json("account", "balance", address) == expected
 
 
