@@ -62,6 +62,9 @@ class StaleReplayer(Behaviour):
         listed = vote.attestation
         if self.node.replica is None or not isinstance(listed, VerdictList) or not listed.is_early or listed.group:
             return
+        # A registered rollup may be hostile, and the simulator requires that nobody verifies its lists (I31).
+        if listed.rollup not in self.node.config.genesis.item_rules.executor_sets:
+            return
         executors = self.node.replica.engine.state.amended_genesis.item_rules.executor_sets.get(listed.rollup)
         for verdict in listed.verdicts:
             votes = self._early_votes.setdefault(verdict, {})
