@@ -276,7 +276,8 @@ def simulate(campaign: Campaign, on_seed: Callable[[SeedResult], None] | None = 
 def _open_pool(workers: int) -> Iterator[ProcessPoolExecutor]:
     """Provide worker processes, and end them on exit without waiting for their seeds."""
     others = set(multiprocessing.active_children())
-    with ProcessPoolExecutor(workers, initializer=_leave_signals_to_parent) as pool:
+    # Only a forked worker inherits the parent's mutant, without which its seeds would pass.
+    with ProcessPoolExecutor(workers, multiprocessing.get_context("fork"), _leave_signals_to_parent) as pool:
         try:
             yield pool
         finally:

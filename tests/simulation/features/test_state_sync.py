@@ -110,7 +110,7 @@ def test_R2_lagging_validator_installs_a_snapshot_and_resumes_voting(harness: St
     harness.advance(10)
     votes = len(harness.node.store.durable.votes)
     harness.advance(5)
-    assert harness.node.snapshots_installed == 1
+    assert harness.node.snapshots_installed in (1, 2)  # Its peers keep so few blocks that one can become too old.
     assert harness.heights[LAGGING] >= harness.heights[0] - 1
     assert len(harness.node.store.durable.votes) > votes
     assert (harness.get_faulty_peers(), harness.violations) == ({}, [])
