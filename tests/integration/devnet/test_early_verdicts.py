@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 import sys
-import time
 
 import pytest
 
@@ -20,6 +19,7 @@ from sequencer.vm import discovery
 from sequencer_spec.types.attestation import compute_early_assumption
 from tests.support.devnet import SHORT_RETENTION
 from tests.support.plugins import install_example
+from tests.support.waiting import wait_virtual_time
 
 FILES_BESIDE_THE_STORE = ("keys", "config", "genesis", "accounts", "store_format", "node.log", "events")
 
@@ -92,7 +92,7 @@ def test_A9f_validator_and_executor_sync_a_snapshot_that_holds_an_early_certific
         submit(devnet, "val0", blocker)
         held.wait_for_message()
         submit(devnet, "gamma-0", swap)
-        time.sleep(2)
+        wait_virtual_time(2)
         ordered = devnet.get_height("val0")
 
         def has_pruned(names):
@@ -163,11 +163,11 @@ def test_U4_false_early_verdict_of_an_executor_without_its_state_does_not_count(
         devnet.hold("transactions", receiver=["val0", "val1", "val2"])
         is_restarted = True
         devnet.restart("gamma-0")
-        time.sleep(4)
+        wait_virtual_time(4)
         assert devnet.get_height("gamma-0") == 0
 
         submit(devnet, "gamma-1", second)
-        time.sleep(0.5)
+        wait_virtual_time(0.5)
         signers = {message.sender for message in devnet.list_messages("early_verdicts")}
         assert ("gamma-0" in signers, "gamma-1" in signers) == (signs_below_genesis, True)
         assert send(devnet, "val0", second).status is sdk.Status.ABORT
@@ -201,12 +201,12 @@ def test_A14n_peer_that_poses_as_an_executor_sees_no_bundle_that_was_sent_to_a_v
             sign(devnet, payer, {"alpha": add("kv/a"), "gamma": add("kv/a")}) for payer in ("alice", "bob", "carol")
         )
         send(devnet, "val0", first)
-        time.sleep(8)  # Gossip has then forgotten the vote.
+        wait_virtual_time(8)  # Gossip has then forgotten the vote.
         vote = devnet.list_messages("attestations", sender="gamma-0")[0].body.votes[0]
         devnet.kill("val0")
         devnet.heal()
         copied.append(vote)
-        time.sleep(1)
+        wait_virtual_time(1)
         assert any(vote in message.body.votes for message in devnet.list_messages("attestations", sender="delta-0"))
 
         assert send(devnet, "val0", private).status is sdk.Status.COMMIT

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -17,6 +16,7 @@ from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import Call, SyncEvmClient
 from sequencer.testing import Devnet
 from tests.support.devnet import INIT_TIMING, run_cli
+from tests.support.waiting import wait_virtual_time
 
 LINKS = 80
 ROLLUPS = ("left", "right")
@@ -62,13 +62,13 @@ def start_behind_chain(*other_rollups):
 
         def queue_behind_users():
             """Bundles time out sooner if they keep somebody waiting (A25)."""
-            time.sleep(2)
+            wait_virtual_time(2)
             builder = BundleBuilder(genesis).add_leg("left", stranger, [operation("transfer", "gold", PAYEE, 1_000)])
             with SyncClient(devnet.get_url("val0"), genesis) as client:
                 client.transact(builder, stranger, nonce_key=1)
 
         bystander = pool.submit(queue_behind_users)
-        time.sleep(0.3)
+        wait_virtual_time(0.3)
         yield devnet, genesis, users
         bystander.result()
 
@@ -132,7 +132,7 @@ def test_A8f_a_command_does_not_overtake_a_later_transaction_of_its_nonce_key(tm
     with start_behind_chain() as (devnet, genesis, (payer, *_)), ThreadPoolExecutor(1) as pool:
 
         def pay_later():
-            time.sleep(5)
+            wait_virtual_time(5)
             with SyncClient(devnet.get_url("val0"), genesis) as client:
                 return client.pay(payer, PAYEE, 1, nonce_key=0)
 

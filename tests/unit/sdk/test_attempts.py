@@ -14,6 +14,7 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.sdk.errors import NotFinalError, RejectedError
 from sequencer.sdk.sending.journal import JournalEntry, PaymentJournal, Signed, read_journal
 from sequencer.sdk.sending.signing_again import Attempts
+from tests.support.waiting import pass_virtual_time
 
 IDS = [bytes([number]) * 32 for number in range(5)]
 GENESIS = SimpleNamespace(parameters=Parameters())
@@ -51,7 +52,7 @@ async def run(script, bundle=BUNDLE, seconds=60, entry=None, max_price=None, on_
         if entry is not None:
             entry.record(Signed(IDS[len(limits)], b""))
         on_sent()
-        await trio.sleep(10)
+        await pass_virtual_time(10)
         if isinstance(outcome, Exception):
             raise outcome
         return Receipt(IDS[len(limits)], outcome)
