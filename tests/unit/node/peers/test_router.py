@@ -92,6 +92,7 @@ class RouterHarness:
             lambda: genesis,
             directory=PeerDirectory(homes[0]),
             membership=Membership(NETWORK.genesis.committee, 0 if is_validator else None, VALIDATORS),
+            get_height=lambda: 0,
             is_item_wanted=lambda item: item not in (b"unwanted", b"neglected"),
             is_item_neglected=lambda item: item == b"neglected",
             is_worth_gossiping=lambda checked: self.is_worth_gossiping,
@@ -340,6 +341,18 @@ async def test_non_request_from_a_follower_earns_a_strike_without_being_decoded(
             harness.router.on_event(MessageArrived("untrusted", "open", payload))
     assert [call.args[0] for call in report.call_args_list] == ["untrusted"] * 3
     assert harness.router.counters == {}
+    nursery.cancel_scope.cancel()
+
+
+async def test_E2_follower_ignores_the_commitment_votes_of_blocks_that_it_is_far_from(
+    nursery: trio.Nursery, genesis: Genesis
+) -> None:
+    harness = RouterHarness(genesis, is_validator=False)
+    await harness.start(nursery)
+    votes = [CommitmentVote(0, height, bytes(32), bytes(64)) for height in (3, 2)]
+    for vote in votes:
+        harness.router.on_event(MessageArrived("val1", "open", encode_message(vote)))
+    assert harness.event_queue.pop().message == votes[1]
     nursery.cancel_scope.cancel()
 
 
