@@ -115,7 +115,6 @@ def test_commands_print_what_the_previous_readme_shows(reader: Terminal) -> None
     devnet = reader.run("sequencer devnet")
     reader.follow("Quick start")
     reader.stop(devnet)
-    reader.follow()
     reader.check_finished()
 
 
