@@ -7,8 +7,6 @@ the two swaps separately, she is left with gold that she did not want. If she se
 Run: `sequencer example arbitrage`, or `python -m examples.arbitrage http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext

@@ -4,8 +4,6 @@ The example starts a devnet of its own on anvil. Erin, a new user, has an L1 key
 rollups, and an account on the built-in rollups.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

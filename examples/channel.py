@@ -5,8 +5,6 @@ The payer tries to close the channel with an old state, and the payee's watchtow
 Run: `sequencer example channel`, or `python -m examples.channel http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ The example compiles the contracts in `l1_tokens`, and starts a devnet of its ow
 messages, and know nothing about the token.
 """
 
-from __future__ import annotations
-
 import trio
 
 from examples.bridge import connect

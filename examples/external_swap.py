@@ -8,8 +8,6 @@ gossip.
 Start `sequencer devnet`, then run `sequencer example external_swap`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

@@ -7,8 +7,6 @@ then repeats the trade although the prices have met. That transaction cannot rep
 Run: `sequencer example flashswap`, or `python -m examples.flashswap http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Mapping, Sequence

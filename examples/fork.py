@@ -6,8 +6,6 @@ chains through their Ethereum endpoints, as it would fork public ones. The trade
 Run: `sequencer example fork`, or `python -m examples.fork`.
 """
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ proves the fraud. On the second it is down, and the settlement contract pays the
 Run: `sequencer example fraud`, or `python -m examples.fraud`.
 """
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass, field
 

@@ -7,8 +7,6 @@ order is final, so its purchase comes too late and its copy of the plaintext is 
 Run: `sequencer example frontrun`, or `python -m examples.frontrun`.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from dataclasses import asdict, dataclass

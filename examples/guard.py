@@ -7,8 +7,6 @@ minimum and commits. The second would leave less, so it aborts.
 Run: `sequencer example guard`, or `python -m examples.guard http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 

@@ -3,8 +3,6 @@
 Run: `sequencer example margin`, or `python -m examples.margin http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 

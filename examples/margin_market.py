@@ -5,8 +5,6 @@ the tokens' base units, and a price is the debt that 10**18 base units of collat
 examples/README.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

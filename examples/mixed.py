@@ -7,8 +7,6 @@ executor is killed, and the embedded rollup keeps running while a bundle waits f
 Run: `sequencer example mixed`, or `python -m examples.mixed`. With `--geth`, geth runs the external rollup.
 """
 
-from __future__ import annotations
-
 import sys
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Run: `sequencer example orderbook`, or `python -m examples.orderbook http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Mapping, Sequence

@@ -6,8 +6,6 @@ once on each rollup, and then commits. The example shows what a validator, the o
 Run: `sequencer example private`.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

@@ -6,8 +6,6 @@ silver and copper on another rollup. That takes exactly two bundles. `markets/re
 Run: `sequencer example rebalance`, or `python -m examples.rebalance http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Print the steps of an example, its checks and its result."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

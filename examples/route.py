@@ -7,8 +7,6 @@ aborts, because the first has moved the price. Bob then offers a better rate as 
 Run: `sequencer example route`, or `python -m examples.route http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Mapping, Sequence

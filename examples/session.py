@@ -4,8 +4,6 @@ An example is an async function that takes an `ExampleSession`, logs its steps a
 `passed` field is true if the network behaved as expected.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext

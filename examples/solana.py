@@ -6,8 +6,6 @@ commits, aborts once for a failure on each rollup, and commits again. All balanc
 Run: `sequencer example solana [--geth] [--wasmd PATH]`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

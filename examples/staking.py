@@ -7,8 +7,6 @@ stake and its seat. Finally another validator is stopped, which leaves a quorum 
 Run: `sequencer example staking`, or `python -m examples.staking`.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

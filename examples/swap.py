@@ -7,8 +7,6 @@ and the receipt proves why.
 Run: `sequencer example swap`, or `python -m examples.swap http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, astuple, dataclass

@@ -6,8 +6,6 @@ same block. No relayer is needed.
 Run: `sequencer example transfer`, or `python -m examples.transfer http://127.0.0.1:8600`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 

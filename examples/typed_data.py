@@ -1,7 +1,5 @@
 """EIP-712 messages for the example contracts. `TypedData.sol` is their side."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from eth_account.messages import encode_typed_data

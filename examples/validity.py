@@ -7,8 +7,6 @@ second proof covers both rollups from their genesis, and so both ends of the hon
 Run: `sequencer example validity`, or `python -m examples.validity`. The first run compiles the prover.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import subprocess

@@ -4,8 +4,6 @@ The user holds GOLD on `east`, and a pool on `west` sells SILVER. This program s
 contracts, and is the page's relayer and faucet. `wallet_page/page.js` builds the bundle.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import signal

@@ -4,8 +4,6 @@ Operators write addresses as HOST:PORT, and libp2p writes them as multiaddresses
 which is slow to load, so that the CLI can create and inspect node homes quickly.
 """
 
-from __future__ import annotations
-
 import enum
 import ipaddress
 import re

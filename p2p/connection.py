@@ -1,7 +1,5 @@
 """An authenticated connection, as `Host` passes it to its handler: a peer id and streams with a negotiated protocol."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """Record the exceptions that py-libp2p raises on peers' input, without letting a peer flood the log."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Final

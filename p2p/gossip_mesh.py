@@ -3,8 +3,6 @@
 specs/core/p2p.md says under "Gossip mesh" where this departs from gossipsub, and why.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections import deque

@@ -4,8 +4,6 @@ The `items` topic carries transactions, and `verdicts` carries executor votes. E
 cannot exhaust those of the other.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import trio

@@ -5,8 +5,6 @@ caller therefore looks a name up before its timeout for connecting begins. It ma
 is then kept for its next attempt.
 """
 
-from __future__ import annotations
-
 import copy
 import ipaddress
 import socket

@@ -3,8 +3,6 @@
 `importlib.util.LazyLoader` is not sufficient, because `from module import name` loads a lazy module immediately.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

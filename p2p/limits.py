@@ -1,7 +1,5 @@
 """The configurable limits on untrusted peers, which are neither validators nor listed in `allowed_peer_ids`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

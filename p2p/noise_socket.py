@@ -4,8 +4,6 @@ A Noise message is a 2-byte big-endian length and a ciphertext. `Muxer` is the o
 plain function calls, because every `await` would make a vote wait for all other runnable tasks.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from typing import Final, Protocol

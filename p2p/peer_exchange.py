@@ -5,8 +5,6 @@ network and not the genesis, so the exchange also works between nodes on differe
 different networks fall back to an id without a network, on which they only tell each other their genesis.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections import Counter

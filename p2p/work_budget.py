@@ -6,8 +6,6 @@ busy addresses, and an address's share among its busy peers. A peer that needs l
 queue behind a flood, and further identities do not raise the share of an address.
 """
 
-from __future__ import annotations
-
 import time
 import types
 from collections.abc import Coroutine, Generator

@@ -5,8 +5,6 @@ enforce windows. A frame is a 12-byte header, followed by a body if it carries d
 bytes that its sender may still send. The receiver extends it as the application consumes data.
 """
 
-from __future__ import annotations
-
 import struct
 import time
 from collections import deque

@@ -3,8 +3,6 @@
 Run `npm install` first. The bytecode has no metadata, so it depends on neither comments nor paths.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -11,8 +11,6 @@ Two differences in the traces are expected. The `gas` of the outermost call is t
 while anvil deducts the intrinsic gas. anvil also has other words for the errors in `ANVIL_ERRORS`.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

@@ -4,8 +4,6 @@ Run this after a change to a circuit, and then record the tests' proofs with `py
 The executable specification has its own copy of `FOLD_KEY_DIGEST`, from which the vectors are generated.
 """
 
-from __future__ import annotations
-
 import base64
 import textwrap
 from pathlib import Path

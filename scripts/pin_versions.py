@@ -4,8 +4,6 @@ The named packages move to their newest allowed versions, and the others keep th
 `uv.lock`, which would record the address of a registry.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -9,8 +9,6 @@ exports of the TypeScript client. It lacks the Ethereum methods, the members of 
 of a command's output.
 """
 
-from __future__ import annotations
-
 import argparse
 import ast
 import dataclasses

@@ -10,8 +10,6 @@ that only the sequencer has do not apply. The script then compares the Patricia 
 logs. Tests that need blob transactions, or an empty account in the initial state, fail.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import lzma

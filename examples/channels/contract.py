@@ -1,7 +1,5 @@
 """The states and transactions of a channel in the `Channels` contract."""
 
-from __future__ import annotations
-
 import enum
 import secrets
 from dataclasses import dataclass, field

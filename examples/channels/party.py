@@ -7,8 +7,6 @@ Each payment is one round. In round r the first party proposes version 2r and th
 states of one version. If proposals cross, the second party's wins, and the first party pays again in the next round.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

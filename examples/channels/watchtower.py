@@ -1,7 +1,5 @@
 """Answers a dispute on behalf of a party that is offline."""
 
-from __future__ import annotations
-
 import logging
 
 import anyio

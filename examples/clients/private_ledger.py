@@ -5,8 +5,6 @@ The genesis is a JSON object with the balances of Ed25519 keys in hex. A transac
 The ledger itself knows nothing about encryption, which `serve_private` adds in the last line.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

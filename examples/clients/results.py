@@ -1,7 +1,5 @@
 """Remember the results of a chain's latest transactions, which the receipt of a plain bundle does not show."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 import threading

@@ -5,8 +5,6 @@ base asset, at a whole *price* in the quote asset per lot. No match then needs r
 be filled.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Chains are EIP-155 ids, and amounts are in the tokens' base units.
 """
 
-from __future__ import annotations
-
 import secrets
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Keeps an order book and settles its matches, with no funds except ether for gas on the base asset's chain."""
 
-from __future__ import annotations
-
 import logging
 from typing import NoReturn
 

@@ -1,7 +1,5 @@
 """Serve a `Matcher` over JSON-RPC."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import trio

@@ -4,8 +4,6 @@
 it sends it, and plans nothing else until a proof shows that the bundle was included or has expired.
 """
 
-from __future__ import annotations
-
 import enum
 import fcntl
 import math

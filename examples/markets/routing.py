@@ -3,8 +3,6 @@
 Either way the trade is one bundle, so it is filled completely or not at all. Amounts are in an asset's smallest unit.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A solver, which fills orders from its own funds at fixed rates and signs each bundle after the trader."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """The JSON-RPC methods of a solver, and the trader's client. `examples.markets.solver_server` serves them."""
 
-from __future__ import annotations
-
 from examples.markets.routing import Order, Quote
 from sequencer.sdk import Bundle
 from sequencer.sdk.rpc import Amount, Endpoint, Hex32, Hex64, ItemHex, Method, StrictStruct, Text, encode

@@ -1,7 +1,5 @@
 """Serve a `Solver` over JSON-RPC. Traders connect with `examples.markets.solver_client.SolverClient`."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Both get the same accounts and signed transactions. anvil receives them in batch
 It has no consensus and writes nothing to disk.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Sequence
 

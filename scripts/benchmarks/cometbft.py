@@ -5,8 +5,6 @@ client. CometBFT runs its `noop` application without an index, and so checks nei
 ends when the client has read the first validator's block as JSON, without verifying a certificate.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

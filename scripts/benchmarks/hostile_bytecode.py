@@ -7,8 +7,6 @@ include garbage collection, hashing the state and sealing the block. `full_block
 precompile call of more than 200,000 gas counts as one slice here, although a node runs it on another thread.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 from collections.abc import Iterable

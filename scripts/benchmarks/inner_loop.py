@@ -4,8 +4,6 @@ One client sends each request after the previous response, over one connection, 
 medians. CPU times are means over all of the server's processes.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import statistics

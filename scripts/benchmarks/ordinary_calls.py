@@ -18,8 +18,6 @@ Goodput counts the commits per second from the first to the last. The exit statu
 unless a node has refused it.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import math

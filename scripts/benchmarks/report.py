@@ -7,8 +7,6 @@ directory as soon as it ends. report.md joins the latest tables of all sections,
 exit status is 1 if a section has failed, or if an outcome is missing or unexpected.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

@@ -11,8 +11,6 @@ The delay applies to all peer-to-peer links, but not to RPC. Goodput counts the 
 second from the first decision to the last. The exit status is 1 if an outcome is missing or wrong, or is a timeout.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import itertools

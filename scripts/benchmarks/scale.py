@@ -11,8 +11,6 @@ signatures of transactions. The CPU time is that of the replica and of decoding 
 the stateless checks of transactions, the transport, the disk and garbage collection.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import statistics

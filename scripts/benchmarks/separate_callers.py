@@ -5,8 +5,6 @@ The transactions are signed before the load begins, and no caller verifies a pro
 loopback network 127.0.0.0/8, which needs Linux. `use_address` gives such an address to a client of the SDK too.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

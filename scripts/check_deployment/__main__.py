@@ -8,8 +8,6 @@ It needs root on Debian 13 for x86-64, micromamba, geth, Rust, 8 GB of memory an
 The README.md beside this file describes the modes.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

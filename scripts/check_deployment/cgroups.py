@@ -1,7 +1,5 @@
 """Give the guest control groups of its own below those of the check, so that its engines can change no others."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from scripts.check_deployment.shell import succeeds, wait_for

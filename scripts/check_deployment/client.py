@@ -1,7 +1,5 @@
 """Use the guest's nodes from the host, and check that they keep every transfer that they acknowledge."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

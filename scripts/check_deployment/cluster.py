@@ -3,8 +3,6 @@
 The control plane and DNS need no privileges, so they run on the host.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from pathlib import Path

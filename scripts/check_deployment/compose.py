@@ -1,7 +1,5 @@
 """Run the unchanged Compose file under Docker, with the commands of the guide."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -5,8 +5,6 @@ only link leads to the network namespace of the check, which has no route outsid
 module holds the guest's settings.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shlex

@@ -4,8 +4,6 @@ buildah builds the real Dockerfile. Debian's packages, conda-forge's Python and 
 of Docker Hub.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shlex

@@ -4,8 +4,6 @@ The guide's network runs in two parts, so that two cores suffice: four validator
 and one validator with the geth executor, a rollup node and an RPC node.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

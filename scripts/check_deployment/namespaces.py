@@ -4,8 +4,6 @@ The network namespace has no interface of the host, so fixed ports are free and 
 first process of the process namespace ends, the kernel kills all others.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

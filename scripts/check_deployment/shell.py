@@ -1,7 +1,5 @@
 """Run commands on the host, including those of the guides, and wait for their effects."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

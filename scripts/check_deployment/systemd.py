@@ -1,7 +1,5 @@
 """Run one validator under the systemd unit."""
 
-from __future__ import annotations
-
 from scripts.check_deployment import guest
 from scripts.check_deployment.client import ACCOUNT, Node, keep_sending
 from scripts.check_deployment.shell import ROOT, read_guide, require, run, wait_for

@@ -1,7 +1,5 @@
 """Run the vectors against mechanical mutants, and list the survivors."""
 
-from __future__ import annotations
-
 import argparse
 import math
 import random

@@ -1,7 +1,5 @@
 """The modules that are mutated, and the survivors that are accepted in the voting and commit rules."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

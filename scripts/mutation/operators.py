@@ -4,8 +4,6 @@ A mutant's code calls a *switch* wherever its behaviour would differ from the or
 if the switch returns false. One run with all mutants switched off therefore shows which cases can catch which mutant.
 """
 
-from __future__ import annotations
-
 import ast
 import operator
 from collections import Counter

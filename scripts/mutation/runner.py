@@ -1,7 +1,5 @@
 """Run vectors against mutants. Each run has a forked process, so that neither a cache nor a hang outlasts it."""
 
-from __future__ import annotations
-
 import builtins
 import gc
 import multiprocessing

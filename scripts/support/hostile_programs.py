@@ -1,7 +1,5 @@
 """EVM programs that cost a node as much time or memory per gas as possible, and a small assembler for them."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Bundles that swap against the same pool on each of two rollups, so that each conflicts with all the others."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.node.genesis.network import NetworkSpec

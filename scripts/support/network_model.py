@@ -8,8 +8,6 @@ out. All times are in seconds.
 The simulator's nodes cannot serve here, because its runs must be reproducible, and so never depend on measured time.
 """
 
-from __future__ import annotations
-
 import gc
 import heapq
 import itertools

@@ -1,7 +1,5 @@
 """Configure the replicas of a generated devnet, to run them in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from sequencer.node.genesis.network import NetworkSpec

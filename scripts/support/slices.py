@@ -1,7 +1,5 @@
 """Execute a block of EVM calls in the smallest possible steps, and measure the CPU time of each."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from time import process_time

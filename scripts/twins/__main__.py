@@ -7,8 +7,6 @@ scenario spaces are enumerated and larger ones are sampled. The exit status is 1
 tolerated Byzantine power, or if the control with two Byzantine validators in four never violates agreement (I1).
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

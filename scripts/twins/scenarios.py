@@ -11,8 +11,6 @@ Two scenarios are equivalent if they differ only by renumbering validators or sw
 runs one scenario from each equivalence class.
 """
 
-from __future__ import annotations
-
 import copy
 import random
 from collections.abc import Iterator, Sequence

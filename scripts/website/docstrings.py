@@ -1,7 +1,5 @@
 """Griffe extensions that adapt examples and attributes for the reference."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

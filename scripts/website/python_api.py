@@ -4,8 +4,6 @@ A signature can name a type that no public module exports, such as that of a fie
 page lists these supporting types with their fields, so that every name in a signature links to an entry.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Render the reference pages as Markdown from the code and from specs/openrpc.json."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from pathlib import Path

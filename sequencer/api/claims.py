@@ -1,7 +1,5 @@
 """The parameters and results of the methods that serve claims (specs/core/claims.md)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Literal, TypeAlias, get_args
 
 from msgspec import Struct, field

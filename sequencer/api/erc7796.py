@@ -5,8 +5,6 @@ options only filter submissions. Here they become signed conditions that are enf
 log (A10). Options that have no equivalent are rejected, so that a client never relies on a condition that is ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated, Any
 

@@ -4,8 +4,6 @@ Ethereum's conventions differ from those of the `seq_` methods: names are in cam
 *quantities*, hex digits may have either case, and null stands for an omitted value.
 """
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NotRequired, TypeAlias, TypedDict
 

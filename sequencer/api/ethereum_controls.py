@@ -1,7 +1,5 @@
 """The parameters of the methods that only a development network serves (`specs/node/eth-rpc.md`)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct

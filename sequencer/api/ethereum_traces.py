@@ -1,7 +1,5 @@
 """The types of geth's `debug_trace` methods and Parity's `trace_` methods (`specs/node/eth-rpc.md`)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal, Required, TypeAlias, TypedDict
 
 from msgspec import Meta, Struct

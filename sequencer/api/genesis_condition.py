@@ -4,8 +4,6 @@ A signed transaction stays valid after an upgrade. Without this condition, it wo
 longer verify its receipt. Unlike a header, a query parameter also works on a browser's WebSocket.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.primitives import Digest
 
 GENESIS_PARAMETER = "genesis_hash"

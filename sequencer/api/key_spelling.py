@@ -4,8 +4,6 @@ A *form* is a prefix and the parts that follow it, such as `balance/ASSET/ACCOUN
 another spelling. Conditions, proofs and `--genesis-state` all use these rules, so a key means the same in each.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A *location* is the path that msgspec reports, without its root, such as `.legs[0].conditions[1]`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import cache

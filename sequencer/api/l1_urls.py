@@ -4,8 +4,6 @@ Entries are separated by commas or white space. Each is an http(s) URL, `env:NAM
 variable, or `file:PATH` for the list in a file. No message of this module repeats an entry that could be a URL.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -4,8 +4,6 @@ A read's *minimum height* says that its answer must include every item that was 
 part of the URL, so that it applies to every method and leaves the parameters of Ethereum's methods as they are.
 """
 
-from __future__ import annotations
-
 from sequencer.api.genesis_condition import SUBMITTING_METHODS
 from sequencer.protocol.primitives import Height
 

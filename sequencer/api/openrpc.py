@@ -3,8 +3,6 @@
 `python -m sequencer.api.openrpc > specs/openrpc.json` regenerates the published copy.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from functools import cache

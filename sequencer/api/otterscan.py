@@ -1,7 +1,5 @@
 """The parameters of Otterscan's `ots_` methods (`specs/node/eth-rpc.md`)."""
 
-from __future__ import annotations
-
 from sequencer.api.encoding import StrictStruct
 from sequencer.api.ethereum import Address, BlockId, Quantity64
 

@@ -1,7 +1,5 @@
 """Find and name the chain on which a leg's failure began. An outcome names only the leg's own chain."""
 
-from __future__ import annotations
-
 from sequencer.api.ethereum_traces import CallFrame
 
 ALL_CHAINS_TRACER = {"tracer": "callTracer", "tracerConfig": {"allChains": True}}

@@ -4,8 +4,6 @@
 a field with a default optional although a result always contains it.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -1,7 +1,5 @@
 """The result of `seq_getSecurity`, which describes how far the steps of secured rollups have come (W6, W7, W11)."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ A transaction is a signed bundle: a list of legs, each on one rollup, that take 
 converting it needs the genesis. The `read_*` functions raise `DecodeError` with the path of the invalid field.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Annotated, Literal, TypeAlias
 

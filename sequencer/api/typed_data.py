@@ -1,7 +1,5 @@
 """Hash the structured data that Ethereum wallets sign (EIP-712)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from sequencer.protocol.ethereum.hashing import keccak

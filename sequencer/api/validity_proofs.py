@@ -1,7 +1,5 @@
 """The parameters and results of the methods that serve provers (specs/extensions/validity-proofs.md)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from msgspec import Struct, field

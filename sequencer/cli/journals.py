@@ -4,8 +4,6 @@ A journal's name depends on the network and on the resolved accounts, which only
 therefore also has a *description* of its command, with which a command that fails early can rule it out.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ A field belongs to the command's parameter of the same name, unless `RENAMED_FIE
 it is, because it points into the user's own JSON.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple

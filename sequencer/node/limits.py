@@ -4,8 +4,6 @@ A small network never fills a queue or a file, so it would not run the code that
 limits are no settings. Only `NodeHooks.limits` replaces them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar

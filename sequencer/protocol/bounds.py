@@ -5,8 +5,6 @@ caches or hold what a faulty peer has sent. If such a table keeps a running coun
 difference between that count and its contents.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, TypeAlias
 
 TableBounds: TypeAlias = dict[str, tuple[int, int]]

@@ -4,8 +4,6 @@ pytest shows only the two ends of a long value, so the fields that say what an o
 shortened, and must not be parsed, hashed or compared.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """A mapping whose values are created when they are first needed, so that a block pays only for the rollups it uses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 
 

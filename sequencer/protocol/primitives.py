@@ -1,7 +1,5 @@
 """Scalar types and small tuples that all packages share. The `Meta` bounds are enforced when a value is decoded."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Annotated, NamedTuple, TypeAlias

@@ -1,7 +1,5 @@
 """The secret keys that belong to one registration of a validator (K2)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from sequencer.protocol.crypto.signatures import Signer

@@ -1,7 +1,5 @@
 """Read values from any form of a state."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 

@@ -5,8 +5,6 @@ shares each, as in Swiper (Tonkikh and Freitas, PODC 2024). Faulty validators ne
 the correct ones always do. With equal powers, every validator has one share and the threshold is a quorum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction

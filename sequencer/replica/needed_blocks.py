@@ -5,8 +5,6 @@ rollup is lost once no node has those blocks. The *needed blocks* of a rollup ar
 on. A node discards none of them if it *protects* the rollup, and otherwise keeps them only within its limit on size.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import NamedTuple
 

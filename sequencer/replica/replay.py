@@ -1,7 +1,5 @@
 """Execute the stored blocks again at startup, and rebuild the certifier and spam statistics, which snapshots omit."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from sequencer.execution.engine.engine import ExecutionEngine

@@ -4,8 +4,6 @@ The step loop calls `begin` when state sync finishes a download. `Replica` then 
 reports `SnapshotInstalled`, so the state from which it rebuilds its components is exactly the durable state.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Serve the execution protocol for a chain that is written in Python (A59, A60)."""
 
-from __future__ import annotations
-
 import json
 import os
 import threading

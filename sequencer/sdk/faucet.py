@@ -4,8 +4,6 @@ Only devnet nodes publish that account's key. Independent callers share the acco
 nonce key and signs again if another caller took its sequence number.
 """
 
-from __future__ import annotations
-
 import random
 
 import anyio

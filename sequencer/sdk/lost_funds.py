@@ -5,8 +5,6 @@ Ether on a rollup is due to that rollup's recovery address after a freeze, unles
 not a public key cannot sign.
 """
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from sequencer.api.typed_addresses import ACCOUNT_ADDRESS_BYTES, require_owner

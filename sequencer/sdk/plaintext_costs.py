@@ -3,8 +3,6 @@
 A dry run would show the plaintext to a node, so the client applies the rules of fees itself.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import NamedTuple
 

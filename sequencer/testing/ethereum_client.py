@@ -1,7 +1,5 @@
 """The base of the execution clients that stand in for geth in simulations, vectors and tests (A37, A38)."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 Python runs signal handlers only in the main thread. In other threads, these context managers do nothing.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

@@ -4,8 +4,6 @@ A transaction is the text `SENDER RECIPIENT AMOUNT [MEMO]`. It has no signature,
 `INITIAL_BALANCE`. Run the ledger with `python -m sequencer.testing.ledger`.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

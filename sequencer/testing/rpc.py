@@ -1,7 +1,5 @@
 """A blocking JSON-RPC client. It uses only the standard library, so that a bug in the SDK cannot hide one in a node."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import time

@@ -1,7 +1,5 @@
 """Shrink an input by leaving out parts of it for as long as it still fails."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias
 

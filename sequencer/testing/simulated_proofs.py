@@ -4,8 +4,6 @@ A simulated proof is a marker followed by the public inputs. It proves nothing, 
 dishonest prover can still attach it to a false statement, or send other bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """The description of a VM, which is the same for built-in VMs and for plug-ins."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 

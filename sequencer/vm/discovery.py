@@ -3,8 +3,6 @@
 A plug-in is imported only when a rollup names it, so a broken one does not affect networks that do not use it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from functools import cache, partial

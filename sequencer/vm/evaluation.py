@@ -5,8 +5,6 @@ references an output that is unavailable, because the producing leg failed or ru
 speculative execution both use this module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The journal of VMs that need the state root after each bundle, and must still be able to revert the bundle."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer.protocol.ethereum.block import EvmBlock

@@ -1,7 +1,5 @@
 """Claims and their Merkle sum trees (claims.md, S1 and S4)."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What the client of a client rollup receives, and the hash that its executors certify (execution-clients.md, A58)."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The contract, the storage slots and the claims of L1 messages (l1-inbox.md, B11)."""
 
-from __future__ import annotations
-
 from eth_hash.auto import keccak
 
 from sequencer_spec.claims import Claim, ClaimKind

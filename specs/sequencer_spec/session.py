@@ -4,8 +4,6 @@ The model starts once the Noise handshake and the negotiation of both yamux stre
 the connection, so the peer's yamux streams have odd ids. The peer sends on stream 1, and the node on stream 2.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from sequencer_spec.encoding import require

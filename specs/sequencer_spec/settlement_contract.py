@@ -4,8 +4,6 @@ A function raises `InvalidError` to reject its call, and the caller then discard
 unless wei are named.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The snapshot of the state after a block, and its verification (messages.md, "SnapshotManifest"; R2g)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

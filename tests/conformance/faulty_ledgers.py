@@ -1,7 +1,5 @@
 """Variants of the ledger. Run this file with the name of one. All but `Durable` and `EndsEarly` break a rule."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import sys

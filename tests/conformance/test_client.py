@@ -1,7 +1,5 @@
 """`sequencer conformance --client` with correct and faulty ledgers."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from pathlib import Path

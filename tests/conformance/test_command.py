@@ -1,7 +1,5 @@
 """`sequencer conformance` with this node's handlers and with working and broken adapters."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The vectors have a negative case for every rule that a `validate` method of the specification states."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Every requirement has a check that exists, and the generated table is current."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The rules behind every guarantee have checks that bind all implementations (specs/guarantees.toml)."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 

@@ -1,7 +1,5 @@
 """Check the formal models in specs/models, and show that each check fails if a rule is broken."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

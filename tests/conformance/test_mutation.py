@@ -1,7 +1,5 @@
 """Mechanical mutants change what their names say, and the vectors catch them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

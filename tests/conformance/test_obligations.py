@@ -1,7 +1,5 @@
 """An obligation accepts its outcome in any step of its period, and the default run fails a node that misses one."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.cli.main import main

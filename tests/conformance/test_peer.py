@@ -1,7 +1,5 @@
 """`sequencer conformance --peer` with this node, its mutants, and programs that are no validators."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

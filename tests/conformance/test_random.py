@@ -1,7 +1,5 @@
 """`sequencer conformance --random` passes this node, and finds, shrinks and saves the failures of faulty ones."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

@@ -1,7 +1,5 @@
 """`sequencer conformance --rpc` against a devnet, directly and through a proxy that lies."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """`sequencer conformance` runs the cases that it can on a machine that has not compiled the EVM engine."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

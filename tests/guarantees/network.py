@@ -1,7 +1,5 @@
 """A devnet in virtual time with an embedded and an external rollup, and bundles that write a key on them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from sequencer.api.encoding import to_hex

@@ -1,7 +1,5 @@
 """Agreement: no two correct nodes have different final blocks at one height."""
 
-from __future__ import annotations
-
 import trio
 
 from sequencer.protocol.items.outcome import Status

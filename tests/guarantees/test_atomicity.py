@@ -1,7 +1,5 @@
 """Atomicity: all legs of a bundle execute or none does, and a bundle executes at most once."""
 
-from __future__ import annotations
-
 from sequencer.protocol.items.outcome import Status
 from tests.guarantees.network import EMBEDDED, EXTERNAL, User, make_devnet
 

@@ -1,7 +1,5 @@
 """Conservation: no rollup pays out more than it holds, even if its executors certify a false burn."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

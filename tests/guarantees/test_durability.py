@@ -3,8 +3,6 @@
 tests/integration/devnet/test_power_cuts.py cuts the power of one validator at each of its syncs.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.items.outcome import Status
 from tests.guarantees.network import EMBEDDED, EXTERNAL, User, make_devnet
 

@@ -1,7 +1,5 @@
 """Conservation of `BridgedToken`: a rollup whose executors forge its messages pays out only what it holds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any

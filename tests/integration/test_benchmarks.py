@@ -1,7 +1,5 @@
 """The programs in scripts/benchmarks make their tables and plots."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Encrypted bundles stay secret until their order is final, so a sandwiching validator gains nothing from them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """The traced keys of a leg are sufficient for running it and agree with the reference interpreter (A7)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import product
 

@@ -3,8 +3,6 @@
 Peers would ban the honest replica for such a message.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

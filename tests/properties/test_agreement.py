@@ -1,7 +1,5 @@
 """Consensus is safe against a Byzantine validator and crashes, and live once the faults stop."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import pytest

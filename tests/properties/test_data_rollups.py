@@ -1,7 +1,5 @@
 """On random logs, the fees, outcomes and verified streams of data rollups equal those of the reference interpreter."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from random import Random

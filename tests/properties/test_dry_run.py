@@ -1,7 +1,5 @@
 """On random logs, a dry run predicts exactly the result of executing the bundle next."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

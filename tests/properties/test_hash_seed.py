@@ -1,7 +1,5 @@
 """Commitments do not depend on how Python orders its hash tables."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

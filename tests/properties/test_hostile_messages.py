@@ -1,7 +1,5 @@
 """Fuzz tests showing that any bytes from a peer either raise `DecodeError` or are handled safely by a replica."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Fuzz tests showing that proof files are not malleable and that verifiers raise only `VerificationError`."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """On random logs, executors predict the same verdicts as an independent oracle that executes every rollup."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Roots and proofs of the state tree under random writes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

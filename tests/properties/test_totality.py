@@ -1,7 +1,5 @@
 """Arbitrary items never make execution raise, even on states with extreme or wrongly typed values."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """The parsers of typed addresses and times accept what is meant, and refuse plausible mistakes."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Save what a release has answered about its history, and find what a later release no longer answers."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Pack a sample, and find anything in it that must not be published."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from collections.abc import Iterator

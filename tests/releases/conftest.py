@@ -1,7 +1,5 @@
 """Keep the tests of the samples out of the user's cache directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Prepare a copy of a sample, so that the working tree can open it beside other tests."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Collection

@@ -3,8 +3,6 @@
 It keeps nothing on disk, so its executor has to replay every block of `payloads.sqlite` after a restart.
 """
 
-from __future__ import annotations
-
 import sys
 from hashlib import sha256
 

@@ -6,8 +6,6 @@ executors. All keys come from a seed. The recording has the genesis, the plan an
 commitment that this program reaches when it continues them.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from contextlib import closing

@@ -4,8 +4,6 @@ Run this file with a checkout of the release first on PYTHONPATH, and save its o
 needs anvil. The sample `bridge` has the journal of `init`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -7,8 +7,6 @@ A later release may need other commands, so change the recorder as the commands 
 the facts of the earlier samples. Let a new kind of file occur in a sample, and add it to `test_sample_files.py`.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -5,8 +5,6 @@ working directory of a user of that release. Its `facts.json` says what a later 
 `python -m tests.releases.record_samples COMMIT` adds a release. Nothing is ever edited or deleted afterwards.
 """
 
-from __future__ import annotations
-
 import tarfile
 from hashlib import sha256
 from pathlib import Path

@@ -3,8 +3,6 @@
 This is a program, so that it can run on any release, and without the EVM engine, which would recover addresses itself.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from itertools import product

@@ -1,7 +1,5 @@
 """A stopped network of an earlier protocol version resumes, with the help of that version's release (U1-U4, U8)."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """The comparison with a sample's answers notices a change that destroys stored history."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

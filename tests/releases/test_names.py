@@ -1,7 +1,5 @@
 """No public name of a release goes unless the changelog gives its upgrade step."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

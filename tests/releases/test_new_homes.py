@@ -1,7 +1,5 @@
 """The homes and the encrypted keys that each release has created work, although no node had run on them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from sequencer.node.home.config_file import parse_config

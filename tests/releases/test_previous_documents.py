@@ -3,8 +3,6 @@
 The tests take those files from git's history, apply `UPGRADE_STEPS` to them, and run them as their reader would.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """This program continues recorded networks (U2-U4), and executes as it did when its protocol version was recorded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path

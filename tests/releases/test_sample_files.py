@@ -1,7 +1,5 @@
 """Each release has its samples, which are complete, unchanged and free of private data."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from fnmatch import fnmatch

@@ -3,8 +3,6 @@
 The archive has the genesis of a devnet of that release, and four of its receipts, each of which has the outcome COMMIT.
 """
 
-from __future__ import annotations
-
 import json
 import tarfile
 from pathlib import Path

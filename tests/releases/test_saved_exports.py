@@ -1,7 +1,5 @@
 """A recovery can start from the exports that each release has written."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from sequencer.testing.devnet.ports import find_free_addresses

@@ -3,8 +3,6 @@
 A program silently discards some of these files if it cannot read them, so their tests call the readers directly.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each paying command finds the journal that an earlier release has left open, and continues its payment."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

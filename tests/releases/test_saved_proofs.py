@@ -1,7 +1,5 @@
 """The proofs and the trust state that each release has saved verify with the command and with both SDKs."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Signatures, points and ciphertexts have the results that they had with coincurve 21, in 0.9.0 and before."""
 
-from __future__ import annotations
-
 import json
 
 from tests.releases.program import Program

@@ -1,7 +1,5 @@
 """The devnets with execution clients, with evidence and with a fork that each release has left resume too."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import socket

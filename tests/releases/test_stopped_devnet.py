@@ -1,7 +1,5 @@
 """The devnet that each release has left resumes with its whole history, and finishes what it had begun."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64encode

@@ -3,8 +3,6 @@
 With `--shuffled`, batches are delivered in the iteration order of a set, which is deliberately nondeterministic.
 """
 
-from __future__ import annotations
-
 import argparse
 from contextlib import nullcontext
 from typing import Any

@@ -1,7 +1,5 @@
 """Byzantine behaviours affect correct validators, and violate invariants only above the tolerated voting power."""
 
-from __future__ import annotations
-
 import pkgutil
 import random
 from importlib import import_module

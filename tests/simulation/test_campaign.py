@@ -1,7 +1,5 @@
 """Short campaigns (ranges of seeds) with all faults enabled, and the reporting of their results."""
 
-from __future__ import annotations
-
 import gc
 from contextlib import AbstractContextManager
 

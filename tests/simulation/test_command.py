@@ -1,7 +1,5 @@
 """Output, exit codes and option handling of `sequencer simulate`."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import fields

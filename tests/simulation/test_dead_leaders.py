@@ -1,7 +1,5 @@
 """A large committee skips its dead leaders at once, but waits for those that are distant or lack a link (T5)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise, product
 

@@ -1,7 +1,5 @@
 """A seed produces the same run in every process and with any number of workers (I15)."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A fault has the same name in the simulator and on a devnet."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.testing.devnet.api import Devnet

@@ -1,7 +1,5 @@
 """Fault plans are valid and independent per kind, and injected faults have their intended effect."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Floods fill a replica's in-memory tables up to their bounds and no further (I11)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.ordering.consensus import block_tree, state

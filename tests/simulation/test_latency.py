@@ -1,7 +1,5 @@
 """Fault-free ordering latency in simulated time, measured in message delays (P2, L5)."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

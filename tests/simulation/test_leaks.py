@@ -1,7 +1,5 @@
 """A simulated run fails if a running count of the replica leaks (I11)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.ordering.lanes.lane import Lane

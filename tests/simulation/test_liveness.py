@@ -1,7 +1,5 @@
 """With the default timeouts, a stalled network resumes soon after the cause of the stall ends."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from sequencer.protocol.chain.block import Proposal

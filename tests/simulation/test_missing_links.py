@@ -1,7 +1,5 @@
 """A network keeps working with links that never heal, and pays nothing for that while all links work (F7-F9)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from itertools import combinations

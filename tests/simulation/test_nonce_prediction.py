@@ -1,7 +1,5 @@
 """Executors predict the outcome of a queued mixed bundle from its nonce, so that it costs no further round (A48)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

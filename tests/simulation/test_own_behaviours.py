@@ -1,7 +1,5 @@
 """A run fails if a user's behaviour is misspelt, returns nonsense or never acts."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.cli.common import ExitCode

@@ -1,7 +1,5 @@
 """Tests of the amplification checker, and of crashes between two effects."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.host.effects import Send

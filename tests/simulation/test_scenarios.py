@@ -1,7 +1,5 @@
 """The product passes every directed scenario, and each mutant that names a scenario fails it."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.testing.simulation import scenarios

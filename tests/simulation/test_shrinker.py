@@ -1,7 +1,5 @@
 """Shrinking a failing seed, and saving it as a replay file."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 from pathlib import Path

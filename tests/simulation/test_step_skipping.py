@@ -1,7 +1,5 @@
 """A replica skips its step loop after events that change nothing. This optimization must not alter any run."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.ordering.consensus.core import Consensus

@@ -1,7 +1,5 @@
 """Twins scenarios, in which two replicas share a key, violate agreement only above the tolerated voting power."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

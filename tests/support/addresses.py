@@ -1,7 +1,5 @@
 """Addresses for tests that need only a recipient. The commands and the SDKs refuse one that is not a public key."""
 
-from __future__ import annotations
-
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 
 

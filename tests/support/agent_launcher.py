@@ -4,8 +4,6 @@ Usage: `python -m tests.support.agent_launcher URL JOURNAL`. Each input line is 
 process dies. The output is a line for each bundle that it sends, followed by its exit status.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Corrupt the snapshot files of running nodes, to test that state sync detects invalid chunks (R2f)."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from pathlib import Path

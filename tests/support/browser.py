@@ -1,7 +1,5 @@
 """Use the dashboard as its reader does."""
 
-from __future__ import annotations
-
 from playwright.sync_api import Locator, Page
 
 

@@ -4,8 +4,6 @@ The unit is V, the time of one Ed25519 verification, so that the figures of diff
 is 100 µs, two cores do 1.2 million V per minute. The time of a test includes its fixtures and its child processes.
 """
 
-from __future__ import annotations
-
 import resource
 from collections import defaultdict
 from collections.abc import Generator

@@ -8,8 +8,6 @@ announces nothing while any function takes a timeout, whereas `Client.send(timeo
 class, a command or a table of settings covers all that it contains.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Sign checkpoints for a settlement contract without running a network."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate

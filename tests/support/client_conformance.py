@@ -1,7 +1,5 @@
 """Run `sequencer conformance --client` in the test's process."""
 
-from __future__ import annotations
-
 import json
 from contextlib import redirect_stdout
 from io import StringIO

@@ -4,8 +4,6 @@ A busy machine can suspend a test for a second or more. On the system clock, tha
 process, although neither the client nor the server under test had a chance to run.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Find the builds of wasmd that `.ci/release` puts on PATH."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Run a devnet and commands for end-to-end tests, in virtual time or as subprocesses."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

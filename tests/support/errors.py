@@ -1,7 +1,5 @@
 """An assertion that identifies an error without depending on its wording."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """A network event handler that records events and can apply backpressure."""
 
-from __future__ import annotations
-
 import trio
 
 from p2p.network import (

@@ -1,7 +1,5 @@
 """The marker of tests that run a real geth."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

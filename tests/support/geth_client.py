@@ -1,7 +1,5 @@
 """An executor's client with a real geth, without a node."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Run geth as a development Ethereum chain. Unlike anvil, it can follow the rules of Amsterdam."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Read the shell commands that the guides show, and list those that no test can run."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from textwrap import dedent

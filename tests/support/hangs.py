@@ -5,8 +5,6 @@ later test of the process can start one. This plug-in lets the signal cancel the
 on trio's clock, and it also reaches fixtures and tests that call `trio.run` themselves.
 """
 
-from __future__ import annotations
-
 import signal
 import traceback
 from collections.abc import Generator, Iterable

@@ -1,7 +1,5 @@
 """Run nodes from homes that a test edits, or starts one at a time. Other tests use `Devnet`."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import replace

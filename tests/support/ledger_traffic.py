@@ -1,7 +1,5 @@
 """The load of a traffic trial on two client rollups."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.node.genesis.network import NetworkSpec

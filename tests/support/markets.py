@@ -1,7 +1,5 @@
 """An execution engine with three `amm` rollups, for the tests of the router and the rebalancing agent."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """A stand-in for the system's resolver, whose answers a test can hold back."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Run the `nginx.conf` of docs/guides/proxy.md on loopback."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

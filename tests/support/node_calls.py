@@ -1,7 +1,5 @@
 """Query the nodes of a test, and send transfers through them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Fake replica, store and effect sink for testing the node runtime."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Sequence

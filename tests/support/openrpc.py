@@ -1,7 +1,5 @@
 """Validate JSON-RPC calls against `specs/openrpc.json`, using only what the file says."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -4,8 +4,6 @@ A node with a lower number has the lower peer id on every host, so it is the one
 order, so each knows the actual ports of the nodes that it dials.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Publish plug-in VMs as entry points without an installer or network access."""
 
-from __future__ import annotations
-
 import shutil
 import tomllib
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Each attack returns the items of the next block. The last item is that of an ordinary user, who pays the current price.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 from typing import Any, TypeAlias

@@ -5,8 +5,6 @@ client against one execution engine, with limits that the seed draws. The checks
 prices nor the reference interpreter, so they also notice a rule that is unfair in the specification.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from itertools import count

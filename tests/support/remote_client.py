@@ -1,7 +1,5 @@
 """An executor's side of the execution protocol, without a node."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

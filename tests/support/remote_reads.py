@@ -1,7 +1,5 @@
 """Two contracts that report what a call sees on its own chain and on another one."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer.api.encoding import to_hex

@@ -1,7 +1,5 @@
 """Locate the repository's files for tests that inspect source code and documents."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Load the loops with which the guide to errors tries again after a timeout."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Replace the SDK's sockets with servers whose raw responses a test chooses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import httpcore

@@ -1,7 +1,5 @@
 """Divide the seeds of a randomized test between CI and the release check."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -6,8 +6,6 @@
 - `.ci/release` runs the tests with the marker `release`.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol import native

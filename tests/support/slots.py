@@ -1,7 +1,5 @@
 """A contract that writes and reads ranges of storage slots, with which tests grow a state."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.chain.genesis import Rollup

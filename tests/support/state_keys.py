@@ -1,7 +1,5 @@
 """Keys as users type them, and what both SDKs must make of each."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Fixtures for storage tests. Signatures are dummies, because the store does not verify them."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from contextlib import closing

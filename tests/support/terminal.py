@@ -4,8 +4,6 @@ A test names its commands with `@pytest.mark.guide(DOCUMENT, *PARTS)`, which tak
 runs them with the fixture `terminal`. It fails if it leaves one out.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

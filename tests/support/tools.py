@@ -1,7 +1,5 @@
 """Locate the optional tools and data that some tests need. A test skips without them, which fails in CI."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from importlib.util import find_spec

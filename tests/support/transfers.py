@@ -1,7 +1,5 @@
 """Move gold from alice to bob on the rollup alpha of a `Devnet`."""
 
-from __future__ import annotations
-
 from sequencer.node.home.home import read_home
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.light import VerifiedReceipt

@@ -1,7 +1,5 @@
 """Compile and run the TypeScript client."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

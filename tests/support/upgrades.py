@@ -1,7 +1,5 @@
 """Upgrade and recover the networks of tests with the commands that operators use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial

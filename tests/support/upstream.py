@@ -1,7 +1,5 @@
 """A chain to fork in tests: Uniswap V2 on anvil, behind a proxy that acts like a hosted provider."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable, Iterator

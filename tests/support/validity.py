@@ -3,8 +3,6 @@
 The fold covers the first steps of delta in two batches. The aggregate covers the rest of delta and all of epsilon.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

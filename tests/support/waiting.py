@@ -1,7 +1,5 @@
 """Polling helpers for asynchronous tests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import trio

@@ -1,7 +1,5 @@
 """Tests of the clock on which the asynchronous tests run."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """A hanging trio test fails alone, and its report shows where it waits."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.repository import ROOT

@@ -1,7 +1,5 @@
 """The public Python API. `mkdocs build --strict` also checks that every type in its signatures has an entry."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

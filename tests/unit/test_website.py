@@ -1,7 +1,5 @@
 """The hooks of the documentation site. CI also runs `mkdocs build --strict`, which checks every link."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The tests of the project's three uses: a local cluster, fault injection and conformance."""
 
-from __future__ import annotations
-
 import pytest
 
 

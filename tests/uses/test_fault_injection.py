@@ -1,7 +1,5 @@
 """A fault script of the guide and the simulator, on a machine that has not compiled the EVM engine."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The README's quick start, on real processes."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.terminal import Terminal

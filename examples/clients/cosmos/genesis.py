@@ -3,8 +3,6 @@
 A genesis that suits CometBFT can be unsafe for a rollup. This module refuses it, and `move_in` makes the edits.
 """
 
-from __future__ import annotations
-
 import io
 import json
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Run: `python -m examples.clients.cosmos.move_in EXPORT --chain-id NEW_ID --old-genesis FILE --out GENESIS`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

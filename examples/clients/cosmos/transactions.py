@@ -1,7 +1,5 @@
 """Check the encoding, the binding and the gas of Cosmos transactions before the application sees them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

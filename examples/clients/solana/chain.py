@@ -1,7 +1,5 @@
 """Run blocks of Solana transactions in memory. After a restart, the executor commits all blocks again."""
 
-from __future__ import annotations
-
 import threading
 from base64 import b64encode
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Price the work that Solana's compute units leave out, so that a block's gas bounds its time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from solders import system_program

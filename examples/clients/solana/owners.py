@@ -1,7 +1,5 @@
 """Let only its owner read an account of a private Solana rollup."""
 
-from __future__ import annotations
-
 from solders import token
 from solders.account import Account
 from solders.pubkey import Pubkey

@@ -4,8 +4,6 @@ They have Solana's format, but a rollup has no recent block hashes. That field h
 instead, which counts the transactions that it has paid for. The chain therefore needs no history of signatures.
 """
 
-from __future__ import annotations
-
 from solders import compute_budget
 from solders.hash import Hash
 from solders.message import Message, MessageV0

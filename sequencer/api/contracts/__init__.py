@@ -1,7 +1,5 @@
 """The Solidity contracts in `src`, and their compiled artifacts. `scripts/build_contracts.py` rebuilds those."""
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """Find the ABIs with which `sequencer bundle trace` and the dashboard decode calls, events and errors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache

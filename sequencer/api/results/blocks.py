@@ -1,7 +1,5 @@
 """Executed blocks, with their commitments, certificates and epoch changes."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal, TypeAlias
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field

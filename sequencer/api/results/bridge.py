@@ -1,7 +1,5 @@
 """The status of the bridge to the L1."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from msgspec import Struct

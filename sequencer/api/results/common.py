@@ -1,7 +1,5 @@
 """The parts that the results of several kinds of methods share."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The state of rollups and accounts, and proofs."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from msgspec import UNSET, Meta, Struct, UnsetType

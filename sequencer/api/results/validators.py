@@ -1,7 +1,5 @@
 """Committees, stakes, votes and the evidence against validators."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from sequencer.api.encoding import U64, Amount, Hex, Hex32

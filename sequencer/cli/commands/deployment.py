@@ -4,8 +4,6 @@ A contract's address follows from the sender and the nonce. The network's files 
 transaction is sent, and a journal beside them marks the deployment as unfinished until it has been mined.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from dataclasses import replace

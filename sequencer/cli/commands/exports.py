@@ -1,7 +1,5 @@
 """The command `node export`, and the options with which other commands read and verify exports."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The commands `bridge approve` and `bridge hand-over`, which give the contract to a continuation (U5)."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from pathlib import Path

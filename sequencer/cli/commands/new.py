@@ -1,7 +1,5 @@
 """The `new` command, which creates a forge and viem project from the files in `template`."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from pathlib import Path

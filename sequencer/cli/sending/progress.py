@@ -1,7 +1,5 @@
 """Tell the user on stderr why a transaction is slow, while a command waits for its outcome."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass

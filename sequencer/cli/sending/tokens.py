@@ -1,7 +1,5 @@
 """Detect an ERC-20 transfer that fails by returning false, which the EVM counts as a success."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Let one user's concurrent commands take turns, so that each sees the sequence numbers of the earlier ones."""
 
-from __future__ import annotations
-
 import fcntl
 from contextlib import ExitStack, suppress
 

@@ -1,7 +1,5 @@
 """The `conformance` command, which checks an implementation against the specification."""
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Iterable, Iterator

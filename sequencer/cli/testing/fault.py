@@ -1,7 +1,5 @@
 """The `fault` commands, which inject faults into a running devnet through its control server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The files and the output of `sequencer simulate` for a failing seed."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

@@ -4,8 +4,6 @@ The devnet supervisor calls these reporters. `ready` is the parsed ready file, w
 nodes and accounts.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """The commands that run prepared traffic against a devnet: `example`, `load` and `bench`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from importlib import import_module

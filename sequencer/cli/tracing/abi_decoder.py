@@ -1,7 +1,5 @@
 """Describe calls, results, logs and errors in Solidity's notation, using the ABIs in a project's build artifacts."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path

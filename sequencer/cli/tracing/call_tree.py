@@ -1,7 +1,5 @@
 """The calls of all legs of a bundle as one tree, with the mailbox messages that connect them (A35)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Turn an id as the dashboard, a log or another command has printed it into the whole id that nodes accept."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Print the outcome of a transaction, with its reason in words."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Explain a leg that was sent or simulated, and reverted because its call to another chain failed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.api.encoding import to_hex

@@ -7,8 +7,6 @@ A node may lack some of a bundle's external rollups. The caller then takes the v
 as the log does in a real run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias

@@ -1,7 +1,5 @@
 """The ways in which an item enters a block."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 

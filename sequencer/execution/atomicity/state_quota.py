@@ -7,8 +7,6 @@ An *exit* is a write that a user needs to leave. It counts towards the size, but
 exit either happens at most once per entry that the quota has admitted, or has a cost outside this network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from operator import attrgetter

@@ -4,8 +4,6 @@ A record of version 22 has a deadline in place of its used ticks, and a bound on
 occurs only in the export from which a network upgrades, because the next block makes all records anew.
 """
 
-from __future__ import annotations
-
 from msgspec import Raw
 
 from sequencer.execution.atomicity.pending_record import PendingLeaf, PendingRecord, UsedTicks, check_status, make_leaf

@@ -4,8 +4,6 @@ A system item is a bundle whose only leg has one operation on the sequencer's ow
 first and then decides it at its position, like any other bundle that has nothing to wait for.
 """
 
-from __future__ import annotations
-
 from sequencer.execution.atomicity.commit_rule import COMMIT, BundleOutcome
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.runner import TentativeRun

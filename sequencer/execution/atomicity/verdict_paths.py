@@ -3,8 +3,6 @@
 No node knows why an executor did not sign, so a reason is always a fact about the bundle or the log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from sequencer.execution.atomicity.origin import Origin

@@ -10,8 +10,6 @@ leg would read the same values at its position, so the verdict counts. Otherwise
 Keys share 1,024 buckets, so that a rollup's versions have a fixed size. A collision only costs a bundle that block.
 """
 
-from __future__ import annotations
-
 from sequencer.execution.atomicity.pending_item import Access
 from sequencer.protocol.chain.kinds import Kind
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged

@@ -1,7 +1,5 @@
 """What the mempool asks of execution. This implements the mempool's protocol `AccountState`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from sequencer.execution.atomicity import system_state

@@ -1,7 +1,5 @@
 """What an executor has found by comparing its rollups' certificates with its own execution (A12)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord, Dispute

@@ -1,7 +1,5 @@
 """Capture the executed state for snapshots and archives, and measure how much it changes between them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.execution.engine.executed_state import ExecutedState

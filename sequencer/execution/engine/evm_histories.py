@@ -1,7 +1,5 @@
 """Add the Ethereum blocks that each height seals to the histories of their rollups."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.execution.atomicity.open_block import OpenBlock

@@ -5,8 +5,6 @@ much faster than the blocks of a quiet rollup. An *empty* block changes only the
 keeps its header and derives its state on demand.
 """
 
-from __future__ import annotations
-
 import zlib
 from array import array
 from bisect import bisect_right

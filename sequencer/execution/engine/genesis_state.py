@@ -1,7 +1,5 @@
 """The state at height 0."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from sequencer.execution.engine.stored_size import make_stored_size_key, measure_state

@@ -1,7 +1,5 @@
 """Dry runs of bundles, and checks of whether a certificate is still worth ordering."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from sequencer.execution.atomicity.certificates import check_attestation, check_verdict

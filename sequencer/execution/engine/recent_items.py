@@ -1,7 +1,5 @@
 """Look up an item that is pending or was recently decided."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import islice
 

@@ -5,8 +5,6 @@ network, test controls such as `evm_mine` decide that instead. `BlockRun` uses b
 which it calls in the order of their definition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from sequencer.execution.atomicity.open_block import OpenBlock

@@ -1,7 +1,5 @@
 """Queries about secured rollups after the latest executed block."""
 
-from __future__ import annotations
-
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.extensions.secured_rollups.bonds import is_bonded
 from sequencer.execution.extensions.secured_rollups.context import RollupContext

@@ -9,8 +9,6 @@ The snapshot must not contain states of external rollups, because no commitment 
 It is certified once a quorum has signed it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from sequencer.execution.atomicity.decision_records import MAX_DEPENDENCY_HEIGHTS

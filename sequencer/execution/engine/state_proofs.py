@@ -1,7 +1,5 @@
 """Prove values of the state against the commitment of a recent height."""
 
-from __future__ import annotations
-
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key

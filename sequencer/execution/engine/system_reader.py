@@ -1,7 +1,5 @@
 """Read balances and the status of rollups from the latest system state."""
 
-from __future__ import annotations
-
 from sequencer.execution.atomicity import system_state
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key, make_size_key
 from sequencer.protocol.items.attestation import make_certified_key, make_changed_key

@@ -3,8 +3,6 @@
 A *scratch block* is a hypothetical next block. It is discarded, and it leaves the table as it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from sequencer.execution.atomicity.audit import Auditor

@@ -1,7 +1,5 @@
 """The format of an export, and its verification against the genesis of the exported network (U2)."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Derive the genesis of a continuation from a verified export, and check it against the exported state (U3)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

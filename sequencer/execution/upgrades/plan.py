@@ -8,8 +8,6 @@ epoch 7 and exports its state. From the plan and that export, all derive the sam
 the closing block's time, and a record of that block. The validators that were elected for epoch 8 continue from it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import msgspec

@@ -3,8 +3,6 @@
 The cache names each result after its sources, so all clones and installations of one version share it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

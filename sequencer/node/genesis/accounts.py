@@ -4,8 +4,6 @@ Every account gets a fee balance, and a balance of each asset on every rollup th
 support swaps also get funded pools.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from sequencer.api.results.state import DevAccount

@@ -4,8 +4,6 @@ An entry is `ADDRESS[,fees=N][,ROLLUP/ASSET=N]...`. An address without amounts g
 An Ethereum address takes `ROLLUP/wei=N` instead, and by default gets 10,000 ether on each embedded EVM rollup.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ An executor is a full node that also executes one external rollup and signs atte
 each executor's public key under its rollup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 

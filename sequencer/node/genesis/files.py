@@ -1,7 +1,5 @@
 """Derive the settings of a new network's nodes from its validators' addresses, and write its directory."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 

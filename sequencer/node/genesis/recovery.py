@@ -1,7 +1,5 @@
 """Assemble the genesis with which new validators resume a network that has lost its quorum (U3)."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace

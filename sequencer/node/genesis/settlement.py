@@ -1,7 +1,5 @@
 """Make a new network settle on an L1 contract."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from sequencer.node.genesis.evm_accounts import enable_withdrawals

@@ -4,8 +4,6 @@ Fee balances are *liquid*: their owners can move them to one account and bond th
 only if all of them together are small compared with the bonded stake.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

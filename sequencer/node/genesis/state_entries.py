@@ -4,8 +4,6 @@ The file is a JSON object, in which each value is an unsigned integer or a strin
 have the spelling rules of conditions. A key without the prefix of a form is a constant, and stays as it is.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Install the vaults through which attested Ethereum rollups receive L1 ether (A57)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TypeAlias
 

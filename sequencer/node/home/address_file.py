@@ -1,7 +1,5 @@
 """Keep a node's address book in its home, where it survives restarts and upgrades."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

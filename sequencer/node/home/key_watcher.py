@@ -1,7 +1,5 @@
 """Pass the keys that `stake set-keys` and `rollup set-executor` add to a home to its running node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

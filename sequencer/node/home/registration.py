@@ -1,7 +1,5 @@
 """Rotate the keys in a validator's home, and build the registration that announces them on the chain (K2)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.node.home.home import KEY_DIRECTORY, VALIDATOR_HOSTS, Home, HomeError

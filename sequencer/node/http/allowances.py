@@ -8,8 +8,6 @@ A call's cost is known only afterwards, so an allowance can be overdrawn. Later 
 Otherwise one fee would let a call of any cost start at once. For example, a call of 30 ms takes ten payments to repay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer.api.genesis_condition import SUBMITTING_METHODS

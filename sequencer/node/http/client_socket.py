@@ -4,8 +4,6 @@ trio's stream yields and builds several context managers for each read and write
 call. This class raises the same errors as that stream.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 

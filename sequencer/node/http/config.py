@@ -1,7 +1,5 @@
 """The `[rpc]` table of `config.toml`."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from ipaddress import ip_network

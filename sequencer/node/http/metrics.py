@@ -1,7 +1,5 @@
 """The Prometheus metrics of the RPC server, shared by its connection, HTTP and JSON-RPC layers."""
 
-from __future__ import annotations
-
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 
 _CALL_BUCKETS = (0.001, 0.005, 0.025, 0.1, 0.25, 1, 2.5, 10)

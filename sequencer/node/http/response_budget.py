@@ -9,8 +9,6 @@ that address does not fit. A response of 10 MiB for another address closes the n
 until it fits.
 """
 
-from __future__ import annotations
-
 from typing import Self
 
 import trio

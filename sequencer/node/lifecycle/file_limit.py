@@ -1,7 +1,5 @@
 """Divide the limit on open files among the store, the peers and the RPC clients, in that order."""
 
-from __future__ import annotations
-
 import resource
 from contextlib import suppress
 

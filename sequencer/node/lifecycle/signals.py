@@ -4,8 +4,6 @@ Outside the event loop, a signal sets a flag or ends the process. An exception r
 by library code or interrupt cleanup.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Log why a validator has not voted for a block, at a rate that a faulty leader cannot raise."""
 
-from __future__ import annotations
-
 import trio
 from structlog.typing import FilteringBoundLogger
 

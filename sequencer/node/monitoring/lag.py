@@ -10,8 +10,6 @@ For example, a full node restarts at height 100, and is behind because it knows 
 If validators with a weak quorum instead answer that they have no block 101, it serves at height 100.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection
 from typing import NamedTuple

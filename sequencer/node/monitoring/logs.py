@@ -4,8 +4,6 @@
 Use only structlog's synchronous methods, because `ainfo` and its relatives require asyncio.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ them on each `GET /metrics`. Histograms are defined in the modules that record t
 several nodes can run in one process.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 `sequencer.protocol.bounds` defines the two kinds of such counts, queues and miscounts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 
 from prometheus_client.core import GaugeMetricFamily, Metric

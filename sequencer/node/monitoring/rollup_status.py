@@ -1,7 +1,5 @@
 """Describe how far each rollup has got, for `seq_status` and the metrics."""
 
-from __future__ import annotations
-
 from sequencer.api.results.status import PinStatus, RollupStatus
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.protocol.chain.genesis import Genesis

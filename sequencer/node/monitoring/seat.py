@@ -4,8 +4,6 @@ A replica finds its seat by its keys alone. Without these checks, a node that la
 validator is jailed would look like a healthy full node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from sequencer.api.health import Problem

@@ -1,7 +1,5 @@
 """Tell operators and users how much of its quota a state has used, and what to do when it is full (A28)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from sequencer.api.results.status import StateUsage

@@ -5,8 +5,6 @@ the one that has supplied the highest block, and replaces the others for as long
 transactions do not reach the validators.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ first, then the batch, and then the transactions. While several priorities are w
 oldest one, so that none of them starves.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import deque
 from collections.abc import Sequence

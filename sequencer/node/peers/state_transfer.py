@@ -1,7 +1,5 @@
 """Send a rollup's state from one of its nodes to another through `seq_getRollupState` (A49c)."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack, suppress

@@ -7,8 +7,6 @@ For example, a request has a valid item, one with a wrong signature, and one for
 codes are ACCEPTED, REJECTED and RETRY. The response also explains the rejection and says when to retry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

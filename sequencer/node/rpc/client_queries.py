@@ -5,8 +5,6 @@ have seen the writes of a trial or half of a block, so it is sent again. Commits
 rollup is undecided, because only bundles have deadlines. Trials never wait.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import trio

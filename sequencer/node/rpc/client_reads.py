@@ -7,8 +7,6 @@ A client that its operator runs can restart before the node notices. Each read t
 head, and fails if that is below the last block that the client has committed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import trio

@@ -5,8 +5,6 @@ who repeats an older transaction would then be told that it is invalid, and migh
 answer that it would have got before the upgrade, which is that its nonce is used.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from sequencer.node.rpc.backend import RpcBackend

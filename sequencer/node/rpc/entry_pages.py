@@ -1,7 +1,5 @@
 """Divide the listing of a state into pages, and scan that state only for the first."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable
 from operator import itemgetter

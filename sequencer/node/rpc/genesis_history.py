@@ -1,7 +1,5 @@
 """Find the genesis under which an old block was made, because a node keeps its history across upgrades."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.api.results.status import StatusResponse

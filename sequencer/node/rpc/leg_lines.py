@@ -7,8 +7,6 @@ A leg has a line for each condition, operation and entry. A line that explains a
     operation 0: transfer("silver", alice, 9)
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """A cache through which all clients that watch a chain share the work of reading and formatting each block."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, cast

@@ -1,7 +1,5 @@
 """Keep the Merkle trees of the blocks for which clients have most recently asked for receipts."""
 
-from __future__ import annotations
-
 import threading
 
 from cachetools import LRUCache

@@ -6,8 +6,6 @@ would stand still until the system clocks had caught up. The wall clock therefor
 and runs at half speed, until the system clock overtakes it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import trio

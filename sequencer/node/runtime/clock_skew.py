@@ -5,8 +5,6 @@ therefore close to the skew, provided that each block is the chain's newest, and
 waits for execution.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from sequencer.protocol.primitives import Instant

@@ -9,8 +9,6 @@ round can contain bulk work. Even so, handing a group over and back takes longer
 disk is fast and the thread is idle, the event loop therefore writes small groups itself.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -5,8 +5,6 @@ lets a search for logs skip a block without reading it. After `evm_revert`, a ne
 reverted block with its number, and readers ignore the rows above the head.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 from sequencer.protocol.results.executed import ExecutedBlock

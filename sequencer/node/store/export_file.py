@@ -3,8 +3,6 @@
 Its one table holds the encoded export under the key `export`, and the tree nodes of large states as `StateStore` does.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import weakref
 from collections import deque

@@ -1,7 +1,5 @@
 """The check of a large index, which runs in a thread of its own so that the node can start meanwhile."""
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from pathlib import Path

@@ -5,8 +5,6 @@ update it from the rows that it changed. Temporary triggers collect those rows. 
 connection, so a change by bit rot or by another program leaves the stored sum behind.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from zlib import crc32
 

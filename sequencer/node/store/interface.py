@@ -3,8 +3,6 @@
 The replica does no I/O. It returns *effects* that request reads and writes, and the driver passes them to a `Store`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol, TypeAlias
 

@@ -4,8 +4,6 @@ The needed blocks of a protected rollup can outgrow `storage.retain_bytes`, and 
 The node warns well before either happens.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import trio

@@ -11,8 +11,6 @@ the nodes on the path from the root to that key. Once neither a snapshot nor a t
 trees together, skips the subtrees with equal digests, and deletes A's nodes on that path.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

@@ -7,8 +7,6 @@ A node that misses older headers gets them from block sync. That does not work f
 a suffix block, which no store holds. Their headers therefore stay here until the epoch ends (E4b).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 from sequencer.protocol.chain.block import BlockHeader

@@ -5,8 +5,6 @@ voting. They append findings to `ConsensusState.unverified_evidence` for the evi
 either complete evidence or a single `SignedDigest`, whose conflicting counterpart a peer may hold.
 """
 
-from __future__ import annotations
-
 from sequencer.ordering.consensus.state import ConsensusState
 from sequencer.ordering.consensus.view_record import ViewRecord
 from sequencer.protocol.chain.block import BlockHeader, Proposal

@@ -4,8 +4,6 @@ Each text is a phrase that follows the validator's name, such as "awaits the pro
 the state of consensus, and the protocol never reads their results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.ordering.consensus import voting_rules as rules

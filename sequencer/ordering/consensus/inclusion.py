@@ -4,8 +4,6 @@ A batch is supported once a quorum has announced that it holds the batch. The vo
 does not advance a lane whose next batch has been supported for `inclusion_views` views.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 

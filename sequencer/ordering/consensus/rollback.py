@@ -5,8 +5,6 @@ equivocate, so it must stop signing. Only certificates and finalized blocks coun
 forge.
 """
 
-from __future__ import annotations
-
 from sequencer.ordering.consensus.view_record import ViewRecord
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.vote import Certificate

@@ -4,8 +4,6 @@ The protocol never reads this history. A `ViewRecord` cannot serve its purpose, 
 after the quorum and is deleted once a later view is finalized.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -7,8 +7,6 @@ Each attempt asks two peers, so that a faulty one causes no delay. A node that i
 everything twice. Its fetches are *staggered*: they ask their first two peers in separate attempts.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ pruned. Findings are queued for the evidence pool, which verifies them.
 A lane forks if its owner signs two batches for one position.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 from sequencer.protocol.chain.batch import Batch, compute_payload_hash

@@ -8,8 +8,6 @@ With n validators, each batch is announced n times. Recording an announcement th
 consensus is told only about the few that complete a quorum or a weak quorum.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

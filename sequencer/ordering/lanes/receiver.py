@@ -8,8 +8,6 @@ buffer. When batch 6 arrives, both are persisted and join the lane. If the owner
 still unfinalized position 6, that batch is dropped, the two signatures become evidence, and the lane is frozen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.ordering.lanes.batch_fetcher import BatchFetcher

@@ -5,8 +5,6 @@ before it is announced. If a lane has forked, the choice of batch is logged firs
 one after a restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ Anyone can call such an account, and its code can spend its balance or use its n
 invalidate many pending transactions, which would fill a lane without paying.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer.ordering.mempool.entry import MempoolEntry

@@ -1,7 +1,5 @@
 """The mempool's Ethereum transactions by hash, for clients that ask for one leg of a bundle or watch for new ones."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from itertools import islice
 

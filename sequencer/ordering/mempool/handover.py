@@ -4,8 +4,6 @@ Several validators receive a gossiped transaction. Each waits in proportion to i
 so that usually only one includes it.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 

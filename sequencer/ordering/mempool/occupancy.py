@@ -1,7 +1,5 @@
 """How much of the mempool's memory is in use, measured by the decoded size of its transactions (O8)."""
 
-from __future__ import annotations
-
 from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.unpaid import UnpaidQuotas
 from sequencer.ordering.mempool.window import PayerTotals

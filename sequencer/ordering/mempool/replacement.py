@@ -1,7 +1,5 @@
 """Decide whether a transaction may replace a pending one that has the same nonce (A18, O10)."""
 
-from __future__ import annotations
-
 from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.sequence_queue import Queues, list_conflicts
 from sequencer.protocol.ethereum.transaction import Transaction

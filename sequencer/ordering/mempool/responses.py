@@ -5,8 +5,6 @@ items are batched. After a timeout, the remaining items are reported as `held`, 
 Every request gets exactly one response.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass, field
 

@@ -10,8 +10,6 @@ A transaction that uses nonces of several nonce keys is in all their queues, and
 each of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import count

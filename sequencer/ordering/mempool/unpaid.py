@@ -5,8 +5,6 @@ number of a transaction that is already in the lane, so at most one of the two p
 the mempool, and the limits of other transactions do not count them.
 """
 
-from __future__ import annotations
-
 from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.bounds import TableBounds

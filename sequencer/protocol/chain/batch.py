@@ -4,8 +4,6 @@ Each validator appends batches to its own hash chain, called its lane, and pushe
 orders only references to the lanes, as in Autobahn (rule L1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Annotated, TypeAlias

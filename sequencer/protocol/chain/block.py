@@ -4,8 +4,6 @@ A header contains no transactions. It contains a cut, which names the newest inc
 validator's lane. The block consists of the batches between its parent's cut and its own.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The limits on waiting, which follow from the timeout and from the longest run of faulty leaders (A8e, A55)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from sequencer.protocol.parameters import MAX_BLOCKS_PER_TICK, MAX_WAIT_TICKS

@@ -4,8 +4,6 @@ Nodes change their committee on it, light clients follow a sequence of them, and
 contract accepts. An epoch ends with its closing block.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

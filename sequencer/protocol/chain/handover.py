@@ -1,7 +1,5 @@
 """The approvals with which a network's last committee gives the settlement contract to a continuation (U5)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.protocol.chain.genesis import Genesis

@@ -3,8 +3,6 @@
 The contract cannot afford to verify Ed25519 signatures, so each validator also has a secp256k1 key, its L1 key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, TypeAlias
 

@@ -1,7 +1,5 @@
 """The message in which a validator names the members of its committee that it cannot reach (F7)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta, structs

@@ -5,8 +5,6 @@ since, and otherwise downloads it from another executor. An *offer* is an execut
 at one height.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple

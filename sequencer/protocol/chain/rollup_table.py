@@ -1,7 +1,5 @@
 """The kinds and chain ids of an epoch's rollups, and the groups of rollups that follow from them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -4,8 +4,6 @@ A quorum certificate authenticates the manifest's block and commitment, but not 
 downloader must therefore also check the assembled snapshot against the roots in the commitment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, TypeAlias
 

@@ -5,8 +5,6 @@ validator that sees the block notarized and has not voted to nullify then votes 
 a quorum form a certificate: a notarization, a nullification or a finalization.
 """
 
-from __future__ import annotations
-
 import enum
 from functools import cached_property
 

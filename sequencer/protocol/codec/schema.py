@@ -3,8 +3,6 @@
 Both are derived from msgspec's description of a type (`msgspec.inspect`), so wire structs need no decoding code.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ Decoding a value all at once can take 30 times its encoded size. The stream does
 values are canonical or that the input ends with the value, so the caller must do that.
 """
 
-from __future__ import annotations
-
 import msgpack
 
 from sequencer.protocol.codec import decode_untyped

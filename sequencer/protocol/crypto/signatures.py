@@ -5,8 +5,6 @@ fixes libsodium's rules (G3). The points A and R must be canonical and not of sm
 and the cofactorless equation must hold. The simulator substitutes a faster scheme through `Signer` and `Verifier`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeAlias
 

@@ -3,8 +3,6 @@
 Each check returns None if it passes. Callers combine them in the order that their own rule states (A31, A38e, A47).
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from sequencer.protocol.ethereum.transaction import Transaction

@@ -1,7 +1,5 @@
 """The authorizations of EIP-7702, with which an account delegates to a contract's code."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer.protocol.display import readable

@@ -4,8 +4,6 @@ Each header holds the excess in its extra data, so the header determines the bas
 rollup copies the excess from the system state. On an external one it stays zero, because wrappers pay for congestion.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import Resource, make_price_rule

@@ -4,8 +4,6 @@ Every transaction has one access list entry for `MARKER_ADDRESS`. Its only stora
 so the transaction's ordinary signature covers the other transactions as well.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """What a block's execution depended on, beyond the block and its parent's state."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias

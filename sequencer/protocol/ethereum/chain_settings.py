@@ -3,8 +3,6 @@
 They are stored in the rollup's own state, so that snapshots and historical calls cover them.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Annotated, NamedTuple, TypeAlias
 

@@ -1,7 +1,5 @@
 """The `console.log` of Hardhat and forge-std, which calls an account without code. No result depends on its output."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 CONSOLE_ADDRESS = b"console.log".rjust(20, b"\0")

@@ -5,8 +5,6 @@ that stands for it on the other chains. A *system transaction* records, in the b
 transaction of another chain has done there.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer.protocol.ethereum import rlp

@@ -5,8 +5,6 @@ storage slot of `L1Messages`. A deposit sets the slot of a message from the L1, 
 an amount, whose path a contract on the L1 can check.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.primitives import Digest, RollupId
 

@@ -1,7 +1,5 @@
 """The messages that the `Mailbox` contract carries between the legs of a bundle, and its logs (A35, A36e)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta

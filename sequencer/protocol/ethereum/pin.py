@@ -1,7 +1,5 @@
 """The block of another chain from which a rollup of a development network is forked (A56)."""
 
-from __future__ import annotations
-
 from typing import Annotated, NamedTuple
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Decode the revert data of Solidity contracts into text for error messages and traces."""
 
-from __future__ import annotations
-
 from sequencer.protocol.ethereum.hashing import keccak
 
 MAX_REASON_BYTES = 512

@@ -1,7 +1,5 @@
 """The root of a Merkle Patricia trie (Ethereum Yellow Paper, appendix D). Headers commit to two lists with it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 

@@ -4,8 +4,6 @@ The *escrow chain* is the embedded EVM rollup whose vault holds the deposits. A 
 An *advance* is the part of a transfer that its sender receives early, to pay for the gas of the receiving leg.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.ethereum.hashing import keccak
 
 VAULT_ADDRESS = (0xB0D8).to_bytes(20)

@@ -1,7 +1,5 @@
 """The states that the replica hands to the store of an archive node."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ The vote log is a write-ahead log. A validator records each signature in it befo
 never signs anything conflicting after a crash (D1).
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ For example, a request has a timeout of 2 s. The timer does not expire while 100
 2 s after they stop. If only 1 KiB arrives per second, it expires after 2.03 s.
 """
 
-from __future__ import annotations
-
 MIN_BYTES_PER_SECOND = 64 << 10
 SOLE_SENDER_BYTES_PER_SECOND = 256 << 10
 """Below this rate, a node that is behind asks a second peer. Nothing else tells a slow peer from a slow link."""

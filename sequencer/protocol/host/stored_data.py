@@ -1,7 +1,5 @@
 """The peer requests that a store answers, for validators and followers alike (R2, L6, E6b)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 

@@ -3,8 +3,6 @@
 They pass between different releases, so their encoding never changes. The replica does not see them.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, TypeAlias
 
 from msgspec import Meta

@@ -4,8 +4,6 @@ Each item is first checked as if its signatures were valid, while they are recor
 item is checked again with the true answers. The results therefore equal those of `check_item`, which has all the rules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 from itertools import compress, islice
 

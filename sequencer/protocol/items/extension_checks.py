@@ -3,8 +3,6 @@
 These checks precede the extension's own, so that this node agrees with a node that does not implement it.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.extensions import Extension, explain_absence
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.items.attestation import AttestationKind

@@ -1,7 +1,5 @@
 """The stateless checks of a range of the L1 inbox, and of the forced items in it (B4, B8)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TypeAlias
 

@@ -10,8 +10,6 @@ The exec root has one `ExecutionEntry` per namespace, and the pending root has o
 encoders take plain arguments because they run for every item.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, NamedTuple, TypeAlias
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """The room that waiting items take on a rollup, in slots, each of which fits one ordinary item (A3c, A54b)."""
 
-from __future__ import annotations
-
 from sequencer.protocol.items.bundle import GAS_PER_WORK
 from sequencer.protocol.parameters import Parameters
 

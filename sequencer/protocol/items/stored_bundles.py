@@ -5,8 +5,6 @@ its id cover that layout, so it cannot simply be converted. No block admits one 
 some may be pending when their network upgrades, and a challenge of an old step carries one.
 """
 
-from __future__ import annotations
-
 from typing import Any, overload
 
 from msgspec import Struct, structs

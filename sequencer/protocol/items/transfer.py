@@ -4,8 +4,6 @@ The operation `send` debits the sender. When its bundle commits, every node deri
 queues it. The block then appends a delivery, which credits the recipient.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from contextlib import suppress
 from functools import cached_property

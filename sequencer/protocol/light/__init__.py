@@ -21,8 +21,6 @@ The genesis defines the committees of epochs 0 and 1. For later ones, pass a `Li
     chain          The steps that these verifiers share.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias
 

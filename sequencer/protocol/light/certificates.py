@@ -4,8 +4,6 @@ A certified verdict does not prove a bundle's outcome. It counts only once it is
 earlier bundles have proved true. Use a receipt for the outcome.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from sequencer.protocol.chain.genesis import Genesis

@@ -4,8 +4,6 @@ A node that could choose these keys could read the bundle. The current committee
 next one must match the `next_validators_hash` of a recent certified commitment.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from sequencer.protocol.chain.commitment import CertifiedChain

@@ -4,8 +4,6 @@ A data rollup orders opaque entries, which are published at the height at which 
 verified on its own, so a reader can start or resume anywhere without knowing the bundles that were pending there.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from sequencer.protocol.chain.commitment import Commitment

@@ -1,7 +1,5 @@
 """Verification of the directory, which lists the rollups and executors that have joined since the genesis (A50)."""
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.directory import DIRECTORY_KEY, amend_genesis, decode_directory, hash_directory
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import VerificationError

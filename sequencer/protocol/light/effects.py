@@ -3,8 +3,6 @@
 The file has all EVM blocks of one height, so it also proves that the transaction changed no further chain.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 

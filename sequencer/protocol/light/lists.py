@@ -5,8 +5,6 @@ and a rollup's namespace lists the legs that address it. A list proof recomputes
 absence proof shows the two adjacent entries between which the namespace would appear.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from sequencer.protocol.chain.commitment import Commitment

@@ -4,8 +4,6 @@ A bundle that commits without a verdict is only published, and its outcome says 
 not, so such an old commit is ambiguous unless the item's rollups rule that out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from sequencer.protocol.chain.genesis import Genesis, Rollup

@@ -3,8 +3,6 @@
 A proof shows that the listed balances are counted. An omitted balance is noticed only by its owner or by a full node.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from sequencer.protocol.chain.genesis import Genesis

@@ -4,8 +4,6 @@ For an external rollup, validators commit to the roots that its executors last c
 relies on an honest majority of those executors (A11b).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from sequencer.protocol.chain.genesis import Genesis

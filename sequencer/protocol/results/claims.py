@@ -4,8 +4,6 @@ Each closing block assigns the whole supply of every asset to claims. The encodi
 SHA-256, because the settlement contract on the L1 verifies the same paths for ether.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from hashlib import sha256

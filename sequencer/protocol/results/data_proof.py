@@ -7,8 +7,6 @@ receipt in turn fixes the content:
     exec root ── execution entry ── receipt root ── bundle id ── leg digest ── entries
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta, structs

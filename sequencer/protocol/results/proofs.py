@@ -5,8 +5,6 @@ namespace: namespace 0 lists an envelope (kind and id) for every item of a block
 legs that address it. Every field is hashed or compared during verification, so changing any byte invalidates a file.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Self, TypeAlias
 
 from msgspec import Meta

@@ -5,8 +5,6 @@ proven/<rollup>/<segment mod 512>   the segment and the digest of a proven state
 payment/<rollup>/<step>             a `PaymentRecord` for each step that is not final
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, NamedTuple, TypeAlias
 

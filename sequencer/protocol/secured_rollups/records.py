@@ -9,8 +9,6 @@ liable/<rollup>/<hex account>     the last height at which a segment can open th
 upload/<hex account>              an `Upload`
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterator
 from typing import Annotated

@@ -1,7 +1,5 @@
 """What accounts upload to the log, and the bundles that carry it (W8, W10, W12, Z6)."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Annotated, TypeAlias
 

@@ -5,8 +5,6 @@ halts, and stops while uploads are expensive. The system state holds by how much
 block writes nothing.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.codec import U64, WireStruct, decode
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import MIN_PRICE

@@ -1,7 +1,5 @@
 """A first-in, first-out queue that is stored in a state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Proofs built from an epoch's stored claims: solvency proof files (S8), and paths for the L1 contract (B6)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise

@@ -4,8 +4,6 @@ A `KeyProof` leads from the key through its namespace's state root to a commitme
 the validators' certificate, so that it can be verified with only the genesis.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.commitment import CertifiedChain
 from sequencer.protocol.codec import WireStruct, decode, encode
 from sequencer.protocol.errors import VerificationError

@@ -4,8 +4,6 @@ The core reads it directly, because a transaction cannot wait for an event, but 
 checked against the digest in its parent, so a faulty database can stop a replica but cannot change a result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 

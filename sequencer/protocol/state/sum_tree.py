@@ -9,8 +9,6 @@ The claims or children of a page form a small binary tree. A change rewrites onl
 A node is kept as the 48 bytes `digest ‖ sum`, so that two adjacent nodes are the preimage of their parent.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Generator, Iterator, Sequence
 from hashlib import sha256

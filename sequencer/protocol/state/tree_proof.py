@@ -4,8 +4,6 @@ A proof consists of the whole bucket (leaf) at the end of the key's path and the
 it. The verifier derives the path from the key's hash, so a bucket without the key proves that the key is absent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Annotated

@@ -4,8 +4,6 @@ The preimages of those nodes are the step's *witness*. An executor loads them fr
 untrusted evidence. Both check and count them with the same code, so they agree on whether a step is too large.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from hashlib import sha256
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Run payment steps as the batch circuit does, and collect its private inputs (Z4)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST

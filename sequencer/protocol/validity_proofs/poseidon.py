@@ -1,7 +1,5 @@
 """The Poseidon hash over the Goldilocks field. A field element is eight little-endian bytes, and a digest is four."""
 
-from __future__ import annotations
-
 import struct
 
 from sequencer.protocol import native

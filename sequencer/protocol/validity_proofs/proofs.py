@@ -1,7 +1,5 @@
 """Verify folds and aggregates with the proof library's own verifier (Z5, Z7)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The state of a validity rollup, as a proof sees it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.protocol.codec import U32, WireStruct

@@ -1,7 +1,5 @@
 """The steps of a validity rollup, each of which is eight field elements (Z3)."""
 
-from __future__ import annotations
-
 from typing import TypeAlias
 
 from msgspec import Struct

@@ -5,8 +5,6 @@ leaf proves either a key's balance or its absence. The construction is from "Tra
 Proofs of Correct Operation" (Tzialla, Kothapalli, Parno and Setty, 2022).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right, insort
 from collections.abc import Mapping
 from typing import NamedTuple

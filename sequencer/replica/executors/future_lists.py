@@ -4,8 +4,6 @@ Such a list may only be ahead of this node, but nobody has paid for it until its
 costs one insertion and one removal, and nothing in the blocks between them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from sequencer.protocol.bounds import TableBounds, measure_miscount

@@ -1,7 +1,5 @@
 """The rollup that a node executes, and the keys with which it can sign for that rollup (A9, A52)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import NamedTuple, Self
 

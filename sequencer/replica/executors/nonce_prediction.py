@@ -8,8 +8,6 @@ A pass visits only the bundles that concern its own rollup. It assumes that thos
 where they fill a gap: one that competes for a nonce may just as well be decided later, and lose.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from functools import cached_property
 from typing import NamedTuple, TypeAlias

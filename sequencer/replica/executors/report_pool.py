@@ -4,8 +4,6 @@ Correct executors sign identical reports, so a threshold of equal votes forms a 
 same rollup and kind supersedes it. Reports pay no fee, so a node verifies only one per seat, kind and height.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import TypeAlias
 

@@ -5,8 +5,6 @@ other rollups. A certificate needs several votes for the same height. The schedu
 and an executor that has restarted or lagged chooses the same heights as the others.
 """
 
-from __future__ import annotations
-
 from sequencer.execution.engine.commitments import EMPTY_ROOT
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.protocol.items.attestation import RootAttestation

@@ -4,8 +4,6 @@ A watcher cannot challenge the assertions in blocks that it skips, so it uses an
 may be faulty and send them slowly, which must not keep the watcher from checking newer assertions.
 """
 
-from __future__ import annotations
-
 GRACE_MS = 15_000
 """The time for finding a peer that has the blocks."""
 MIN_SPEED = 2

@@ -8,8 +8,6 @@ For example, the log has sealed block 8, the client has block 7, and a bundle in
 verdict in the cache.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Iterator, Mapping

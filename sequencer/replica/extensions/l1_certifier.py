@@ -4,8 +4,6 @@ A validator signs only after a quorum has certified the same commitment that it 
 function of certified data, and it needs no record in the vote log.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.epoch_change import L1Certificate
 from sequencer.protocol.chain.l1 import BridgeState, L1Vote
 from sequencer.protocol.committee import Committee

@@ -6,8 +6,6 @@ A member with missing links is also sent the shares with which its peers have ex
 Shares carry their own proofs, but these can be verified only in the block's round, so earlier arrivals are buffered.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ Any node that executes the rollup watches it, whether or not its key has a seat.
 of its own, because users could drain that of its gateway.
 """
 
-from __future__ import annotations
-
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.secured_queries import make_security_context
 from sequencer.execution.extensions.secured_rollups.assertions import check_assertion, may_assert

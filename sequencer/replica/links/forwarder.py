@@ -8,8 +8,6 @@ then sent each proposal of B and each new certificate. If B is simply down, this
 signature in new certificates, so A is sent none of them. The subscription ends when A reports no missing link.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

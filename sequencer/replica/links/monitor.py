@@ -1,7 +1,5 @@
 """Find the validators that this node cannot reach, and decide when to ask its peers for help (F7, F9)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from sequencer.protocol.committee import Committee

@@ -9,8 +9,6 @@ Block 1,200 proves the digest of block 1,199. The headers from 688 on then prove
 176 on prove that of block 175. The node can now accept the blocks 1 to 175, then 176 to 687, and then the rest.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer.protocol.chain.block import FinalizedBlock

@@ -10,8 +10,6 @@ For example, a node at height 100 receives the blocks 101 to 132. Block 132 come
 digests lead from there down to the node's own block 100, which proves all 32 final.
 """
 
-from __future__ import annotations
-
 import enum
 
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock

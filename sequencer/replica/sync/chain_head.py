@@ -1,7 +1,5 @@
 """Learn from sync responses how far the chain has come, so that an executor knows when it lags (A13e)."""
 
-from __future__ import annotations
-
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.host.peer_messages import HeadProof
 from sequencer.protocol.light.follower import CommitteeFollower

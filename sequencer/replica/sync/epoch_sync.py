@@ -8,8 +8,6 @@ changes from epoch 3 on. Each proof is verified with one committee and names the
 If the response brings nothing new, the peer's claim is forgotten.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import GetEpochChanges
 from sequencer.protocol.host.response_timer import postpone

@@ -7,8 +7,6 @@ Concurrent responses share the node's link, so the timers of requests count *lin
 slowly while n responses are expected. For example, three chunks that arrive together after 9 s have taken 3 s each.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterable

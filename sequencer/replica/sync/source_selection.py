@@ -12,8 +12,6 @@ Copies of large responses would fill the link of a node that is catching up. Whe
 turns to the next peer that has not proved slower, and it copies a request only if the response arrives too slowly.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import NamedTuple

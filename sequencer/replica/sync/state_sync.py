@@ -17,8 +17,6 @@ and B in parallel, because more power offers it. If B sends a wrong chunk, B is 
 the installation, block sync continues with block 9,001.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import deque
 from collections.abc import Iterable, Iterator

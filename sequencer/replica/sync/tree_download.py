@@ -4,8 +4,6 @@ Nodes that are already stored and intact are not requested. A download therefore
 newer root fetches only what has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from hashlib import sha256
 

@@ -4,8 +4,6 @@ A hosted endpoint is a pool of servers, so two consecutive answers can come from
 reads state only at block numbers. A server that lacks the block then fails, and the call is repeated.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 import random

@@ -4,8 +4,6 @@ The contract knows the block of each entry and the hash of each prefix. A scan t
 entries, and notices when a server that lags returns too few logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from itertools import groupby
 from typing import Any

@@ -4,8 +4,6 @@ All checks run before the transaction is signed. From then on, only the same byt
 are sent, until a receipt appears or a block proves that another transaction has taken the nonce.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Transfer ether between an attested Ethereum rollup and the escrow chain, which holds its deposits (A57)."""
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass
 from functools import partial

@@ -4,8 +4,6 @@ A refusal concerns only its own attempt. If an earlier attempt may have worked, 
 the very reason for the refusal. Code that repeats a submission must then report the earlier, inconclusive error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.api.encoding import from_json

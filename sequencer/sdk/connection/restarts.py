@@ -1,7 +1,5 @@
 """Let the calls that belong to one transaction wait while all nodes restart, as in an upgrade, or are busy."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager

@@ -6,8 +6,6 @@ of these, because only that node knows the client's pending transactions. A rout
 Once a ready node has answered, a survey does not wait for the executors of rollups that the call does not need.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Pay from a devnet's Ethereum faucet, whose key many callers use at once."""
 
-from __future__ import annotations
-
 import anyio
 
 from sequencer.sdk.connection.transport import Backoff

@@ -4,8 +4,6 @@ Those methods respect the controls of a development network, such as manual mini
 and do not say which transaction has used a nonce, so these parcels look that up.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from sequencer.api import methods

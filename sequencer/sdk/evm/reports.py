@@ -1,7 +1,5 @@
 """Ask the nodes what has become of a bundle or transaction, with `seq_getRawBundle`. Their reports are unverified."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import anyio

@@ -1,7 +1,5 @@
 """The calls that an `EvmClient` takes, and the results that it returns."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Self, TypeAlias

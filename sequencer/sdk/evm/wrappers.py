@@ -1,7 +1,5 @@
 """Build the wrappers that a sender pays for, and check those that a gateway reports (A36)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

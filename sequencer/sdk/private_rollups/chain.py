@@ -1,7 +1,5 @@
 """Run any chain on sealed transactions."""
 
-from __future__ import annotations
-
 import hmac
 import os
 import traceback

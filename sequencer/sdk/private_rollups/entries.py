@@ -1,7 +1,5 @@
 """Seal transactions, and open or check the resulting entries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from hashlib import sha256

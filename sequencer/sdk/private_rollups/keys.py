@@ -1,7 +1,5 @@
 """The secrets of a private rollup, their files, and encryption to them with HPKE (RFC 9180)."""
 
-from __future__ import annotations
-
 import hmac
 import re
 from collections.abc import Collection

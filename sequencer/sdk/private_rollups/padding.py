@@ -1,7 +1,5 @@
 """Pad plaintexts, so that the sizes of ordinary transactions, queries and answers do not tell them apart."""
 
-from __future__ import annotations
-
 from sequencer.protocol.errors import VerificationError
 
 _MIN_BYTES = 1_024

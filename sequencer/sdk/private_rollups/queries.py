@@ -1,7 +1,5 @@
 """Signed queries whose reader, question and answer are hidden from the nodes that carry them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Mapping
 from secrets import token_bytes

@@ -4,8 +4,6 @@ A task group would have to enclose all those calls. A client needs no `async wit
 another closes it, so these tasks belong to the event loop instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 

@@ -1,7 +1,5 @@
 """Submit a list of transactions in one request, and call none of them rejected that may have run."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Protocol

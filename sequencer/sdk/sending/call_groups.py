@@ -8,8 +8,6 @@ Each request runs in a task of its own, and is cancelled only when all its calle
 its size, the same calls are sent again in smaller groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import islice

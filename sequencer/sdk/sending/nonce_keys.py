@@ -7,8 +7,6 @@ A call that times out releases its key earlier, so that a stuck request does not
 prefer other keys, and a call that gets this one first waits for the node's answer, for as long as its own time limit.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack

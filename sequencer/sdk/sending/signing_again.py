@@ -5,8 +5,6 @@ limit on the price. A repeated command only continues the attempt in its journal
 transactions since.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The wire encoding would not do. A new field changes it, and a repeated payment would then overlook its journal.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from msgspec import Struct, structs

@@ -1,7 +1,5 @@
 """Wait for an outcome with calls that the node holds, and decide when to ask another node instead."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """The verified stream of final blocks behind `Client.follow_final`, which resumes on another node after a failure."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncGenerator
 from itertools import cycle

@@ -1,7 +1,5 @@
 """Teach a light client the rollups and executors' keys that have changed since the genesis (A50)."""
 
-from __future__ import annotations
-
 import anyio
 
 from sequencer.api import methods

@@ -1,7 +1,5 @@
 """Feed a light client with the proofs of epoch changes from an untrusted node (E8)."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

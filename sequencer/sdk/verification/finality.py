@@ -6,8 +6,6 @@ chain. One certificate, a quorum of validator signatures on a commitment, then m
 final.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 

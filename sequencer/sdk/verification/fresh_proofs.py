@@ -5,8 +5,6 @@ old. The system state records the height of that state and of the rollup's last 
 whether an attested state lacks anything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Protocol, TypeAlias, cast

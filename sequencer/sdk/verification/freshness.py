@@ -4,8 +4,6 @@ The client remembers the heights of the outcomes that it has verified, and names
 proven heights count, because one false claim would otherwise block all later reads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 
 import anyio

@@ -1,7 +1,5 @@
 """Check that a valid proof answers the request that was made."""
 
-from __future__ import annotations
-
 from sequencer.api import methods
 from sequencer.api.transactions import read_rollup
 from sequencer.protocol.chain.genesis import Genesis

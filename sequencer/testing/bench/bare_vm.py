@@ -4,8 +4,6 @@ The measured work is what any Ethereum client has to do: it decodes each transac
 and encodes the receipt, and it computes the state, transaction and receipt roots of each block.
 """
 
-from __future__ import annotations
-
 import time
 
 from sequencer.protocol.chain.genesis import Genesis

@@ -1,7 +1,5 @@
 """Draw measurements, such as the latency of a sweep's steps against their throughput, as self-contained SVGs."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 Latency runs from the scheduled send to the verified outcome, so it includes signing and encryption.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The `erc20` workload: signed transfers of the `Token` contract on one embedded EVM rollup."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ The load generator pays for the wrappers itself, so the measurement excludes the
 to the same address, whose balance therefore counts the transactions that the executors have run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import cycle

@@ -1,7 +1,5 @@
 """Choose which bundles of a load fail, and on which of their two rollups."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass

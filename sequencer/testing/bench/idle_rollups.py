@@ -1,7 +1,5 @@
 """Add rollups that get no transactions to a benchmark's network. The others are called *busy*."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Name the interpreter of a benchmark, because an optimized build needs about a fifth less CPU time."""
 
-from __future__ import annotations
-
 import platform
 import sysconfig
 

@@ -1,7 +1,5 @@
 """Search for the peak, the highest throughput that a network sustains without a growing queue."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The transactions that `sequencer bench` sends."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

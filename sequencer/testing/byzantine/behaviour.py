@@ -9,8 +9,6 @@ Behaviours name peers by id and lanes by index. Those of a validator act only in
 the committee. The module `executors` has the base class for those of an executor.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace

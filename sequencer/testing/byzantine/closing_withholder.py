@@ -4,8 +4,6 @@ That peer may be the only one that can finalize the closing block or assemble th
 stops voting or moves on, and the others must still follow.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.protocol.chain.l1 import L1Vote

@@ -3,8 +3,6 @@
 The wrapper has the replica's interface of events, effects and one timer, so the node's driver runs it unchanged.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """A validator that claims to know later epochs and forges proofs of epoch changes, which peers must reject (E6b)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.chain.commitment import CommitmentCertificate

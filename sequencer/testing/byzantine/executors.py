@@ -5,8 +5,6 @@ change only if enough executors of a rollup do so to form a certificate (A9, A12
 on the genuine attestation, so colluding executors sign the same ones.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Iterable, Sequence

@@ -5,8 +5,6 @@ messages reach more checks than random ones do (Winter et al., "Randomized testi
 algorithms", 2023). Only a block header has fields that must change together to get past the first check.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from dataclasses import replace
 from enum import Enum

@@ -1,7 +1,5 @@
 """A validator that continually sends useless messages to consume its peers' memory and CPU time (I11, I14)."""
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.host.peer_messages import GetBatches, GetBlockHeaders, Have, HaveEntry, PeerMessage, SyncRequest

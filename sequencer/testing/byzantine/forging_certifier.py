@@ -1,7 +1,5 @@
 """A validator that sends forged vote certificates and commitment certificates, which peers must reject (C2, E2)."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 It overstates its finalized height in the HELLO handshake, so that peers choose it as their sync source.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.chain.batch import Batch, encode_payload

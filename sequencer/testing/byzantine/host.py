@@ -1,7 +1,5 @@
 """The interface between Byzantine behaviours and the node that runs them."""
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Byzantine behaviours that attack the dissemination of batches."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.chain.batch import Batch, decode_payload, encode_payload

@@ -1,7 +1,5 @@
 """Byzantine behaviours that delay, withhold or duplicate proposals."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.execution.committees import read_epoch_start

@@ -1,7 +1,5 @@
 """Make a devnet node Byzantine as its settings ask, and export how often each behaviour fires."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial

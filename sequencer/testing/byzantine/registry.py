@@ -1,7 +1,5 @@
 """The behaviours that any host can run, by their names in `sequencer devnet --misbehave`."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Iterator, Mapping

@@ -5,8 +5,6 @@ from the account of its consensus key, which someone must fund. It reads submiss
 attacks the plaintext of an encrypted bundle as soon as its own key and the shares that it has received reveal it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Byzantine behaviours that withhold or falsify decryption shares."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

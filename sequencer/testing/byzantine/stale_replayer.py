@@ -4,8 +4,6 @@ Some replayed votes and handshakes are changed to another epoch or genesis hash,
 It also orders early certificates whatever their version is, which a correct leader would not do (A9f).
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Byzantine behaviours that duplicate or withhold votes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind

@@ -7,8 +7,6 @@ Each sender has its own slot in the contract, and signs for the nonce of the sta
 that call runs at all, it therefore runs on that state, whatever the faults do meanwhile.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress

@@ -4,8 +4,6 @@ Every field of a header, a transaction or a receipt is either covered by the blo
 The blocks can therefore serve as the reference for all other Ethereum methods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import takewhile

@@ -1,7 +1,5 @@
 """Draw reads of the Ethereum methods from consecutive blocks, and derive the expected results from those blocks."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """Keep Ethereum filters and subscriptions open through faults, and compare their events with blocks and receipts."""
 
-from __future__ import annotations
-
 import json
 import random
 import socket

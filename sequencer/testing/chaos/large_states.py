@@ -1,7 +1,5 @@
 """Pad the genesis states of two rollups, so that a short run has the snapshots of a network that has run for long."""
 
-from __future__ import annotations
-
 import json
 import random
 from pathlib import Path

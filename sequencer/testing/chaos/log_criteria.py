@@ -1,7 +1,5 @@
 """Draw filters for the logs of the workload's contract, and decide without a node which logs match them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from typing import Any

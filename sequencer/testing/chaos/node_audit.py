@@ -1,7 +1,5 @@
 """Look inside the nodes of a healed devnet for bugs that their retries and their peers conceal from clients."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NamedTuple
 

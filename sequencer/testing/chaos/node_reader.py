@@ -1,7 +1,5 @@
 """Query a node of a healed network, which has no excuse for an error other than being busy."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Keep transactions waiting behind a missing nonce or sequence number, and check each view of the pool meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import ExitStack, closing
 from typing import Any

@@ -4,8 +4,6 @@ Each procedure checks the outcome that is peculiar to it. The audits after its e
 healthy and connected, signs again, and gives the same answers as the others.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

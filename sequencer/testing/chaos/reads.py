@@ -1,7 +1,5 @@
 """Describe requests about the past, whose answers never change."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable

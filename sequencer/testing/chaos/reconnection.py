@@ -4,8 +4,6 @@ A validator that returns dials the other validators itself. Only its followers d
 would conceal a late connection by following another validator.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 

@@ -3,8 +3,6 @@
 The devnet's network faults never affect the RPC servers, and a crash rarely falls in the middle of a message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial

@@ -4,8 +4,6 @@ The listing of a namespace is the reference, because `Checker` verifies the inva
 height is recent. An archive node must later give the same answers from its disk, also for keys that have been deleted.
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 from functools import partial

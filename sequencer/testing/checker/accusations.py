@@ -1,7 +1,5 @@
 """Read what a node holds against its peers. This judges a peer without its RPC and without its files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple

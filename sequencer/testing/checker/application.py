@@ -3,8 +3,6 @@
 The rest of the workload signs with counters of its own and picks its nodes, so it cannot notice a fault of the SDK.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -4,8 +4,6 @@ The accounts of such a rollup cannot be listed. Ether enters them only from its 
 audit measures what those two have lost, apart from the courier's fees.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from sequencer.api.encoding import to_hex

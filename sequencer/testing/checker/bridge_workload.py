@@ -4,8 +4,6 @@ The workload uses the account `hot` and a new Ethereum key. It gives up an opera
 active. `SettlementAudit` judges what reached the contract, and `BackingAudit` what passed through the vault.
 """
 
-from __future__ import annotations
-
 import itertools
 import secrets
 import threading

@@ -1,7 +1,5 @@
 """Check the clients of a client rollup against each other, and read the checker's markers from the test ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

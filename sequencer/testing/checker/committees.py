@@ -1,7 +1,5 @@
 """Compare the committees that the nodes report, and count how they change (E1, K1d, K5)."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any

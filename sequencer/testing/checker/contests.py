@@ -6,8 +6,6 @@ succeed has a condition that only just holds for that value, and a leg that is m
 network may choose another order, so only the replay of the log says what each outcome must be.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Collection, Sequence

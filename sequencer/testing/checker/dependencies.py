@@ -3,8 +3,6 @@
 The limits are those of the specification. They are not imported, so that the checker notices if the node's differ.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from sequencer.testing.invariants import ObservedChain

@@ -4,8 +4,6 @@ The accounts of such a rollup cannot be listed, and reading one account for each
 therefore pays a different power of two to a shared recipient, and that bit of the recipient's balance is its marker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from sequencer.testing.invariants import State

@@ -1,7 +1,5 @@
 """Use the bridge of a devnet that has an L1, and compare its contract with the network."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Find the queues and byte counts of a node that do not return to zero, from its metrics (I11)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from http import HTTPStatus
 

@@ -5,8 +5,6 @@ data types of legs from the node, and therefore cannot share a bug with the node
 that the checker sends, and every key starts absent because the checker uses new ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property

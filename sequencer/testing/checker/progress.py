@@ -10,8 +10,6 @@ each node must keep getting bundles decided, but no single bundle has a time lim
 which its bundles may hold the keys of others.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

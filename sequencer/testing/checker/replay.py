@@ -4,8 +4,6 @@ Atomicity means that the network behaves as if it had run each bundle whole at i
 bundle that is undecided has no effect yet, and no later bundle can have been decided from its keys.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field

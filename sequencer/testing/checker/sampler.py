@@ -1,7 +1,5 @@
 """Read the state of all rollups after one block, for the checker to compare with its model."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager

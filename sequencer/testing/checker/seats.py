@@ -1,7 +1,5 @@
 """Follow which nodes hold the seats of each external rollup, as standbys are promoted during a run (A52)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 The events are read with plain JSON-RPC and without the bridge SDK, so that they are independent of what nodes report.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple

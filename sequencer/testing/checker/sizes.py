@@ -8,8 +8,6 @@
   gossip without a confirmation.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ The devnet's summary gets what limits the meaning of a passing run. The rarer ca
 say nothing about the scenario's faults, so only the report lists them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from contextlib import suppress

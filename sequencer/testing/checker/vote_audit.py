@@ -5,8 +5,6 @@ the validators did send. It compares the two to show that a restart never makes 
 conflicting one. The audit follows both across upgrades.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple

@@ -15,8 +15,6 @@ The workload spends from the devnet's `load` accounts and from `LOAD_KEYS`. Each
 undecided bundle, or a pair that is sent in the wrong order, so a stalled chain bounds the backlog.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import secrets

@@ -1,7 +1,5 @@
 """Reduce the results of a case's steps to the part that binds every implementation."""
 
-from __future__ import annotations
-
 import json
 
 from sequencer.testing.conformance.vectors import Binding, Json

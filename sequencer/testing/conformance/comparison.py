@@ -1,7 +1,5 @@
 """Compare JSON values strictly. Python's `==` would treat 1, 1.0 and true as equal."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

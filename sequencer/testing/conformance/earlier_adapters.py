@@ -3,8 +3,6 @@
 Most cases have a genesis, which names its version, so such an adapter would fail thousands of them for one reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cache, partial

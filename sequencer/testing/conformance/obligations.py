@@ -1,7 +1,5 @@
 """Check the outcomes that a node owes in a case, whichever steps it takes to reach them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """The plug-in `probe`, which makes whichever mistake a leg asks for. The vectors of `execution_plugins` define it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from sequencer.vm.builtin.context import LegContext, Revert

@@ -1,7 +1,5 @@
 """Present results as text, JSON and JUnit XML."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Judge a run separately for each *scope*, which is the core or one extension."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal, TypeAlias

@@ -1,7 +1,5 @@
 """Explain wrong `changes` in the output of an execution handler with the comparison that all test tools share."""
 
-from __future__ import annotations
-
 import re
 
 from sequencer.protocol.chain.genesis import Genesis

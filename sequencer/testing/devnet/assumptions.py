@@ -12,8 +12,6 @@ links to a quorum therefore waits for its slow links, and the network owes progr
 A slow executor is correct, because the network should delay or refuse the bundles that it cannot decide in time.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ The diagnosis describes one moment, because a scenario may end its faults at any
 once, and takes the time of the latest block from the recorded heights instead of waiting for the next one.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The description of a fault for users, and the settings that the active faults imply for one node."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ Each option means what a control does. Funding an account is `anvil_setBalance`,
 `anvil_setCode`, `--genesis-state` is `anvil_loadState`, and `--alloc` is `anvil_addBalance`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 

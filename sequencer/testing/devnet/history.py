@@ -1,7 +1,5 @@
 """Read from a devnet's chain what its clients have sent, so that no client needs a hook."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Keep a second devnet out of the directory of one that is starting or running."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Select messages between the nodes of a virtual devnet, and keep them from their receivers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The file lasts across restarts, so it also tells of a node that is dead or that 
 the level of a warning are only in the node's event log.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any, Literal, NamedTuple

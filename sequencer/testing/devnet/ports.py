@@ -7,8 +7,6 @@ a block of ports by binding the UDP port at its start, and hands out each port o
 not know this convention, so callers must still handle a port that has become busy.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import socket

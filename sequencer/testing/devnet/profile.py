@@ -5,8 +5,6 @@ profile *public* leaves a devnet with the limits of a node from `sequencer init`
 only the extensions that its rollups and its L1 need.
 """
 
-from __future__ import annotations
-
 from typing import Any, Literal, TypeAlias
 
 from sequencer.node.http.limits import RpcLimits

@@ -1,7 +1,5 @@
 """Decide from the statuses of its nodes whether a devnet serves again after its faults have ended."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ The nodes upgrade by themselves, as `sequencer.node.extensions.upgrades` describ
 have come even while their ports are closed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

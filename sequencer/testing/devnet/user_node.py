@@ -4,8 +4,6 @@ The program gets the path of a JSON file with its genesis, keys and addresses. I
 ordinary child of the supervisor, which speaks the protocol of `process` for it. Signals go to that whole group.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

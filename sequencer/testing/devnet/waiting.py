@@ -1,7 +1,5 @@
 """Poll until a condition holds, in real or in virtual time."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

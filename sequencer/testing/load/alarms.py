@@ -1,7 +1,5 @@
 """Find the nodes that have stopped trusting their network. The outcomes of a load can be right all the same."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ Every leg of a bundle writes a marker, a state key that no other leg writes. Rea
 atomicity independently of the reported outcomes.
 """
 
-from __future__ import annotations
-
 import enum
 import sys
 from collections import Counter

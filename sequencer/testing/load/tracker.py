@@ -4,8 +4,6 @@ A transaction counts as final only when a verified block contains its outcome. A
 with 120 data entries counts 120 times. Times are seconds on the caller's clock.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

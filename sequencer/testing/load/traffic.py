@@ -1,7 +1,5 @@
 """The supply of signed transactions for the load generator."""
 
-from __future__ import annotations
-
 import heapq
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Run a user's workloads while drawn or saved faults hit the devnet."""
 
-from __future__ import annotations
-
 import math
 import secrets
 from collections.abc import Callable

@@ -19,8 +19,6 @@ With upgrades, the first episode and every fourth after it instead upgrade the n
 upgrade's stages.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Describe a devnet in the terms that decide which faults can be drawn for it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Self
 

@@ -1,7 +1,5 @@
 """Call each of a user's functions over and over, in a thread of its own."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 import threading

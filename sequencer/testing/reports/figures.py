@@ -1,7 +1,5 @@
 """The SVG drawings of a report. The page's style sheet gives them their colours."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The contents of a report. All times are in seconds since the start of the run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Render a report as one HTML page that needs no scripts and no other files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 from operator import itemgetter

@@ -1,7 +1,5 @@
 """The directories in which failed runs are kept until the user deletes them."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The accounts, rollups and liquidity pool in the genesis of a simulated network."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Iterator
 

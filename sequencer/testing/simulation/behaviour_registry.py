@@ -1,7 +1,5 @@
 """List the simulator's behaviours, and assign random ones to the Byzantine validators of a run."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection, Sequence
 

@@ -4,8 +4,6 @@ Like the SDK, it resends a transaction until it is final. It does not resend one
 so that a loss is noticed (I22). A user who needs a commit can also have it bid more after each failure (A54).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -10,8 +10,6 @@ neighbours are the *connected quorum*. When the transient faults end, the simula
 It repairs as few lasting faults as that takes, and repairs more only if a later committee needs it.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Collection, Sequence

@@ -4,8 +4,6 @@ The ciphertexts are real. The clients record what each one contains, which gives
 not depend on the product's decryption.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The optional parts of a simulated network. Each seed draws them independently, so that all combinations occur."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from typing import Literal, NamedTuple, TypeAlias, get_args

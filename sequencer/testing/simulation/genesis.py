@@ -1,7 +1,5 @@
 """The genesis of a seed, which follows from its features."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

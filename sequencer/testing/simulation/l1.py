@@ -4,8 +4,6 @@ The chain reorganizes its unfinalized blocks. Readers of faulty validators take 
 ranges that may later vanish. Until the faults end, the whole L1 or single endpoints can be unreachable.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Container, Sequence

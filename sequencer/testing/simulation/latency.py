@@ -5,8 +5,6 @@ stored it until the last validator has stored a finalized block that contains it
 half the round-trip time between two cloud regions. `sequencer simulate --latency` prints the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import mean, median, quantiles

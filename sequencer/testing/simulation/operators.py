@@ -6,8 +6,6 @@ validators unbond and rotate their keys too, as they would to escape slashing. N
 faulty validators more than the tolerated power F in any committee.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import replace

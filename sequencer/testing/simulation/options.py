@@ -1,7 +1,5 @@
 """The options of a simulation, and the random protocol parameters that each seed uses by default."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

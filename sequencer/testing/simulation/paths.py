@@ -1,7 +1,5 @@
 """Check that a transaction is ordered whichever connected node it is given to (I13)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from sequencer.protocol.items.bundle import Bundle, Leg

@@ -6,8 +6,6 @@ It has no EVM, so it is given the results of the simulation's programs, and the 
 still runs such steps itself on the true state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import lru_cache

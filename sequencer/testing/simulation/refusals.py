@@ -4,8 +4,6 @@ A refusal is an expression that creates a `Reject`, a `Wait` or a `PeerError`. T
 one needs no entry here.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys

@@ -1,7 +1,5 @@
 """Format the command that reproduces a seed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.testing.simulation.behaviour_registry import select_executor_behaviours

@@ -3,8 +3,6 @@
 Results are aggregated in seed order, so the totals and the combined trace hash do not depend on the number of workers.
 """
 
-from __future__ import annotations
-
 import gc
 import multiprocessing
 import os

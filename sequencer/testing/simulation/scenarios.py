@@ -5,8 +5,6 @@ returns whether the protocol reached the expected state. All checkers stay activ
 unmodified product, and some mutants name a scenario that kills them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import replace

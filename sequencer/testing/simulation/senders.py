@@ -1,7 +1,5 @@
 """Accounts that sign a few bundles at a time, and wait until the log has admitted them all."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Container
 from typing import TypeAlias

@@ -1,7 +1,5 @@
 """Describe the result of a campaign for a reader. `CampaignResult.to_json` has every count."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import combinations

@@ -4,8 +4,6 @@ Two runs with the same trace hash performed the same actions at the same virtual
 and digests, so renaming a class or rewording an error does not change it.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 from hashlib import sha256

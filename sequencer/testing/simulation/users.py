@@ -4,8 +4,6 @@ Some transactions go to two validators at once, and sequence numbers must ensure
 also submit when a closing block is proposed, which leaves batches unordered when the epoch ends (E5d).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ contract does, which is all that nodes see of it. It trusts its calldata, and le
 The calldata is a selector, the advance, the wei to release, and the calldata for the simulated mailbox.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.ethereum import Transaction

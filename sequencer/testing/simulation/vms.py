@@ -1,7 +1,5 @@
 """The VMs of simulated nodes, and the uses that the simulator itself makes of them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.protocol.chain.genesis import Genesis

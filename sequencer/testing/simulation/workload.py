@@ -4,8 +4,6 @@ The output depends only on the given `random.Random`. Every leg of a bundle writ
 verify atomicity by finding the marker on all of the bundle's rollups or on none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from random import Random

@@ -4,8 +4,6 @@ The pool of assets a < b stores its reserves under `pool/<a>-<b>/<asset>`. Pools
 withdrawn.
 """
 
-from __future__ import annotations
-
 from sequencer.vm.builtin.context import (
     LegContext,
     Revert,

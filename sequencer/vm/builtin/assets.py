@@ -4,8 +4,6 @@ An asset's supply is the sum of all balances, pool reserves, undelivered transfe
 it (A20), so the engine only needs to check at startup that the genesis supply fits in a u64.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError

@@ -4,8 +4,6 @@ A false condition reverts the leg and so aborts its bundle (A5). Conditions only
 increments the nonce (A6).
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.items.bundle import AtLeast, Condition, Equals, HeightWindow, InRange, NonceIs, TimeWindow
 from sequencer.protocol.primitives import Address, StateValue
 from sequencer.vm.builtin.context import LegContext, Revert

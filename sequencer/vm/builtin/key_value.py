@@ -6,8 +6,6 @@
 balance, and a third can reference both outputs and require a minimum sum (A15).
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import validate_key
 from sequencer.vm.builtin.context import LegContext, Revert, Value, expect_count, parse_argument

@@ -1,7 +1,5 @@
 """The operation that withdraws ether from a built-in rollup to the L1 (B6)."""
 
-from __future__ import annotations
-
 from sequencer.protocol.items.assets import ETHER, make_withdrawn_key
 from sequencer.protocol.items.bundle import WITHDRAW
 from sequencer.protocol.results.claims import NO_PAYEE

@@ -1,7 +1,5 @@
 """One validator's signing and certification of commitments (E2)."""
 
-from __future__ import annotations
-
 from sequencer_spec.consensus.host import EPOCH, Host
 from sequencer_spec.consensus.signed_heights import is_catching_up
 from sequencer_spec.encoding import require

@@ -3,8 +3,6 @@
 The model omits the limits on stored evidence and on the rate of SignedDigests, and it accuses nobody (K3).
 """
 
-from __future__ import annotations
-
 from sequencer_spec.consensus.host import Host
 from sequencer_spec.encoding import InvalidError
 from sequencer_spec.evidence import LANE_FORK, Equivocation, Evidence, SignedDigest

@@ -3,8 +3,6 @@
 The model does not limit the number of chains, and it does not fetch ahead of the next block to deliver.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 Numbers take the place of digests, so that the rule can be tested up to the bounds of its tables ("Bounds").
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

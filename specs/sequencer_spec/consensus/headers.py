@@ -1,7 +1,5 @@
 """The fields of a block header that the rules read. Headers of the specification and of the node both have them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The environment of the modelled validator: its key, clocks, disk and network (G5, D1)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple

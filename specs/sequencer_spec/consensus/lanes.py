@@ -1,7 +1,5 @@
 """One validator's copy of all lanes (L1-L8, P2)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from math import ceil

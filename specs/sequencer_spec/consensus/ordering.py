@@ -1,7 +1,5 @@
 """The order of a block's batches (O2, O3)."""
 
-from __future__ import annotations
-
 from sequencer_spec.consensus.headers import Header, list_advances
 from sequencer_spec.hashing import Tag, hash_tagged
 

@@ -1,7 +1,5 @@
 """The heights whose commitments a validator signs (E2)."""
 
-from __future__ import annotations
-
 from sequencer_spec.consensus.headers import Header, list_advances
 
 

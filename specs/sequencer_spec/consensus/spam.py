@@ -1,7 +1,5 @@
 """The throttling of lanes that carry spam (L9)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

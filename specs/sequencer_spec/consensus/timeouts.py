@@ -1,7 +1,5 @@
 """The view timeout and its backoff (T1-T6). All durations are in milliseconds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from statistics import median_high
 

@@ -1,7 +1,5 @@
 """The rules for proposing and voting (P1-P5, V1-V12, C1, F4), as functions of what a validator knows."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Container
 
 from sequencer_spec.consensus.headers import Header, list_advances

@@ -1,7 +1,5 @@
 """Draw voting powers, and sets of signers that are close to a quorum."""
 
-from __future__ import annotations
-
 from sequencer_spec.draws.sampler import Sampler
 from sequencer_spec.encoding import U32_MAX
 from sequencer_spec.types.committee import Committee

@@ -1,7 +1,5 @@
 """Make a small change to an encoded object, which usually makes it invalid in exactly one way."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

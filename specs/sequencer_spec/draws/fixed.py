@@ -1,7 +1,5 @@
 """Make vectors from a draw, for a handler whose cases differ only in their values."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer_spec.draws.sampler import Sampler

@@ -1,7 +1,5 @@
 """Draws for the handlers that compute a function of a few values."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec import pvss

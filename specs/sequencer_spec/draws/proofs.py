@@ -1,7 +1,5 @@
 """Draws for the handlers that verify certificates, epoch changes and proof files."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import replace
 from typing import Any

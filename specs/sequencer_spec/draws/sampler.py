@@ -1,7 +1,5 @@
 """The source of randomness for draws."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from random import Random
 from typing import TypeAlias

@@ -3,8 +3,6 @@
 The keys of a leg that declares none follow from the arguments of its conditions and operations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, TypeAlias
 

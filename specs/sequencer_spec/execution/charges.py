@@ -1,7 +1,5 @@
 """What a bundle reserves, and what raised prices add to its fees (A34, A36c, A54b, W4, Z8)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from fractions import Fraction
 from typing import NamedTuple

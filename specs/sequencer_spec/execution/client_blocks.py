@@ -3,8 +3,6 @@
 Each function changes `rollup`, the state that those executors keep. It follows from the log alone.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any, NamedTuple
 

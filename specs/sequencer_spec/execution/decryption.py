@@ -1,7 +1,5 @@
 """The first phase of a block, which admits and decrypts its encrypted bundles (encryption.md, H6-H9)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What a new item waits for: its direct ancestors and its deps (A9b, A16)."""
 
-from __future__ import annotations
-
 from sequencer_spec.execution.entry import LogEntry, find_direct_ancestors
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.types.bundle import Bundle

@@ -1,7 +1,5 @@
 """The committees and epoch starts that the system state records (E1)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Find the certificates that an executor of an external rollup disputes (A12b)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

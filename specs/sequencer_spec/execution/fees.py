@@ -1,7 +1,5 @@
 """Sequence numbers, fees, and the sizes that fees and limits count (A3c, A6, A17, A28)."""
 
-from __future__ import annotations
-
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.layout import MS_PER_SECOND
 from sequencer_spec.execution.transfers import count_sends

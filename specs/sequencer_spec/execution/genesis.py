@@ -1,7 +1,5 @@
 """The state at height 0, and that of a rollup which starts later."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import permutations
 

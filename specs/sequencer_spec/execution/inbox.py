@@ -1,7 +1,5 @@
 """What the system state records about the L1 inbox (l1-inbox.md, B3-B5)."""
 
-from __future__ import annotations
-
 from sequencer_spec.encoding import U64_MAX
 from sequencer_spec.execution.vm import State
 from sequencer_spec.hashing import ZERO_DIGEST

@@ -1,7 +1,5 @@
 """The units, sizes and layouts of state entries that several rules share."""
 
-from __future__ import annotations
-
 from sequencer_spec.types.primitives import MAX_VALUE_BYTES, Address
 
 MS_PER_SECOND = 1_000

@@ -1,7 +1,5 @@
 """The pending limits, which bound each rollup's backlog of unresolved items (A3c, A48)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer_spec.execution.entry import LogEntry

@@ -3,8 +3,6 @@
 Only a plug-in that is a table of operations is modelled.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

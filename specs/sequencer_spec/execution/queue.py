@@ -1,7 +1,5 @@
 """A queue in the system state (A19, W8)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from sequencer_spec.execution.vm import State

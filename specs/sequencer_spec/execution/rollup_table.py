@@ -1,7 +1,5 @@
 """What a running leg needs to know about the directory (A50)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

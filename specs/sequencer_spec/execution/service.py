@@ -1,7 +1,5 @@
 """The evidence of who is signing, and jailing (staking.md, K5)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias

@@ -3,8 +3,6 @@
 An operation that raises `Revert` may leave the objects half changed, so a system item runs it on copies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The stored sizes, which decide whether a snapshot has the entries of a state or only its root (A28e)."""
 
-from __future__ import annotations
-
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import measure
 

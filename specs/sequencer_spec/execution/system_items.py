@@ -1,7 +1,5 @@
 """System items and accusations, which change only the system state (A27, A28, K3)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from sequencer_spec.execution import directory, staking

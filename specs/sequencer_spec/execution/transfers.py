@@ -1,7 +1,5 @@
 """The transfers that `send` operations create, and the queues in which they wait for their deliveries (A19)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

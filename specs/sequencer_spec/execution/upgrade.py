@@ -1,7 +1,5 @@
 """The switch to the genesis of a continuation, and the takeover in its first block (U4)."""
 
-from __future__ import annotations
-
 from sequencer_spec.execution.evm.rollup import compute_gas_limit
 from sequencer_spec.execution.meters import reset_prices
 from sequencer_spec.execution.state import ChainState

@@ -1,7 +1,5 @@
 """The verdict of each rollup on a bundle (A8c, A9c, A12, A15)."""
 
-from __future__ import annotations
-
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.wrappers import run_external_wrapper
 from sequencer_spec.execution.legs import LegsResult, find_writes, get_inputs, list_verdict_outputs, run_legs

@@ -1,7 +1,5 @@
 """What an executor signs, and when (A12-A14, A38, A52, W10)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple

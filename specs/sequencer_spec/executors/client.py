@@ -1,7 +1,5 @@
 """Build, simulate and audit a rollup's blocks (A38), on the simple client that `executor_steps` defines."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from hashlib import sha256

@@ -3,8 +3,6 @@
 Both are optional. This model takes every opportunity that the rules allow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 
 from sequencer_spec.execution.access import Access, read_access

@@ -1,7 +1,5 @@
 """Which list holds a verdict, and when a verdict is final or missing (A14)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

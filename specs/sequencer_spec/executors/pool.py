@@ -1,7 +1,5 @@
 """Collect the votes of executors, and choose the certificates that belong in the log (A13g, A14g, A52, W5)."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Predict the outcomes of the undecided items, and an executor's verdicts under those predictions (A9c, A14b)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Hold each seat's latest list on one verdict group of a block, and build the group's certificate (A14g)."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterator
 

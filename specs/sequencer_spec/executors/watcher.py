@@ -1,7 +1,5 @@
 """Challenge the false assertions on an optimistic rollup, and upload true ones (W13). Each upload has one part."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Write the vector files of the named handlers. Without names, write all of them and the coverage table."""
 
-from __future__ import annotations
-
 import sys
 
 from sequencer_spec.generators.binding import classify

@@ -13,8 +13,6 @@ steps that work for every node, or its generation fails. The permitted variants 
 that the binding cases ask for no more than the documents do.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterator

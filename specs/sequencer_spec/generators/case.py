@@ -1,7 +1,5 @@
 """The definition of a handler and its cases, and the format of a vector file."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The faults that every kind of certificate can have, as drafts from which each generator builds its own kind."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The input `code_results`, in which a case supplies what the EVM does, so that the specification needs no EVM."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from sequencer_spec.ethereum import Transaction

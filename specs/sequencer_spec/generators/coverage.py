@@ -5,8 +5,6 @@ Vectors name their requirements themselves. The files in `specs/coverage/` list 
 part of the protocol.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """Find the handlers of all generators."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from pathlib import Path
 from pkgutil import iter_modules

@@ -1,7 +1,5 @@
 """Build encrypted bundles, and chains of blocks that carry their decryption shares."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase

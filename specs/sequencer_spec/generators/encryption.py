@@ -1,7 +1,5 @@
 """Vectors for ciphertexts, decryption shares and their allocation (H1-H3)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 

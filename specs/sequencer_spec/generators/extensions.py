@@ -1,7 +1,5 @@
 """Find the extensions that an implementation needs for a case."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cache, lru_cache
 

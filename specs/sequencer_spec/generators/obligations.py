@@ -5,8 +5,6 @@ defines the patterns. The steps before a required outcome must work for any node
 of the node's making nor rely on a response that it need not have requested.
 """
 
-from __future__ import annotations
-
 from typing import Self
 
 from sequencer_spec.generators.case import Json

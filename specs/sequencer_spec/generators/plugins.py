@@ -1,7 +1,5 @@
 """The plug-ins that the cases use. `probe` makes whichever mistake a leg asks for."""
 
-from __future__ import annotations
-
 from sequencer_spec.execution.plugins import PluginVm
 from sequencer_spec.execution.vm import LegView, Revert
 from sequencer_spec.types.bundle import AccessMode

@@ -4,8 +4,6 @@ A requirement is a sentence that contains MUST. Its id is that of its section an
 section without a rule id is named after its document and heading, such as `encoding#merkle-lists`.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 A *site* is one value within the sample. Of each list, only the first, the middle and the last element are visited.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import types

@@ -1,7 +1,5 @@
 """Certificates of lists of verdicts, which the cases of items and of certificate files share."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.generators.samples import EXTERNAL, certify, fill, make_list

@@ -3,8 +3,6 @@
 Messages arrive whole in this model, so no timer is postponed by a part of a response.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from math import ceil
 

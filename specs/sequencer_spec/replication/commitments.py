@@ -1,7 +1,5 @@
 """Sign commitments, and collect and check their certificates (E2)."""
 
-from __future__ import annotations
-
 from sequencer_spec.consensus.signed_heights import is_catching_up
 from sequencer_spec.evidence import SignedDigest
 from sequencer_spec.replication import evidence

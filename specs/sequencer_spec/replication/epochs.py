@@ -1,7 +1,5 @@
 """End an epoch, and fetch the ends of others (E2, E5, E6b, E13, U1)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer_spec.encoding import InvalidError, require

@@ -1,7 +1,5 @@
 """The entry points of the model. The caller runs `advance` after each of the others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Find, store and spread evidence of equivocation (evidence.md, "Handling evidence")."""
 
-from __future__ import annotations
-
 from sequencer_spec.encoding import require
 from sequencer_spec.evidence import LANE_FORK, Equivocation, InvalidBatch, SignedDigest
 from sequencer_spec.peer_messages import EvidenceMessage

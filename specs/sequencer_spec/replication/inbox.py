@@ -1,7 +1,5 @@
 """Sign the ranges that a member reads from the L1 (B4, B7)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

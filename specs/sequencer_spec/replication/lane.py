@@ -1,7 +1,5 @@
 """Choose the items of a member's lane, but not their batches (A14h, B4, D3b, E5d, K3)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from sequencer_spec.evidence import Equivocation

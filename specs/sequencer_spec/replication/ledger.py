@@ -1,7 +1,5 @@
 """Execute finalized blocks, and read from the result what replication needs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer_spec.claims import SumNode

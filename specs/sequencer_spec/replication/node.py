@@ -1,7 +1,5 @@
 """The state of a node. Peers are named by id, and signers by their index in a committee."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field

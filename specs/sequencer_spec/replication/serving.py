@@ -1,7 +1,5 @@
 """Serve stored blocks and batches (R2, E6c, H10, L6)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

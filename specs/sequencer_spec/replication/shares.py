@@ -1,7 +1,5 @@
 """Release and collect the decryption shares of the next block (H7, H10)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer_spec import pvss

@@ -1,7 +1,5 @@
 """Request, verify and install a snapshot (R2f, E6c, E13b)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from hashlib import sha256

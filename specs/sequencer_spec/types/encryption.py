@@ -1,7 +1,5 @@
 """The shares of a committee, and the public fields of an encrypted bundle (encryption.md, H3-H5 and H7)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction

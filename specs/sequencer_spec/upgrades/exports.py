@@ -1,7 +1,5 @@
 """The verification of exports (U2). Every function raises `InvalidError` to refuse them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """The genesis of a continuation (U3). Every check raises `InvalidError` to refuse it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.encoding import U64_MAX, decode, require

@@ -1,7 +1,5 @@
 """Devnets with EVM chains and one validator."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

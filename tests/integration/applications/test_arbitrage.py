@@ -1,7 +1,5 @@
 """`sequencer example arbitrage` on a devnet with EVM chains."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.testing import Devnet

@@ -1,7 +1,5 @@
 """Clients and tools send, find and explain a bundle in the same way on embedded, attested and geth rollups."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

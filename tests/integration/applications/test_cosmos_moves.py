@@ -1,7 +1,5 @@
 """Stock wasmd leaves CometBFT, trades atomically and returns, with the commands of the guide."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

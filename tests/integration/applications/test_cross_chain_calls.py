@@ -1,7 +1,5 @@
 """`sequencer example flashswap` and the example page for wallets, on a devnet with EVM chains."""
 
-from __future__ import annotations
-
 import shutil
 from typing import Any
 

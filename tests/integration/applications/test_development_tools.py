@@ -1,7 +1,5 @@
 """Unmodified Hardhat, viem and anvil against a devnet of their own, whose time and history they change."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

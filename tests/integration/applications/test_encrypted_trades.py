@@ -1,7 +1,5 @@
 """An encrypted trade waits for a busy pool, and its sender chooses how to limit what that reveals (H11)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager

@@ -1,7 +1,5 @@
 """Unmodified viem, ethers, web3.py and cast on the system transactions of cross-chain calls."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -3,8 +3,6 @@
 The network has one validator and one executor per rollup. SEQUENCER_TEST_FOUR_CHAINS=4,3 gives it four and three.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The example's bridge for an ERC-20 token, with real nodes and a real anvil."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator

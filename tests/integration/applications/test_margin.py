@@ -1,7 +1,5 @@
 """`sequencer example margin` and the margin guide on a devnet with EVM chains."""
 
-from __future__ import annotations
-
 import pytest
 
 from examples.margin import BORROWER_KEY, LENDER_KEY, ORACLE_KEY, UNIT

@@ -1,7 +1,5 @@
 """The router, the solver and the rebalancing agent on a devnet with EVM chains."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

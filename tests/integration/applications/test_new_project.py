@@ -1,7 +1,5 @@
 """A project from `sequencer new`, with real forge and viem against a devnet."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """`sequencer example orderbook` and `channel`, and their guides, on a devnet with EVM chains."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

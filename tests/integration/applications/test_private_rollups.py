@@ -1,7 +1,5 @@
 """Private rollups on real processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

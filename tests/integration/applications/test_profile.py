@@ -1,7 +1,5 @@
 """A devnet with the development profile, under the load of viem's defaults."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

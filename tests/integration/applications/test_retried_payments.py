@@ -1,7 +1,5 @@
 """A user who signs a payment again after a timeout pays once, and no stranger can send her first attempt."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import chdir
 

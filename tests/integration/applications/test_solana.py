@@ -1,7 +1,5 @@
 """`sequencer example solana`."""
 
-from __future__ import annotations
-
 import sys
 from hashlib import sha256
 

@@ -1,7 +1,5 @@
 """The TypeScript client in clients/typescript, which is a second implementation of the client's rules."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Bundles of swaps through Uniswap V2's published bytecode on two chains, over JSON-RPC."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, replace

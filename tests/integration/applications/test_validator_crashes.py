@@ -4,8 +4,6 @@ Bundle number n transfers 2**n tokens to the same recipient on both chains. The 
 which legs took effect, and a leg that took effect twice would corrupt them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Wallet bundles run completely or not at all on every kind of Ethereum rollup, whatever their relayer does."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import chdir, suppress

@@ -1,7 +1,5 @@
 """Follow docs/guides/wallets.md: use the example's page in a browser, and run the guide's programs."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """Fixtures that run CLI commands against a real RPC server with an in-memory chain."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import redirect_stderr, redirect_stdout

@@ -1,7 +1,5 @@
 """`bundle publish`, `bundle follow` and the examples in docs/guides/data-rollups.md."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

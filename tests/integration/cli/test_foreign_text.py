@@ -1,7 +1,5 @@
 """Text from a node or a contract can neither operate the terminal nor imitate a line of a command."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ There is no compiler, so the EVM engine comes from the cache that this test run 
 commit, and not the working tree.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

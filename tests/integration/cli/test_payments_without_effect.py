@@ -1,7 +1,5 @@
 """A payment that may have done nothing is never reported as committed."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The errors of `sequencer prove` that precede building the prover. The example validity runs the rest."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

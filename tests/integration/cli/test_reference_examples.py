@@ -1,7 +1,5 @@
 """Run the examples with which the reference introduces bundles, VMs and fault scripts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

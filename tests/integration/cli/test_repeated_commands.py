@@ -1,7 +1,5 @@
 """A repeated command continues a payment that has no outcome, and makes a new one in every other case."""
 
-from __future__ import annotations
-
 import io
 import json
 import signal

@@ -1,7 +1,5 @@
 """The README's swap sells once, whatever a stranger does."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The RPC server, the SDK and the CLI serve and check the stored claims of an epoch (S7-S9)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from time import time

@@ -1,7 +1,5 @@
 """The `stake` commands and the staking example."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

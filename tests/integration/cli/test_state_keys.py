@@ -1,7 +1,5 @@
 """The commands resolve the accounts in a state key, and refuse a key that would always read as zero."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Follow the tutorial and the guides. Other parts of the guides are beside the tests of their subjects."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """`Checker` judges a node by what its peers have seen, even if it is a user's program without RPC."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from pathlib import Path

@@ -4,8 +4,6 @@ SEQUENCER_TEST_SEQUENCES sets the number of sequences and makes them differ betw
 the differences that this test allows.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

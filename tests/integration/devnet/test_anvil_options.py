@@ -1,7 +1,5 @@
 """A devnet with its own mnemonic, a port for each chain, an external rollup and an L1."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from urllib.parse import urlsplit

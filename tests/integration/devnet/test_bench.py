@@ -1,7 +1,5 @@
 """`sequencer bench` and `sequencer load` against real validators."""
 
-from __future__ import annotations
-
 import json
 import platform
 import subprocess

@@ -1,7 +1,5 @@
 """One distant or deliberately slow validator does not hold back the nodes that follow the chain (R2c)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

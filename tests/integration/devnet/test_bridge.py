@@ -1,7 +1,5 @@
 """The bridge under faults, with real nodes and a real anvil. The tests share one devnet."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

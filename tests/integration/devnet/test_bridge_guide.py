@@ -1,7 +1,5 @@
 """The example and the commands of docs/guides/bridge.md, with real nodes and a real anvil."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The whole bridge, and a fork, on a real geth with the rules of Osaka or of Amsterdam."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

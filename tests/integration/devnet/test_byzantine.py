@@ -1,7 +1,5 @@
 """Byzantine validators as whole nodes."""
 
-from __future__ import annotations
-
 from itertools import count
 from pathlib import Path
 

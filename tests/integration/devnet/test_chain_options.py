@@ -1,7 +1,5 @@
 """The options of `sequencer devnet` for mining, timestamps, the base fee and the code size."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The audits of `sequencer chaos` pass on a correct devnet, and each notices a bug in what it observes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 from unittest.mock import AsyncMock

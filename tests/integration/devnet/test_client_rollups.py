@@ -1,7 +1,5 @@
 """The tools work with a client rollup on real processes (A58)."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

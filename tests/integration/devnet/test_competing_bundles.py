@@ -1,7 +1,5 @@
 """The checker fails a network that gets conditions, dependencies, speculation or gossip wrong."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Any

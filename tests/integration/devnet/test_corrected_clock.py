@@ -1,7 +1,5 @@
 """A network whose clocks were an hour ahead for a moment."""
 
-from __future__ import annotations
-
 from sequencer.sdk import Account, BundleBuilder, Status, operation
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
 from sequencer.testing import Devnet, wait_until

@@ -1,7 +1,5 @@
 """The example of docs/guides/custom-vm.md, installed as an entry point and run on a devnet."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

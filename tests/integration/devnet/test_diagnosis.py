@@ -1,7 +1,5 @@
 """The report of a stall points to its cause, and that of a fork is a failure of Agreement."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Early verdicts on whole nodes: plug-ins, state sync, an upgrade, and the privacy of other bundles (A14n)."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 

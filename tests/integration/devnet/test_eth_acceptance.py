@@ -1,7 +1,5 @@
 """The acceptance script for Ethereum endpoints, which uses viem and Uniswap V2, against four validator processes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A rollup returns after all its executors have been away for longer than nodes usually keep blocks (A49)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """A devnet with an external rollup, whose executor runs in a separate node."""
 
-from __future__ import annotations
-
 import json
 import signal
 from contextlib import aclosing

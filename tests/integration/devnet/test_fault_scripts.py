@@ -1,7 +1,5 @@
 """The fault scripts pass on real processes and in virtual time, where a seed determines the whole run."""
 
-from __future__ import annotations
-
 import os
 import re
 import runpy

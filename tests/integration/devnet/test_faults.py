@@ -3,8 +3,6 @@
 `test_fault_scripts.py` covers disk errors and two-way partitions on real processes.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -4,8 +4,6 @@ A fault affects all executors of the rollup. Only the test of atomicity has an h
 that guarantee assumes one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from enum import Enum

@@ -1,7 +1,5 @@
 """The executors of the rollup `right` lie to the nodes that call them, and the users of `left` are not harmed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A fork continues its upstream (A56). The upstream itself and anvil's fork of it give the expected answers."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Iterator

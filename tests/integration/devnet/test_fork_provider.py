@@ -1,7 +1,5 @@
 """What a fork asks its provider, and what it does not ask again."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from typing import Any

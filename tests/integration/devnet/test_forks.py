@@ -1,7 +1,5 @@
 """`sequencer devnet --fork` (A56). Most tests share four validators that fork two anvils through faulty proxies."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

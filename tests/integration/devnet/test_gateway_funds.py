@@ -1,7 +1,5 @@
 """What a gateway pays for, what its rollup earns, and how its operator learns of a low balance (A32, A39c)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Bundles on geth rollups, through the example `mixed`."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

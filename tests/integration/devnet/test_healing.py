@@ -1,7 +1,5 @@
 """`Devnet.heal` returns when the network serves again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

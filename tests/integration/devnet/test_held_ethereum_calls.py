@@ -1,7 +1,5 @@
 """Waiting for an Ethereum transaction takes a fixed number of requests, on a gateway and through a relay (A39)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The staking guide's program slashes whoever has signed a second L1 checkpoint, with real nodes and a real anvil."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

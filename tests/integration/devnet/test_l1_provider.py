@@ -1,7 +1,5 @@
 """The provider that a devnet puts before its L1, without an L1 behind it."""
 
-from __future__ import annotations
-
 import json
 
 import httpx

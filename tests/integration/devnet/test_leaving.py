@@ -1,7 +1,5 @@
 """A geth rollup leaves the network as its guide says, and continues on plain geth."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

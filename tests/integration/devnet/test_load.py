@@ -1,7 +1,5 @@
 """`sequencer load` tests atomicity across rollups of every kind, or says that it could not."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """What a devnet with the development profile prints about transactions and calls."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """A script holds, releases and drops chosen messages between correct nodes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

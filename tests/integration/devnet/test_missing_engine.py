@@ -3,8 +3,6 @@
 Most tests replace cargo with a script that copies the real library, because a real build takes minutes.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

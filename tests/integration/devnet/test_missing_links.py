@@ -1,7 +1,5 @@
 """Whole nodes keep serving their clients while links between them stay broken (F7-F9)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from unittest.mock import patch
 

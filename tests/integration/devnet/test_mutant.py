@@ -1,7 +1,5 @@
 """A devnet whose nodes have a deliberate bug."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

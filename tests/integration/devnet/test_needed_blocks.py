@@ -1,7 +1,5 @@
 """Nothing discards the blocks that stopped executors need, unless their rollup is abandoned or a stranger's (A49d)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

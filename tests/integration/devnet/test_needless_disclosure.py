@@ -1,7 +1,5 @@
 """An encrypted bundle is not revealed for a cause that its client could know or pay for in advance (H8, H11)."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from threading import Event

@@ -1,7 +1,5 @@
 """End-to-end tests on a devnet of four validator processes, one executor and one full node."""
 
-from __future__ import annotations
-
 import json
 import re
 import secrets

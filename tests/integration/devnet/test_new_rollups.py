@@ -1,7 +1,5 @@
 """A team adds a data, a transfer and a geth rollup to a running devnet, and replaces an executor (A49-A53)."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Optimistic rollups on a devnet: the example and the guide."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.repository import ROOT

@@ -1,7 +1,5 @@
 """If executors get more bundles than they can decide, nodes delay or refuse the excess, and none times out (O12)."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections import Counter

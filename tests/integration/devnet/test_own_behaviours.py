@@ -1,7 +1,5 @@
 """A user's behaviour can change what an executor attests, and what a validator serves to its followers."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """While a bundle is pending, the commands say that it is ordered and which rollup it awaits."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Where the author of a plug-in finds its exceptions, on each kind of rollup."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

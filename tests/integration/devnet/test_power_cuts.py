@@ -1,7 +1,5 @@
 """Cut a validator's power at each of its syncs, and check that it loses nothing that it has acknowledged (D2, O5)."""
 
-from __future__ import annotations
-
 import sys
 import traceback
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The operators' procedures of `sequencer chaos` succeed on nodes with small limits, and its audits look into them."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

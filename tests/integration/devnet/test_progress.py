@@ -1,7 +1,5 @@
 """`Checker` requires service while faults last, and says what it could not require."""
 
-from __future__ import annotations
-
 import itertools
 import time
 

@@ -1,7 +1,5 @@
 """One client of a rollup node cannot delay the others. The CPU budget that ensures this needs real time."""
 
-from __future__ import annotations
-
 import statistics
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a devnet promises when it says that it is ready."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

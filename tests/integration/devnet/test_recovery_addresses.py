@@ -1,7 +1,5 @@
 """The commands bring no ether to a place from which nobody could collect it after a freeze (S2)."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

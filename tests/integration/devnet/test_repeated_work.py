@@ -1,7 +1,5 @@
 """A node derives each fact about a bundle once, on the route from an executor by gossip to the validators."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from types import ModuleType

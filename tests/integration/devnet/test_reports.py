@@ -1,7 +1,5 @@
 """What the simulator, `Checker`, `Devnet` and the pytest fixture keep and say after a run."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

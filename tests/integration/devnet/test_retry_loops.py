@@ -1,7 +1,5 @@
 """The loops in the guide to bundles pay exactly once, although a stranger sends every aborted attempt again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Commands and clients find a node of a devnet that can answer."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

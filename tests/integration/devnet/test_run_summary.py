@@ -1,7 +1,5 @@
 """A fault script ends with its verdict, which names each guarantee that did not apply or was not tested."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

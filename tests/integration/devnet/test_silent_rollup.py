@@ -1,7 +1,5 @@
 """The executors of the rollup `right` are silent, and the users of other rollups do not wait for them."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """A devnet that cannot start says why, and one that starts does not disturb another."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

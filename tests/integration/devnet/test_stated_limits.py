@@ -1,7 +1,5 @@
 """A node takes and serves as much as the documents say."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A run fails if the code that its user supplied has crashed or was never used, and otherwise says what it did."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

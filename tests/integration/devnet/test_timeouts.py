@@ -4,8 +4,6 @@ In each test, a *holder* waits for a rollup that gives no verdict. A swap on wor
 payment behind the swap. The swap therefore delays others too, but not for a rollup of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import chdir
 

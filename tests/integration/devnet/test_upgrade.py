@@ -1,7 +1,5 @@
 """A devnet follows an upgrade of its nodes."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

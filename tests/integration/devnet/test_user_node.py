@@ -1,7 +1,5 @@
 """A user's program in the seat of a validator. With two validators, no block is final without its votes."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from functools import partial

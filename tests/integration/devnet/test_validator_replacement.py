@@ -1,7 +1,5 @@
 """Replace all validators of a network while it is under load."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Deposits and withdrawals of a geth and an attested EVM rollup, with real processes on one devnet (A57)."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import aclosing, suppress

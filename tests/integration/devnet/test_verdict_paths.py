@@ -1,7 +1,5 @@
 """A trace and a metric say which path a bundle took to its verdict, and a script can keep it off the fast one."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer import sdk

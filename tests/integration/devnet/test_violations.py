@@ -1,7 +1,5 @@
 """A devnet's report says where nodes have diverged, and nothing that happens later hides a violation."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

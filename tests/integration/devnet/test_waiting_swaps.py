@@ -1,7 +1,5 @@
 """A user's bundles commit although their executor restarts or is busy, if nobody else waits for them (A14, A25)."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 

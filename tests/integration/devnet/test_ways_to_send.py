@@ -4,8 +4,6 @@ A cell starts a payment with accounts of its own, and applies the fault to its f
 outcome, the cell continues the payment as the documents say, which for a command means repeating it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

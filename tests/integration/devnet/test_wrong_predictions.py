@@ -1,7 +1,5 @@
 """The checker makes the executors of each external rollup predict wrongly, and names those where that fails."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A real node with two EVM rollups in virtual time, and a minimal Ethereum client for it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The methods and commands that send, simulate, trace and prove bundles of Ethereum transactions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

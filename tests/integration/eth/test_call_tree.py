@@ -1,7 +1,5 @@
 """The call tree that `sequencer bundle trace` prints for a bundle of Ethereum transactions."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The test controls and the unlocked accounts of a development network, through JSON-RPC."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Cross-chain calls in calls, receipts, traces and proofs (specs/node/eth-rpc.md, "Cross-chain calls")."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Calls between chains on four validators that crash, and on a node that joins by state sync (A45, A46)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx

@@ -1,7 +1,5 @@
 """Headers and receipts have the encoding of another Ethereum implementation."""
 
-from __future__ import annotations
-
 from sequencer.protocol.ethereum.block import EvmBlock, Header, IncludedTransaction, Log
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.rpc import call

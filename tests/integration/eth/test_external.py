@@ -1,7 +1,5 @@
 """External `evm` rollups on real nodes: the endpoint, the gateway and the SDK. Users ask only the validator (A39)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The fees that the Ethereum methods report and the SDK offers once a rollup is congested (A42)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx

@@ -1,7 +1,5 @@
 """The Ethereum methods over HTTP (specs/node/eth-rpc.md)."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from functools import cache

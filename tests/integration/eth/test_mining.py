@@ -1,7 +1,5 @@
 """The waiting list of a development network, and the blocks that are mined from it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

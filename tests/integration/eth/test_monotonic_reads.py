@@ -1,7 +1,5 @@
 """No node serves an older state than it has served before, and `eth_syncing` says when it is behind (A37, A39)."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A real node with EVM rollups serves exactly the methods of the OpenRPC document, and answers as it says."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.protocol.ethereum.hashing import keccak

@@ -1,7 +1,5 @@
 """Otterscan's methods (specs/node/eth-rpc.md)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What the Ethereum endpoints serve after a restart, pruning, state sync and an alarm."""
 
-from __future__ import annotations
-
 import math
 import sqlite3
 from contextlib import closing

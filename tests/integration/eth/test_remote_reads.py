@@ -1,7 +1,5 @@
 """The block that a call names determines what it sees of other chains, and all its frames see one time."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any

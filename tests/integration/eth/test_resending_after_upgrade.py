@@ -1,7 +1,5 @@
 """An Ethereum transaction that has run is not called invalid after an upgrade has lowered the cap on gas."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import pytest

@@ -1,7 +1,5 @@
 """A secured `evm` rollup on real nodes: its executor's endpoint and gateway."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast

@@ -1,7 +1,5 @@
 """The methods that look ahead, and those that show and await pending transactions (specs/node/eth-rpc.md)."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

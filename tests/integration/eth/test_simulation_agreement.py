@@ -1,7 +1,5 @@
 """`seq_simulateRawBundle` gives the same answers on embedded, external and geth rollups (A39e)."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A chain that fills its state quota says so to its users and operators (A28)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx

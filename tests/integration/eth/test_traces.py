@@ -1,7 +1,5 @@
 """geth's and Parity's trace methods (specs/node/eth-rpc.md)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Calls and subscriptions on the WebSocket of an Ethereum endpoint."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """On a network from `init`, every kind of registered rollup works for a year without any operator's action."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

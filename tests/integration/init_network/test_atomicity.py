@@ -1,7 +1,5 @@
 """All legs of a bundle execute or none does, and at most once, on a network from `init`."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from sequencer.execution.engine.startup import start_engine

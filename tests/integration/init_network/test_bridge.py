@@ -1,7 +1,5 @@
 """Deposits, solvency and settlement on a network from `init --l1`, whose contract runs on anvil."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Failures on an embedded EVM rollup do not cost the bundles behind them a round of consensus each (A14, A48)."""
 
-from __future__ import annotations
-
 from sequencer.execution.engine.startup import start_engine
 from sequencer.protocol.items.outcome import Status
 from sequencer.replica.executors.speculative_execution import Speculation

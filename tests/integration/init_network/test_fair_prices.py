@@ -4,8 +4,6 @@ Honest heavy use pays the lowest price. An attacker who accepts only the lowest 
 keep a resource to itself. `test_prices.py` has the attackers who pay any price.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 

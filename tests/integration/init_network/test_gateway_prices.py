@@ -1,7 +1,5 @@
 """A raised price of gas does not close a gateway, on the genesis of `init` (A39f, A54)."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

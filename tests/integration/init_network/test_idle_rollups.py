@@ -1,7 +1,5 @@
 """A rollup without items adds almost nothing to a block, whatever its kind."""
 
-from __future__ import annotations
-
 import cProfile
 from collections import Counter
 

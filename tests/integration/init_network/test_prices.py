@@ -4,8 +4,6 @@ Each attacker uses one resource at about twice its target or more, at any price.
 ten minutes have passed, so each test stops once the cost is a hundred times that of the first minute.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

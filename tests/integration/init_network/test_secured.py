@@ -1,7 +1,5 @@
 """Only true transfers leave a secured rollup of `init`, its users can leave, and the necessary work is paid."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """On a network from `init`, a state goes to disk by its real size, whatever its quota counts (A28)."""
 
-from __future__ import annotations
-
 import os
 
 from sequencer.execution.engine.baseline import BASELINE_KEY

@@ -3,8 +3,6 @@
 The calls run on each rollup's initial state. `tests/integration/devnet/test_vault.py` also has executors run them.
 """
 
-from __future__ import annotations
-
 from functools import cache
 
 import pytest

@@ -1,7 +1,5 @@
 """The backing of attested Ethereum rollups on a network from `init --l1`, whose executors sign anything (A57)."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

@@ -1,7 +1,5 @@
 """No price lets a false assertion become final on the genesis of `init`, and a delay costs more and more."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import count
 

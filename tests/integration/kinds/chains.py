@@ -1,7 +1,5 @@
 """Plain JSON-RPC access to one Ethereum rollup of each kind. Each rollup is named after its kind."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

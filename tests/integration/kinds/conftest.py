@@ -1,7 +1,5 @@
 """A devnet with one validator and one Ethereum rollup of each kind."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

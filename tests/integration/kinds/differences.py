@@ -6,8 +6,6 @@ change, update the table in the specification:
     uv run python -m tests.integration.kinds.differences
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass

@@ -1,7 +1,5 @@
 """Find where two answers differ, and recognize the mismatches that an allowed difference causes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, TypeAlias

@@ -1,7 +1,5 @@
 """The experiments that show each allowed difference on a running chain."""
 
-from __future__ import annotations
-
 from scripts.support.hostile_programs import GAS, op
 from sequencer.api.contracts import CREATE2_DEPLOYER
 from sequencer.api.encoding import to_hex

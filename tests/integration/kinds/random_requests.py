@@ -4,8 +4,6 @@ The sequence depends only on the seed. Each seed has a sender and contracts of i
 states on every chain. A transaction's hash covers the chain id, so the record has its nonce in place of its hash.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, NamedTuple

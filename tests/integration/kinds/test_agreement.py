@@ -1,7 +1,5 @@
 """The kinds of Ethereum rollup behave alike, apart from the listed differences. Between tests, the chains are idle."""
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import re

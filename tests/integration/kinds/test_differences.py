@@ -1,7 +1,5 @@
 """The list of the differences between the kinds of Ethereum rollup."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.integration.kinds import differences

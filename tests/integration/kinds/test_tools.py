@@ -4,8 +4,6 @@ geth seals at most one block per second, so the tools spend most of their time w
 each with an account of its own, and a test only collects the outcome of one tool on one kind.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The durability of `accepted`, on a validator that reaches no peer (O5)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from sequencer.protocol.items.outcome import Status

@@ -1,7 +1,5 @@
 """Funding, concurrent senders and dropped transactions, on a real node with the SDK and the CLI."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A node acknowledges a transaction only after its write, and reports no result that a crash can take back (O5)."""
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

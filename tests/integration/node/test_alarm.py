@@ -1,7 +1,5 @@
 """A node that has raised the alarm serves no results, also after a restart (C2c, E2c)."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from typing import Any

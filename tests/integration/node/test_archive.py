@@ -1,7 +1,5 @@
 """Archive nodes keep the whole history, and serve it to clients and to nodes that are behind."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import AsyncIterator, Callable
 from contextlib import closing

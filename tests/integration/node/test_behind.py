@@ -1,7 +1,5 @@
 """A node that is behind presents no state as the current one, whereas a halted chain stays readable."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

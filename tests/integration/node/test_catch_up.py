@@ -1,7 +1,5 @@
 """A node with a slow link or processor downloads the blocks that it has missed only once (R2c)."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable

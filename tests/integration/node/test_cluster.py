@@ -1,7 +1,5 @@
 """Agreement, crash recovery and disk failures among validators."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

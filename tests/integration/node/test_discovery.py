@@ -3,8 +3,6 @@
 Set SEQUENCER_TEST_FULL_NODES=40 to run the scenario with hostile nodes at a larger size.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

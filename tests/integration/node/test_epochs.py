@@ -1,7 +1,5 @@
 """Real nodes and their clients across many short epochs (E5, E8, E13)."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Detection, storage and propagation of equivocation evidence between running nodes."""
 
-from __future__ import annotations
-
 import json
 from contextlib import redirect_stderr, redirect_stdout
 from io import StringIO

@@ -1,7 +1,5 @@
 """Bundles across the embedded rollup alpha and the external rollup gamma, whose executors run as real nodes."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Full nodes following validators, switching between them and relaying transactions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

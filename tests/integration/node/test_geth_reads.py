@@ -1,7 +1,5 @@
 """What users' reads get from a real geth, and what they may cost it (A37, A39)."""
 
-from __future__ import annotations
-
 import os
 import signal
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A real geth accepts the extreme blocks that the rules allow, whatever the rollup's genesis holds (A37, A38)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The L1 reader against a real anvil that is reorganized, and through an endpoint that fails or lies (B4, B7)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """An executor that restarts far behind the chain."""
 
-from __future__ import annotations
-
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing import Devnet, wait_until

@@ -1,7 +1,5 @@
 """A slow link or an outage delays a transaction only for as long as it has to (L9b, O7). All times are virtual."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Validators that rotate their keys, lose their disks or fall behind while the committee changes."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Collection
 from pathlib import Path

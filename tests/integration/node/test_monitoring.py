@@ -1,7 +1,5 @@
 """Health checks of running nodes, and the metrics that the shipped dashboard and alerts use."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

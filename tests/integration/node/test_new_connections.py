@@ -1,7 +1,5 @@
 """A saturated validator serves new connections about as soon as open ones. The tests run in virtual time."""
 
-from __future__ import annotations
-
 import itertools
 from contextlib import AsyncExitStack
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Real processes follow the guide through upgrades, to the same program and to a copy with other rules (U1-U4)."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

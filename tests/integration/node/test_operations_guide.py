@@ -5,8 +5,6 @@ gives each host its own network namespace on a bridge. When it exits, the kernel
 and mounts.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

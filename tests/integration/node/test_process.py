@@ -1,7 +1,5 @@
 """Startup errors and shutdown of a node that runs as a separate process."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

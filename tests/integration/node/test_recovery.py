@@ -1,7 +1,5 @@
 """Nodes lose their quorum, and their operators recover the network with the commands of the guide (U2-U5)."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

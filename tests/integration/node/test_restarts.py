@@ -1,7 +1,5 @@
 """A validator signs after a restart once it has heard from a quorum, and only with its own vote log (D1, D3b)."""
 
-from __future__ import annotations
-
 import shutil
 from itertools import combinations
 

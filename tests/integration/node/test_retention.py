@@ -1,7 +1,5 @@
 """A node prunes according to its own settings, and its errors say so."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

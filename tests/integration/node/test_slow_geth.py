@@ -1,7 +1,5 @@
 """geth's own limit on the time of a call, with the real program (A37)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import psutil

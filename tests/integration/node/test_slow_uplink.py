@@ -1,7 +1,5 @@
 """A node with a slow link does not send data again that is still on its way (L6, O7)."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """State sync between real nodes after the first blocks have been pruned, including corrupt snapshots."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager

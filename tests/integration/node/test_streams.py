@@ -1,7 +1,5 @@
 """Tests of the sender and the block stream against real nodes."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from pathlib import Path
 

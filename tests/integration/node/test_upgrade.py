@@ -1,7 +1,5 @@
 """Running nodes follow a plan through an upgrade, also if they are late, alone, mistaken or killed (U1-U4)."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

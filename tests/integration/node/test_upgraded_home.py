@@ -1,7 +1,5 @@
 """A home that has been upgraded twice still answers for its history, and its remedies still work (U4)."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Listening, admission control and bans on real libp2p hosts."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Connections by name and from either side, and the diagnosis of failed dials."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Each host says why a connection has ended."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

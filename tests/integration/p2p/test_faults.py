@@ -1,7 +1,5 @@
 """Reconnection, keepalive and protocol violations on real libp2p connections."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

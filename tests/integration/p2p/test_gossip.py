@@ -1,7 +1,5 @@
 """Delivery, deduplication and validation of gossip between real libp2p hosts."""
 
-from __future__ import annotations
-
 import itertools
 from contextlib import AsyncExitStack
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Malformed and abusive input from an untrusted peer must not disturb a node's other connections."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """The node's answer to libp2p's identify protocol."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

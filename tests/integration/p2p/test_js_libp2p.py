@@ -1,7 +1,5 @@
 """Wire compatibility with stock js-libp2p: the handshake in both roles, yamux flow control and gossip."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 from collections.abc import AsyncIterator

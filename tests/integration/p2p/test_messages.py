@@ -1,7 +1,5 @@
 """Ordering, flow control and backpressure of messages between real libp2p hosts."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 import pytest

@@ -1,7 +1,5 @@
 """Replacing the peers of a running network."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from p2p.network import FollowerUp, PeerDown, PeerUp

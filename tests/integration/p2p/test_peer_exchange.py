@@ -1,7 +1,5 @@
 """The reasons for refusals and the limits of discovered peers, on libp2p hosts in virtual time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A peer of another implementation returns to the public port sooner than this node's own dialer would."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Keep the prover from slowing down the tests that run beside it."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -3,8 +3,6 @@
 The prover builds small variants of its circuits for this; see `native/prover/src/checks.rs`.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator, Sequence
 

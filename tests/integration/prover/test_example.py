@@ -1,7 +1,5 @@
 """The example and the guide, which run `sequencer prove` against a devnet."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.testing.devnet.api import Devnet

@@ -1,7 +1,5 @@
 """Building and running the prover."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.node.extensions.cargo import build_prover

@@ -1,7 +1,5 @@
 """The prover's service against a real RPC server, with simulated proofs (Z9)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field, replace
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Fixtures that run the real RPC server over an in-memory backend on a free loopback port."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Invalid requests get the documented error and have no effect."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

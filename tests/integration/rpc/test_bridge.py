@@ -1,7 +1,5 @@
 """`seq_bridgeStatus` and the finality of receipts (B3)."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Tests of `seq_getBundleReceipt`."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests of the server-sent event stream."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Tests of how the server handles exceptions from the backend."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Fuzzes the HTTP layer with mutated requests."""
 
-from __future__ import annotations
-
 import random
 
 import httpx

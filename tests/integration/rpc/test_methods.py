@@ -1,7 +1,5 @@
 """Tests of the JSON that each method returns, using the real server and execution engine."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests of `seq_simulateBundle` and of the `preflight` option of submissions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

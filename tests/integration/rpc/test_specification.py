@@ -1,7 +1,5 @@
 """Checks the tables of `specs/extensions/rpc.md` against the code, and runs its examples and its standalone client."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

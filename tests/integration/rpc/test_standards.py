@@ -1,7 +1,5 @@
 """Conformance with JSON-RPC 2.0 and HTTP (RFC 9110 and 9112)."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a server has yet to send stays within one budget, which no address can take from the others."""
 
-from __future__ import annotations
-
 import json
 import select
 import socket

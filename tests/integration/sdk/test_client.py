@@ -1,7 +1,5 @@
 """Tests of the SDK client against real RPC servers, including unreachable, busy and Byzantine ones."""
 
-from __future__ import annotations
-
 import gzip
 import math
 from collections.abc import AsyncIterator, Iterable, Sequence

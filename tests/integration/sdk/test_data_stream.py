@@ -1,7 +1,5 @@
 """`Client.follow_data` against real RPC servers, of which some are faulty or have pruned blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import replace

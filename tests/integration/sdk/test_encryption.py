@@ -1,7 +1,5 @@
 """Tests of what a client that encrypts reveals to a node, which may be Byzantine (H11)."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The SDK under asyncio and without an event loop. The other tests of the SDK run under trio."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import secrets

@@ -1,7 +1,5 @@
 """The Python client for EVM rollups and the commands built on it, against a devnet."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """A client's reads include the outcomes that it has verified (E11)."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

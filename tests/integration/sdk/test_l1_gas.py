@@ -1,7 +1,5 @@
 """The gas of the bridge's transactions on a real geth, under the rules of Osaka and of Amsterdam."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 

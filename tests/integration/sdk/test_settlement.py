@@ -1,7 +1,5 @@
 """The contract's binding and the relayer against a real anvil. The network's side comes from the node's encoders."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Calls and commands that queue behind a stranger's chain of failing bundles, at 300 ms of delay."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

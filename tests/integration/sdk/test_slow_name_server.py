@@ -1,7 +1,5 @@
 """A slow name server delays connections to peers, nodes and providers, and does not prevent them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import aclosing
 from dataclasses import replace

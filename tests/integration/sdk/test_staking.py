@@ -1,7 +1,5 @@
 """The SDK and `sequencer stake accuse` stake and slash through a real RPC server (K1-K4)."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

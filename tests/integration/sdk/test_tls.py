@@ -1,7 +1,5 @@
 """Which certificates the SDK accepts, and how it reports a failure of TLS on both event loops."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Clients that were told nothing follow planned upgrades, and send nothing once they cannot (U6)."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The L1 is not part of the sample. Both transactions are valid on any new anvil, one after the other.
 """
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

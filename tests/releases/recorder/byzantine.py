@@ -1,7 +1,5 @@
 """The sample `byzantine`: four validators with the settings of a real network, and evidence against one of them."""
 
-from __future__ import annotations
-
 from tests.releases.program import Program
 from tests.releases.recorder.recording import Recording, make_leg
 

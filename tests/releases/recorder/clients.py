@@ -3,8 +3,6 @@
 It has `payloads.sqlite`, a transaction that waits in a gateway, `secret-usage.json` and a prover's `.fold` file.
 """
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The network has completed one planned upgrade, and was stopped with a pending bu
 sample also has its user's bundle files, proofs, trust state and exports, and the home of a registered rollup's node.
 """
 
-from __future__ import annotations
-
 import shutil
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The sample `fork`: a devnet whose EVM chain is a fork of anvil, with the values that it has loaded in `forks/`."""
 
-from __future__ import annotations
-
 from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.rpc import call
 from tests.releases.program import Program

@@ -4,8 +4,6 @@ It has a whole network, a full node that joins it and a plan for the end of its 
 two steps of a genesis that is assembled from `member.json`.
 """
 
-from __future__ import annotations
-
 from sequencer.testing.devnet.ports import find_free_addresses
 from tests.releases.program import NETWORK, Program
 from tests.releases.samples import PASSPHRASE

@@ -1,7 +1,5 @@
 """The steps that the recordings of several devnets share."""
 
-from __future__ import annotations
-
 import shutil
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The sample `replay`: the file that the simulator writes for a failing seed."""
 
-from __future__ import annotations
-
 import shutil
 
 from tests.releases.program import Program

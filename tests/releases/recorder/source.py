@@ -1,7 +1,5 @@
 """Take a release from git history, and describe it."""
 
-from __future__ import annotations
-
 import io
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Seeds with client rollups reach each kind of outcome, and their checker notices bugs in the executor (A58, I16)."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

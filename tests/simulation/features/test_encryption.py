@@ -1,7 +1,5 @@
 """Encrypted bundles combine with the other features, and the checkers notice a leak (I25, I26)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.chain.batch import Batch, BatchHeader, encode_payload

@@ -1,7 +1,5 @@
 """Simulated committees change under faults, and the checkers notice a lost item or a wrong slashing (I20-I24)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

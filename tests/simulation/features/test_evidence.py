@@ -1,7 +1,5 @@
 """Simulated networks produce evidence against equivocating validators and never against honest ones (X1-X7)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.chain.evidence import Evidence, SignedDigest, find_equivocation

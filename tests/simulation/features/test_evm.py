@@ -1,7 +1,5 @@
 """EVM rollups combine with the other features of the simulator, which also runs without the engine (A32-A34, I27)."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

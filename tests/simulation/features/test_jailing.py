@@ -1,7 +1,5 @@
 """Simulated committees jail the validators that are offline, and only those (K5)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Runs with a simulated L1 execute its finalized inbox, and the checkers notice when they do not (B2, B4, B5)."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """An optimistic rollup releases only true exports, whatever a majority of its seats does (I28, I29)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 

@@ -1,7 +1,5 @@
 """A validator whose missing blocks are pruned catches up from a snapshot and identifies faulty servers (R2, R3, L7)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A replica follows a plan that arrives late or is withdrawn (U1)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.host.events import LastEpochChanged

@@ -1,7 +1,5 @@
 """Validity rollups release only true exports, whatever their seats and provers do (I28, I29)."""
 
-from __future__ import annotations
-
 from itertools import count, islice
 
 import pytest

@@ -1,7 +1,5 @@
 """A harness for testing checkers on hand-written histories, without running any replica."""
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.protocol.chain.block import BlockHeader, Proposal
 from sequencer.protocol.chain.genesis import Genesis, GenesisValidator

@@ -1,7 +1,5 @@
 """An engine harness that ends epochs, on a network with an L1 and with built-in, external and EVM rollups."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.execution.engine.capture import capture_states

@@ -1,7 +1,5 @@
 """Runs the calls of the SDK's `EvmClient` in an engine, to test contracts and their clients without a node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """A test committee that signs votes, certificates, proposals and batches with the simulator's fast fake signatures."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache

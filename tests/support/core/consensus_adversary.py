@@ -5,8 +5,6 @@ The network delays, reorders and drops messages. Honest validators crash between
 then silences the adversary and checks that the other three, exactly a quorum, make progress.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, field

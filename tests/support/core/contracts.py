@@ -1,7 +1,5 @@
 """An engine harness for tests of the included contracts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract

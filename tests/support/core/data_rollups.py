@@ -1,7 +1,5 @@
 """An engine harness whose genesis adds two data rollups to that of `tests.support.core.external_rollups`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 from sequencer.execution.proofs import build_data_proof, list_decisions

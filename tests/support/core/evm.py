@@ -1,7 +1,5 @@
 """An engine harness with two embedded EVM rollups, and helpers that sign transactions and bundles."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

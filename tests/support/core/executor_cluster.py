@@ -1,7 +1,5 @@
 """A scripted cluster of validators and executors."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.protocol.chain.genesis import Genesis

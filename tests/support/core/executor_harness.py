@@ -5,8 +5,6 @@ the resulting certificates. A block contains the certificates that are complete,
 votes are delivered before the next block. Signatures are simulated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 

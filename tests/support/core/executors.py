@@ -3,8 +3,6 @@
 Alpha is embedded, gamma has three executors, and delta has one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 No executors run. Tests write the attestations themselves, and the harness wraps them in certificates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Networks with an L1, and INBOX items that their validators have signed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

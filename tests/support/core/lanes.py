@@ -1,7 +1,5 @@
 """A harness for one node's `Lanes`, with a manual clock. Tests act as its peers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.ordering.lanes.batch_fetcher import MAX_DELIVERY_ATTEMPTS

@@ -1,7 +1,5 @@
 """A harness for `Mempool`, with fake accounts, a fake lane and a manual clock."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field

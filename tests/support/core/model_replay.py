@@ -1,7 +1,5 @@
 """Replay a trace of specs/models/commit.qnt on the execution engine, and compare the two after every block."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from itertools import pairwise

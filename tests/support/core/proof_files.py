@@ -1,7 +1,5 @@
 """A short executed chain and a genuine proof file of every kind, for the tests of the light client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

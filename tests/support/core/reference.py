@@ -1,7 +1,5 @@
 """An engine harness that checks every block against the reference interpreter."""
 
-from __future__ import annotations
-
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from tests.support.core.external_rollups import ExternalHarness, Item

@@ -1,7 +1,5 @@
 """A deterministic in-memory driver for tests that script a few complete replicas."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace

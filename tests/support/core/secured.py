@@ -3,8 +3,6 @@
 Seats 0 and 1 certify whatever a test asks for. The honest executor has seat 2.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """One optimistic rollup without an engine, on which the tests of witnesses run steps."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import replace

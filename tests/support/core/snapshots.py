@@ -1,7 +1,5 @@
 """Build snapshot manifests with valid commitment certificates for arbitrary bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

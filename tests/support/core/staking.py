@@ -1,7 +1,5 @@
 """Runs staking operations on the engine and on the executable specification, and compares them after every block."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from hashlib import sha256

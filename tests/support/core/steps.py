@@ -1,7 +1,5 @@
 """Secured rollups that check each of their steps against a replay from its witness."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.protocol.items.extensions.steps import Applied, Step, StepResult, Void

@@ -1,7 +1,5 @@
 """A log with the validity rollups delta and epsilon, a validator and an executor of both."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.execution.engine.secured_queries import find_final_state

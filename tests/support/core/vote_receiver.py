@@ -1,7 +1,5 @@
 """The part of a validator that turns executors' votes into the certificates for its blocks."""
 
-from __future__ import annotations
-
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote

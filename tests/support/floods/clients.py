@@ -1,7 +1,5 @@
 """Floods of client submissions and gossip that try to exhaust a validator's mempool and request queues (I11)."""
 
-from __future__ import annotations
-
 from sequencer.protocol.host.events import ItemsGossiped
 from tests.support.floods.harness import ACCOUNTS, FloodHarness
 

@@ -4,8 +4,6 @@ Each validator pushes its own chain of batches, called a lane, to its peers. A p
 every lane, and a voter fetches the batches that it lacks.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.chain.batch import Batch, encode_payload

@@ -4,8 +4,6 @@ The harness delivers the attacker's messages directly to the victim, and checks 
 tables after each one (I11).
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.chain.block import BlockHeader

@@ -1,7 +1,5 @@
 """The catalogue of floods (memory exhaustion attacks) with the in-memory tables that each one targets (I11)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Floods of votes, proposals, evidence and executor attestations that try to exhaust a validator's memory (I11)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.chain.commitment import CommitmentVote

@@ -1,7 +1,5 @@
 """TCP relays in front of a devnet's nodes, which stop one submission so that a test can apply a fault to it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

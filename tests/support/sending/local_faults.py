@@ -1,7 +1,5 @@
 """Faults of the machine on which a paying command runs. Each context lasts for one run of the command."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -1,7 +1,5 @@
 """Every way to send a payment, each as a user would first try it and then continue it without an outcome."""
 
-from __future__ import annotations
-
 import io
 import json
 import shutil

@@ -1,7 +1,5 @@
 """The commands find the user's directories by the XDG rules, and sync each change of a name."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of strict JSON parsing and of the conversion between JSON and structs."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

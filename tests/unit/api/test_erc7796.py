@@ -1,7 +1,5 @@
 """Tests of the translation of ERC-7796 options into leg conditions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

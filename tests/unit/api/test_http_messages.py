@@ -1,7 +1,5 @@
 """The reader of HTTP messages gives the same events however the data is divided, and bounds what it keeps."""
 
-from __future__ import annotations
-
 import gc
 import random
 import weakref

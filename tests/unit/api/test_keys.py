@@ -1,7 +1,5 @@
 """PKCS#8 key files and passphrases."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The OpenRPC document is current and valid, and its schemas reject what the node does not send or accept."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Tests of the conversion between a transaction's JSON forms and its canonical bytes."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The reader of users' files, and the rule that nothing else reads them."""
 
-from __future__ import annotations
-
 import ast
 import json
 import os

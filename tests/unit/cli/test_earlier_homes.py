@@ -1,7 +1,5 @@
 """The loop in which an earlier release runs a node until its upgrade."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

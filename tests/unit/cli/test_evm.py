@@ -1,7 +1,5 @@
 """The arguments of `bundle send`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

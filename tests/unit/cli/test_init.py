@@ -1,7 +1,5 @@
 """`sequencer init` writes usable node homes, and writes nothing for invalid options."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The commands that manage keys, and genesis allocations for keys and addresses."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

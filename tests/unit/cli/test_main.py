@@ -1,7 +1,5 @@
 """Help, exit codes, error reporting and output formatting common to all commands."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

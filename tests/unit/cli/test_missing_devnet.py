@@ -1,7 +1,5 @@
 """A command that finds no node says how to start a devnet, unless the user has named a node."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """No error shows the key that a provider has put into a node's URL."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """`node plan-upgrade` writes only what its options change, and `node upgrade` refuses a plan that cannot work."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`sequencer proof verify` checks binary and JSON evidence without network access."""
 
-from __future__ import annotations
-
 import json
 import socket
 from pathlib import Path

@@ -4,8 +4,6 @@ After these tests have run LiteSVM in a thread, opening RocksDB in that thread a
 both, because its execution client is another process, but a worker of pytest would.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from inspect import signature
 

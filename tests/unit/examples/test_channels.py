@@ -1,7 +1,5 @@
 """The channel contract, its parties and its watchtower in the execution engine."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

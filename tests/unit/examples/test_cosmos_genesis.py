@@ -1,7 +1,5 @@
 """The Cosmos adapter passes on every consensus parameter of a genesis, and refuses one that is unsafe for a rollup."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

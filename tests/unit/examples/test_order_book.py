@@ -1,7 +1,5 @@
 """The exchange contract, the order book and the matcher in the execution engine."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests of the rebalancing agent against the real engine and light client, with a node that may lie."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from fractions import Fraction

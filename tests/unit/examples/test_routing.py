@@ -1,7 +1,5 @@
 """Tests of the router and the solver against a brute-force search and the real execution engine."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """The execution client for Solana programs."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from hashlib import sha256

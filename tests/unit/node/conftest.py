@@ -1,7 +1,5 @@
 """Release the files of the stores that a test leaves open."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from typing import Any

@@ -1,7 +1,5 @@
 """An entry of `--genesis-state` has its plain effect, or is refused."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Garbage collection and signal handling of a node process."""
 
-from __future__ import annotations
-
 import os
 import signal
 from typing import Any

@@ -1,7 +1,5 @@
 """Finalized blocks are delivered in height order once their batches are held (O1)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.ordering.delivery import DeliveryQueue

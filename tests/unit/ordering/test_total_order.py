@@ -1,7 +1,5 @@
 """The order of batches depends only on the finalized chain (O2, O3)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

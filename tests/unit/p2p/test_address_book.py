@@ -1,7 +1,5 @@
 """The limits of the address book, and the verification of its records."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

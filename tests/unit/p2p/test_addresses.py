@@ -1,7 +1,5 @@
 """Peer ids, multiaddresses and protocol ids."""
 
-from __future__ import annotations
-
 import pytest
 from libp2p.crypto.ed25519 import create_new_key_pair
 from libp2p.peer.id import ID

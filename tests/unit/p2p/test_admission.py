@@ -1,7 +1,5 @@
 """Admission of peers, bans, and validation of the network configuration."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Exponential backoff between dials."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Detection of replayed gossip by sequence number."""
 
-from __future__ import annotations
-
 from p2p.gossip import REPLAY_WINDOW_SIZE, ReplayWindow
 
 

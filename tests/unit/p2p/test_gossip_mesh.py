@@ -1,7 +1,5 @@
 """The degrees, backoffs and offers of a topic's mesh. The random choices cannot change an outcome here."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import pytest

@@ -1,7 +1,5 @@
 """Byte rates of gossip topics."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Lookups while a name server is slow, and connections to a name with several addresses."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """Deferred imports load on first use, and a host uses none of them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Token buckets, and the cost of a message under a stream's rate limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from p2p.errors import ConfigurationError

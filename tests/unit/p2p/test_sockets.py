@@ -1,7 +1,5 @@
 """A listener takes its waiting connections in few rounds of the event loop, and survives failed accepts."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """Fair sharing of a work budget among peers and addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

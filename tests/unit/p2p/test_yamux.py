@@ -1,7 +1,5 @@
 """The multiplexer and its socket, against a second muxer and against hand-written frames."""
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Quorum thresholds and the leader schedule under equal and unequal voting power."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

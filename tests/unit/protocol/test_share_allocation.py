@@ -1,7 +1,5 @@
 """The rounding of voting powers to shares (H3)."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

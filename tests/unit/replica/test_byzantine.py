@@ -1,7 +1,5 @@
 """Correct replicas stay safe and live while a validator forks its lane, forges batches or equivocates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

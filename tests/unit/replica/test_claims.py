@@ -1,7 +1,5 @@
 """Replicas store the claims of a closing block, and sign it only if they add up (S6, S9)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Complete replicas on an in-memory network agree on one chain and recover from crashes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

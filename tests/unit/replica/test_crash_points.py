@@ -1,7 +1,5 @@
 """Validators recover without equivocating after a crash between any two effects."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.chain.batch import Batch

@@ -1,7 +1,5 @@
 """Whole replicas decide a public bundle with early verdicts, and keep any other one from the executors (A14n)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The replica's contract: it persists before sending, is deterministic and is unaffected by invalid messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Replicas end epochs, change their committee and lose no accepted transaction (E3-E6)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Slow execution of Ethereum transactions does not use up the time of bundles on external rollups (O1c)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

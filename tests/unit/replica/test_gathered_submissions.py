@@ -1,7 +1,5 @@
 """Submissions that arrive during the check of earlier ones share the next check."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from sequencer.protocol.host import effects as out

@@ -1,7 +1,5 @@
 """Sharing and eviction of the results of stateless item checks."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from sequencer.protocol.chain.batch import Batch, BatchHeader, encode_payload

@@ -1,7 +1,5 @@
 """A replica takes its seat when its key arrives within an epoch (K2)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

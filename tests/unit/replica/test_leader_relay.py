@@ -3,8 +3,6 @@
 Rollup gamma needs two of its three executors for a certificate.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A replica's memory stays bounded under floods and over long runs."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import replace

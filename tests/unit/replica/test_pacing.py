@@ -1,7 +1,5 @@
 """Latency, message counts and catch-up with the default parameters, in virtual time."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

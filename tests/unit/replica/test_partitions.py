@@ -1,7 +1,5 @@
 """The chain does not fork during a partition and resumes when the partition heals."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

@@ -1,7 +1,5 @@
 """Executed items are attributed to their lanes and classified for spam accounting."""
 
-from __future__ import annotations
-
 from sequencer.ordering.lanes.spam import ItemClass
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.extensions.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK

@@ -1,7 +1,5 @@
 """Replay of stored blocks, and the snapshot schedule that limits its length."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

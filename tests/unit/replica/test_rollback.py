@@ -1,7 +1,5 @@
 """A validator whose disk was restored from a backup stops signing instead of equivocating (D3)."""
 
-from __future__ import annotations
-
 import random
 from copy import copy
 from dataclasses import replace

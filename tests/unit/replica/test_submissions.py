@@ -1,7 +1,5 @@
 """Backpressure, and the guarantees of each submission status across a crash (O5, O6, O7)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Replicas deliver each transfer exactly once without help from a client."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

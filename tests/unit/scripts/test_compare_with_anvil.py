@@ -1,7 +1,5 @@
 """Random programs behave as they do on anvil, and the comparison notices when they do not."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.compare_with_anvil import PRECOMPILES, compare

@@ -1,7 +1,5 @@
 """The VM passes Ethereum's state tests, and their runner detects wrong results."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

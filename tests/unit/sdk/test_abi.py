@@ -1,7 +1,5 @@
 """Signatures and arguments in the style of cast."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.errors import LocalError

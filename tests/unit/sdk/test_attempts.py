@@ -1,7 +1,5 @@
 """When a call makes another attempt, with scripted outcomes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A bridge operation that has moved ether outlasts a restart of its node."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from types import SimpleNamespace
 from typing import Any, TypeAlias

@@ -1,7 +1,5 @@
 """Calls that share a request do not notice each other, on trio and on asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 

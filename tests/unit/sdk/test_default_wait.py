@@ -1,7 +1,5 @@
 """A sender who keeps the defaults learns the outcome of a bundle whose rollup gives no verdict."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.cli.commands.bundle import WAIT_SECONDS

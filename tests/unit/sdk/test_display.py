@@ -1,7 +1,5 @@
 """The SDK's results print their meaning first, shorten their bytes and hide their secrets."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections.abc import Iterator

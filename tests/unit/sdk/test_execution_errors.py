@@ -1,7 +1,5 @@
 """The server of the execution protocol does not turn a chain's own trouble into a result."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 from sequencer.api import execution

@@ -1,7 +1,5 @@
 """Tests that the finality verifier accepts certified blocks and rejects any data that a node has tampered with."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

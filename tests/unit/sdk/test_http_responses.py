@@ -1,7 +1,5 @@
 """An endpoint reads every form of HTTP response, and reuses a connection only after a clean end."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.sdk.connection.http_connection import MAX_HEAD_BYTES

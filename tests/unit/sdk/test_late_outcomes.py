@@ -1,7 +1,5 @@
 """Tests of the finality verifier with bundles on external rollups, which are decided after they are ordered."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.node.rpc.block_feed import make_block_message

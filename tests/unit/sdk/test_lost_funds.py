@@ -1,7 +1,5 @@
 """The builder refuses what would put funds where nobody can get them back, or reveal a plaintext for nothing."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

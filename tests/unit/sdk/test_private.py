@@ -1,7 +1,5 @@
 """The entries, keys and queries of private rollups."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from pathlib import Path
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Tests that the client rejects a valid proof of something that it did not request."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """The names of journals stay as 0.9.0 has computed them, also after a type has gained a field."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from msgspec import defstruct, structs

@@ -1,7 +1,5 @@
 """The builder converts a key to its stored spelling, and refuses one that would always read as zero."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The L1 client pauses after the HTTP status 429, whatever the body says."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """The steps and explanations that `sequencer bundle trace` prints."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

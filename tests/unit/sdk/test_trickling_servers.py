@@ -1,7 +1,5 @@
 """A call outlasts a slow link, but not a server that only trickles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain, repeat
 

@@ -1,7 +1,5 @@
 """Common mistakes with the SDK get an error that names the argument, before any node is contacted."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import pytest

@@ -1,7 +1,5 @@
 """Read markdown as data: headings, tables under a heading, and fenced blocks by their label."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The VMs, operations and reason codes in specs/core/vms.md and atomicity.md match the code."""
 
-from __future__ import annotations
-
 from sequencer.protocol.items.outcome import Reason
 from sequencer.vm.builtin import amm, key_value, transfer, withdrawal
 from sequencer.vm.registry import BUILTIN_VMS

@@ -1,7 +1,5 @@
 """The specifications list exactly the reasons, error codes and operations that the code defines."""
 
-from __future__ import annotations
-
 import ast
 import re
 

@@ -1,7 +1,5 @@
 """Every command of the guides belongs to a test that runs it, and a command that misbehaves fails that test."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

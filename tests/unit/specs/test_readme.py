@@ -1,7 +1,5 @@
 """Commands shown in the README, the contributing guide and docs/ are accepted by the real CLI."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from contextlib import suppress

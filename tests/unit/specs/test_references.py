@@ -1,7 +1,5 @@
 """Links, file paths and rule ids in documents and code refer to things that exist."""
 
-from __future__ import annotations
-
 import re
 from string import ascii_uppercase
 

@@ -3,8 +3,6 @@
 The conformance vectors in turn compare the node with the executable specification.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

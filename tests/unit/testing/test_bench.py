@@ -1,7 +1,5 @@
 """The workloads, the peak search and the chart of `sequencer bench`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from xml.etree import ElementTree
 

@@ -1,7 +1,5 @@
 """The comparison of two executions names the most specific difference."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

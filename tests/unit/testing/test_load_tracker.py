@@ -1,7 +1,5 @@
 """Outcome checks and statistics of the load generator."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

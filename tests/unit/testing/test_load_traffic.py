@@ -1,7 +1,5 @@
 """The transactions of `sequencer load`, and the pool that signs transactions ahead."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

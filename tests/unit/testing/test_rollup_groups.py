@@ -1,7 +1,5 @@
 """`load`, the dashboard and `Checker` send their bundles to the same groups of rollups, on any network."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from hypothesis import example, given, settings

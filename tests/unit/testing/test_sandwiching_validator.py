@@ -1,7 +1,5 @@
 """The sandwiching validator attacks whatever it can read, so its failure against encrypted swaps is meaningful."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Discovery of plug-in VMs, and the networks and bundles that are built from them."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A mistake in a plug-in VM fails its leg and nothing else (A40)."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import sys

@@ -1,7 +1,5 @@
 """An executor reuses a speculative run exactly if the run would give the same result again."""
 
-from __future__ import annotations
-
 import gc
 import tracemalloc
 from collections.abc import Iterator

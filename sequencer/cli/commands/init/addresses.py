@@ -1,7 +1,5 @@
 """Parse the names and addresses of nodes in the options of `init`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import combinations
 from typing import TYPE_CHECKING

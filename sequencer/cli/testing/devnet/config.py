@@ -1,7 +1,5 @@
 """Turn the options of `sequencer devnet` into the configuration of a network and of its nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The options of `sequencer devnet` in groups. An option that was not given is None or empty."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple

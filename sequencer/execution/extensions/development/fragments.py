@@ -4,8 +4,6 @@ development/parts       the control's id, its number of fragments so far, and th
 development/parts/<n>   the n-th chunk
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer.protocol.codec import U64, decode, encode

@@ -1,7 +1,5 @@
 """The clock and the mining mode of a development network."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 from typing import NamedTuple

@@ -7,8 +7,6 @@
 The log is written only while a snapshot exists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

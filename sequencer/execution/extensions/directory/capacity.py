@@ -5,8 +5,6 @@ rollup_budgets   the number of embedded EVM rollups, each of which has a gas bud
 rollup_quotas    the sum of the state quotas, in bytes
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.state.journal import Journal

@@ -8,8 +8,6 @@
     directory_epoch           the latest epoch for which an operation has changed the directory
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 
 from msgspec import structs

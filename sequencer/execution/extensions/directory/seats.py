@@ -4,8 +4,6 @@ A transfer needs the consent of the new owner, whose stake backs the seat's sign
 their signers by seat (W6), so it also waits until all that the old owner has signed is final.
 """
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from sequencer.execution.extensions.staking import ledger

@@ -1,7 +1,5 @@
 """Admit, drop and finalize the assertions of an optimistic rollup (W10, W11)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

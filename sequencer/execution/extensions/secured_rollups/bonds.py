@@ -5,8 +5,6 @@ A bond is ordinary stake (K1). Besides the `liable/` keys, which delay its relea
     signers/<hex verdict digest>   the seats that certified a YES on an undecided bundle, as bits of an integer
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.execution.extensions.secured_rollups.context import RollupContext

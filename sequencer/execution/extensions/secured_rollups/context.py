@@ -1,7 +1,5 @@
 """The arguments that all rules of secured rollups share."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 voids/<rollup>/<count mod 16384>   the item id and the last height of the segment of each recent void step
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Decide a challenge, which is a fraud proof, by replaying one step on its witness (W12)."""
 
-from __future__ import annotations
-
 from functools import reduce
 
 from sequencer.execution.extensions.secured_rollups import bonds

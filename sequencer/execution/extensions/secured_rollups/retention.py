@@ -1,7 +1,5 @@
 """How much history a node keeps so that watchers can catch up without skipping an assertion (W13)."""
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.primitives import ReadState
 from sequencer.protocol.secured_rollups.records import read_progress, read_segment

@@ -3,8 +3,6 @@
 rewards/<rollup>   the step fees that have not been paid out
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.execution.extensions.secured_rollups.context import RollupContext

@@ -1,7 +1,5 @@
 """Hash a secured rollup's steps into segments (W6)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.execution.extensions.secured_rollups.context import RollupContext

@@ -4,8 +4,6 @@ The log is local, like a dispute (A12b). It survives a restart because the execu
 assertion can be dropped only together with an earlier false one, so the log normally holds a few seconds of steps.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer.protocol.codec import U64, WireStruct

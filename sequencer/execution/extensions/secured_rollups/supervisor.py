@@ -1,7 +1,5 @@
 """Apply the rules of secured rollups to one block."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -11,8 +11,6 @@ Uploads do not count towards the quota of the system state, so a full state prot
 their expiry bound them instead. All times are those of the window clock, so no price makes an upload miss a deadline.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from struct import Struct

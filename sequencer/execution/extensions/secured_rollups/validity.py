@@ -1,7 +1,5 @@
 """Record the steps of a validity rollup as payments, and finalize those that a proof covers (Z3, Z6)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import reduce

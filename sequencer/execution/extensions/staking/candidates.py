@@ -5,8 +5,6 @@
 An account that does not fit keeps its stake. It competes for a place again with its next staking operation.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 

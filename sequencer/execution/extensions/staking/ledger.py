@@ -11,8 +11,6 @@
 The records that change have a fixed width, so the end of an epoch does not alter the size of the state (A28).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from typing import NamedTuple

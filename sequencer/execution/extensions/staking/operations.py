@@ -1,7 +1,5 @@
 """The system operations of staking, and the movements of fee units between stakes and fee balances (K1-K5)."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Register and rotate a validator's keys (K2). `check_item` has already verified the proofs of possession."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.execution.extensions.staking import ledger

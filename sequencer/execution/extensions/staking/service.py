@@ -6,8 +6,6 @@ A view is *skipped* if the finalized chain has no block of it. Headers show this
 its parent's. A block that skips no view writes nothing. The closing block derives the proposed views from the schedule.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import Counter
 from typing import NamedTuple

@@ -4,8 +4,6 @@ slashing/<index>   a `Slashing`
 slashings          their number; an account is slashed at most once
 """
 
-from __future__ import annotations
-
 from sequencer.execution.extensions.staking import ledger
 from sequencer.execution.extensions.staking.candidates import update_candidate
 from sequencer.execution.extensions.staking.unbonding import StakingRules, is_liability_over

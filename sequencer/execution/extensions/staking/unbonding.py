@@ -6,8 +6,6 @@
 Each closing block visits a bounded number of accounts at the head. It releases their stake or moves them to the tail.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer.execution.extensions.staking.ledger import (

@@ -4,8 +4,6 @@ The reader keeps no cursor of its own. It delivers each page of entries at once,
 that the replica has executed or holds. A failure, a restart or a snapshot therefore needs no special handling.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from typing import Literal, NamedTuple, TypeAlias

@@ -4,8 +4,6 @@ The first answer for a key wins, and is committed before any node uses it. The n
 provider says. Nothing is evicted, because a restart executes blocks again.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Load the values of an upstream that a computation has missed, so that it can go on or start again."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, closing
 from weakref import WeakValueDictionary

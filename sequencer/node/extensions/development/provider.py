@@ -1,7 +1,5 @@
 """Read the chain from which a rollup is forked. An error, a null or a malformed result never becomes a value."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The interface between an executor and one kind of execution client (A37)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, Protocol
 
 from sequencer.protocol.errors import LocalError

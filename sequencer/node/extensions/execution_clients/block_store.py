@@ -3,8 +3,6 @@
 A client may lose its recent blocks when it is killed, and the sequencer may have pruned their items by then.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Download the blocks of a rollup from its other executors, and check them against a certified hash (A37)."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Start an execution client for an executor whose operator runs none, and start it again after it has exited."""
 
-from __future__ import annotations
-
 import os
 import secrets
 from abc import ABC, abstractmethod

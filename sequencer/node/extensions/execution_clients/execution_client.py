@@ -8,8 +8,6 @@ periodic check fails, and the replica responds with `OpenClient`. That call repl
 as the head.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager

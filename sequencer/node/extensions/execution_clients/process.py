@@ -1,7 +1,5 @@
 """Run another program that cannot outlive this process."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

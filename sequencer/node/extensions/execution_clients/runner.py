@@ -1,7 +1,5 @@
 """Run an executor's execution client: its process if the operator has none, its stored blocks and its calls."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from collections.abc import AsyncIterator, Callable, Sequence

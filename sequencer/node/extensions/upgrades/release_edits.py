@@ -1,7 +1,5 @@
 """The edits that let the copy of an earlier release run beside this program. None of them changes a rule."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from pathlib import Path

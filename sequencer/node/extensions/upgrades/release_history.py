@@ -3,8 +3,6 @@
 The build runs this file to put those releases into a package, so it may import only the standard library.
 """
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The file in which a home keeps the next genesis, once peers have proven it (U7). The next release reads it too."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path

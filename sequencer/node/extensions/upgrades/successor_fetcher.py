@@ -5,8 +5,6 @@ announced hash, and only then downloads the file. If `sync.trust` names an epoch
 successor instead, so that the signatures may have expired.
 """
 
-from __future__ import annotations
-
 import time
 
 import trio

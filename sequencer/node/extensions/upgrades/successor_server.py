@@ -1,7 +1,5 @@
 """Tell each outdated peer which genesis follows its own, and send it the proof on request (U7)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise

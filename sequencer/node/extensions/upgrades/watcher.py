@@ -8,8 +8,6 @@ plan needs another release, the node instead keeps running and reports what the 
 A successor that peers have proven takes the place of the plan, unless the operator has pinned the genesis (U7).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 
 import trio

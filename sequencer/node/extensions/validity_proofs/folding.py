@@ -4,8 +4,6 @@ A *saved fold* is the latest fold, which the prover saves after each batch. A pr
 a new fold from the proven state, so it needs nothing but that state's balances and the later steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """Request proofs from the program in `native/prover/`, which `sequencer.node.extensions.cargo` compiles."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Prove the unproven steps of validity rollups, and upload the proofs to the log (Z9)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial

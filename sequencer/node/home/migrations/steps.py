@@ -1,7 +1,5 @@
 """The step from each store format to the next. A step never changes once it is released, and is never removed."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Callable, Iterable, Mapping

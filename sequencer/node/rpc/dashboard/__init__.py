@@ -5,8 +5,6 @@ that sent them. They create elements only through `dom.js`, which inserts every 
 `signatures.json` are generated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib.resources import files
 from pathlib import PurePath

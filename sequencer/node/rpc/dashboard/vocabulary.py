@@ -1,7 +1,5 @@
 """The generated files, which give the dashboard the command line's wording and ABIs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """`eth_createAccessList`, which lists the accounts and storage slots that a transaction uses (EIP-2930)."""
 
-from __future__ import annotations
-
 import msgspec
 from msgspec import structs
 

@@ -1,7 +1,5 @@
 """Choose the nonce, the gas and the fees that a client has left out of a transaction."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from sequencer.api import ethereum as api

@@ -1,7 +1,5 @@
 """The Ethereum methods that suggest fees and report past ones. All fees are in wei per unit of gas."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from functools import partial
 from itertools import accumulate

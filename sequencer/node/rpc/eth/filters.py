@@ -4,8 +4,6 @@ A filter stores only a position in the chain, so nothing accumulates for a clien
 unless a test control discards them. A filter then reports their logs again as `removed`, and continues from there.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The search for logs, which serves `eth_getLogs`, filters and subscriptions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 from hashlib import sha256

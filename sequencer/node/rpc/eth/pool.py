@@ -1,7 +1,5 @@
 """The transactions of one rollup that wait for a block."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from sequencer.node.rpc.eth.backend import EvmBackend

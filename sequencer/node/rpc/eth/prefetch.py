@@ -4,8 +4,6 @@ A provider's fault is then an error for one client, whereas a miss in a block ma
 find the values in the shared cache.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The Ethereum methods that read accounts, blocks, transactions and receipts. Unknown objects are null."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec import Raw

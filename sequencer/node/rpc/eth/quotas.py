@@ -1,7 +1,5 @@
 """Apply the state quotas to simulated transactions, as a block would (A28)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from sequencer.api.results.status import StateUsage

@@ -1,7 +1,5 @@
 """The methods that return one transaction's receipt, which explains a failure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The methods that submit Ethereum transactions and bundles of them, and that report on a bundle."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, TypeAlias, cast
 

@@ -3,8 +3,6 @@
 A transaction is *queued* if a lower nonce of its sender is missing, and otherwise *pending*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeAlias
 

@@ -4,8 +4,6 @@ The node has the state after the pin, which options and controls can edit, so it
 The upstream's later blocks and their transactions are not part of the rollup, so they stay unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """Handlers that serve the stored claims of an epoch (S8, S9). They need neither blocks nor a running committee."""
 
-from __future__ import annotations
-
 from itertools import islice
 
 from sequencer.api import methods

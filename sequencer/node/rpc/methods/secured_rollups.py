@@ -1,7 +1,5 @@
 """The handler of `seq_getSecurity`, and the part of a receipt that tells whether its steps are final."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Handlers that read stakes and slashings from the latest system state, without proofs (K1-K5)."""
 
-from __future__ import annotations
-
 from sequencer.api import methods
 from sequencer.api.encoding import Amount
 from sequencer.api.methods import MAX_SLASHINGS_PER_QUERY, SlashingsParams, StakesParams

@@ -1,7 +1,5 @@
 """Handlers that give a prover the steps and balances of a validity rollup (Z9)."""
 
-from __future__ import annotations
-
 from sequencer.api import methods
 from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError

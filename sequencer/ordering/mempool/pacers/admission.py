@@ -1,7 +1,5 @@
 """Release transactions only while the admission window of their source has room (O6)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer.ordering.mempool.entry import MempoolEntry

@@ -1,7 +1,5 @@
 """The interface through which each kind of capacity limits the mempool."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 

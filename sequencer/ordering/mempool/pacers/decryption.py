@@ -4,8 +4,6 @@ A block admits only a few encrypted bundles. Sending it more would waste the lan
 have to be batched again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer.ordering.mempool.entry import MempoolEntry

@@ -11,8 +11,6 @@ its minimum. With 8,000,000 gas to spare, each of four validators activates tran
 In this module, a *tip* is the priority fee that a transaction offers above the base fee.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable

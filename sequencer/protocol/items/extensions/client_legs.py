@@ -4,8 +4,6 @@ Such a leg has the operation `execute(gas)`, and its entries are the transaction
 independent transactions, and commits without a verdict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.protocol.items.bundle import EXECUTE, Bundle, Leg, Operation

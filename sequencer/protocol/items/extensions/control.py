@@ -4,8 +4,6 @@ A control is a system item. Its operation is `control()`, and its only entry is 
 control that does not fit is sent in several items, whose entries are each a `Fragment`.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Annotated, TypeAlias
 

@@ -3,8 +3,6 @@
 They are returned without a nonce, a fee and a signature, which is how a simulation without validation takes them.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, Message
 from sequencer.protocol.ethereum.transaction import Transaction

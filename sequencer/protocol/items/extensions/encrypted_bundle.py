@@ -9,8 +9,6 @@ encrypts it, and returns a bundle that also has the number 7, which she signs to
 number, so nobody can submit the decrypted swap a second time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import structs

@@ -8,8 +8,6 @@ Bob each sign one payment of a swap. If Bob submits Alice's payment alone, or be
 does not match and the item is rejected with BAD_BINDING.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The inbox is a hash chain of deposits, forced items, accepted checkpoints and th
 big-endian layout that the contract produces with `abi.encodePacked`.
 """
 
-from __future__ import annotations
-
 import enum
 import struct
 from collections.abc import Iterable, Iterator

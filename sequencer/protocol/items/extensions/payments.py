@@ -1,7 +1,5 @@
 """The stateless rule that a validity rollup only makes payments (Z1)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer.protocol.items.assets import ETHER, make_balance_key

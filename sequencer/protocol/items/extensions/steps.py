@@ -5,8 +5,6 @@ steps in order. A step that cannot run is *void* and has no effect. Any other st
 amount that leaves the rollup once the step is final.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import Annotated, TypeAlias
 

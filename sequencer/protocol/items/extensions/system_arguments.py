@@ -1,7 +1,5 @@
 """The stateless checks of the encoded arguments of staking and directory operations."""
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.directory import ExecutorKey, RollupRequest
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.chain.staking import Registration

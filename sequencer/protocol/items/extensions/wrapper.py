@@ -12,8 +12,6 @@ so that other nodes spend almost nothing on them. The entries can therefore be a
 which of them count. Executors skip an invalid entry of a plain wrapper, and give NO on any other invalid wrapper.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ A client chooses its own hashes, so two must be equal only if the same blocks le
 the state through the sample `second`, which succeeds only after `first` or `plain`.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from base64 import urlsafe_b64encode

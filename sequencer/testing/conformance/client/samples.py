@@ -1,7 +1,5 @@
 """The transactions from which the checks build their blocks, since only a chain's author can make any."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Start copies of a client, and send them blocks that are made of named samples."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

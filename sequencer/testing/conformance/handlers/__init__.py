@@ -4,8 +4,6 @@ Each module exports `HANDLERS`, a mapping from a handler's name to a function fr
 The vector file of that name defines both. No handler may use the executable specification.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from importlib import import_module
 from pkgutil import walk_packages

@@ -1,7 +1,5 @@
 """The handlers for the claims, sum trees and solvency proofs of specs/core/claims.md."""
 
-from __future__ import annotations
-
 from sequencer.api.encoding import to_hex
 from sequencer.execution.engine.claims import assign_claims
 from sequencer.protocol.chain.genesis import Genesis

@@ -1,7 +1,5 @@
 """The handlers for what the SDK checks beyond one proof: requests, directories, ages, forks and the block stream."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """The handlers for ciphertexts, decryption shares and their allocation (H1-H3)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer.api.encoding import to_hex

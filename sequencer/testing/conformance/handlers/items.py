@@ -1,7 +1,5 @@
 """The handlers for the stateless checks of items, and for what bundles cost."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from sequencer.api.encoding import to_hex

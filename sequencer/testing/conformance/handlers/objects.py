@@ -1,7 +1,5 @@
 """The handlers for the encodings, signatures, trees and proofs of the specification."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

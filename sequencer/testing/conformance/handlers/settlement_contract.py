@@ -1,7 +1,5 @@
 """The handler that runs the compiled settlement contract on this node's EVM."""
 
-from __future__ import annotations
-
 from sequencer.api.contracts import load_contract
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum import state as layout

@@ -1,7 +1,5 @@
 """The handlers that update trees in place, as a node does whose state is on disk."""
 
-from __future__ import annotations
-
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.state import state_tree

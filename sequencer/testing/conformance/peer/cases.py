@@ -3,8 +3,6 @@
 No case waits for silence. To show that the node withholds a message, it provokes a later one on the same stream.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The chain that the scripted validators build, with the keys of everyone but the node under test."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The record of the newest messages, which a failure shows."""
 
-from __future__ import annotations
-
 from collections import deque
 from enum import Enum
 

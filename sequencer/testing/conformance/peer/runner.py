@@ -1,7 +1,5 @@
 """Run the cases against a user's program."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path

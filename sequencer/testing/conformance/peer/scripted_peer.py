@@ -1,7 +1,5 @@
 """One validator or follower that is connected to the node under test, and does what a case tells it."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

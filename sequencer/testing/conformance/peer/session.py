@@ -1,7 +1,5 @@
 """One process of the node under test on a new network, and the steps that several cases take with it."""
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Checks that send bundles to the rollups with built-in VMs. They write one key on each of two rollups."""
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The list of all black-box checks."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from sequencer.testing.conformance.results import CaseFailed, Check

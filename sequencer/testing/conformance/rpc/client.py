@@ -1,7 +1,5 @@
 """A blocking client that verifies what a node tells it."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Mapping

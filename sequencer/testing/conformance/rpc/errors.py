@@ -1,7 +1,5 @@
 """Checks of the HTTP and JSON-RPC layers, which mostly send invalid requests."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

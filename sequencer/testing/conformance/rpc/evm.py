@@ -1,7 +1,5 @@
 """Checks that send Ethereum transactions to two embedded EVM rollups."""
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Inject faults into a devnet, and heal it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Literal, Unpack
 

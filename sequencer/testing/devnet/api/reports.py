@@ -1,7 +1,5 @@
 """Explain a failed run, and keep its files."""
 
-from __future__ import annotations
-
 import shlex
 import sysconfig
 import traceback

@@ -1,7 +1,5 @@
 """Wait until the nodes of a devnet have advanced."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

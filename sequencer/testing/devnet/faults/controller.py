@@ -1,7 +1,5 @@
 """Hold the active faults of a devnet, and apply them to its node processes."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections import Counter

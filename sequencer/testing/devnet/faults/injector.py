@@ -4,8 +4,6 @@ The settings arrive on standard input, one line at a time. The first line is rea
 port, so a restarted node never runs without its faults. Each later line is acknowledged.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

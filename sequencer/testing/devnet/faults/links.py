@@ -12,8 +12,6 @@ real link, a Noise message can be read only when its last byte has arrived.
 A user's node applies no faults, so its peers apply them at their ends of its connections.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections import deque

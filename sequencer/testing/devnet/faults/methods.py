@@ -1,7 +1,5 @@
 """The JSON-RPC methods that control a devnet. Each takes named parameters and returns the result of `fault_list`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any
 

@@ -3,8 +3,6 @@
 This is synchronous, because the contract must exist before the genesis, and the devnet forks its nodes outside trio.
 """
 
-from __future__ import annotations
-
 import secrets
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Give a new network a settlement contract, and run a devnet's share of the bridge: anvil, deposits and the relayer."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """A proxy in front of an Ethereum node that fails in the ways in which hosted endpoints do."""
 
-from __future__ import annotations
-
 import json
 import math
 import random

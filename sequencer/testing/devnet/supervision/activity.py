@@ -1,7 +1,5 @@
 """Record what has happened on a devnet, so that a script that has tested nothing does not pass."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Format the calls of `console.log` as anvil does."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterator

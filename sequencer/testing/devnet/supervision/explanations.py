@@ -5,8 +5,6 @@ Faults explain a lack of progress only where the guarantees promise none, so a s
 unexplained.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """What a devnet's node tells its supervisor after the startup report, as lines of JSON on its standard output."""
 
-from __future__ import annotations
-
 import os
 from abc import ABC, abstractmethod
 from typing import TypeAlias

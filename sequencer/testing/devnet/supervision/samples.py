@@ -1,7 +1,5 @@
 """The sample bundles that the dashboard's buttons send."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Sequence

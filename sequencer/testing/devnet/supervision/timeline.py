@@ -1,7 +1,5 @@
 """Record the heights and the faults of a devnet's nodes over time, for the report of a run."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence

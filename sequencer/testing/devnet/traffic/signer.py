@@ -1,7 +1,5 @@
 """Sign any legs without a node, as the kind of item that their rollups need."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

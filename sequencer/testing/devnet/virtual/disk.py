@@ -7,8 +7,6 @@ SQLite and RocksDB sync most of their files where Python cannot see it, so those
 the model, and the block index, which does not sync its log, may fall back to its last checkpoint.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Draw small limits for a run of a node, so that a light load fills its queues, caches and files."""
 
-from __future__ import annotations
-
 import random
 
 from sequencer.node.limits import LimitName, Limits

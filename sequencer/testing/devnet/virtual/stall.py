@@ -5,8 +5,6 @@ runs only while the event loop waits for it. It stops at a sync, or at a lock th
 neither, such as reads, complete as usual.
 """
 
-from __future__ import annotations
-
 import threading
 from _thread import allocate_lock
 from collections import deque

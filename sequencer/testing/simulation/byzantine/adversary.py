@@ -4,8 +4,6 @@ The invariants do not apply to Byzantine validators. The checkers still need the
 validate the certificates that correct validators form.
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.primitives import ValidatorIndex

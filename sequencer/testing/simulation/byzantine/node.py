@@ -1,7 +1,5 @@
 """The simulated node that hosts Byzantine behaviours."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import replace

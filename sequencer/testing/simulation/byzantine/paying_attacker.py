@@ -1,7 +1,5 @@
 """A rich account that raises prices by using state, keys, slots and gas, and pays for all of it (A54)."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ A real node closes a connection when its send queue is full. This behaviour mode
 exercises retransmission after a reconnection (F5, L2b).
 """
 
-from __future__ import annotations
-
 from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.primitives import ValidatorIndex
 from sequencer.testing.byzantine.host import Event

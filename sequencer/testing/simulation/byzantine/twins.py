@@ -4,8 +4,6 @@ The twins see different messages and therefore equivocate. This behaviour assign
 `scripts/twins` enumerates the assignments systematically.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer.protocol.host.effects import Broadcast, Send

@@ -4,8 +4,6 @@ A block's cut gives the tip of each lane (a validator's chain of batches). The b
 parent's cut and its own. The simulator attaches these checkers to every run.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock

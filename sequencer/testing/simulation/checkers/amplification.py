@@ -1,7 +1,5 @@
 """Check that nodes do not amplify traffic: responses are bounded by requests, and retries are rate-limited (I14)."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 The simulator polls the tables periodically, and the flood tests poll them after every message.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ A commitment holds the roots that result from executing a block. Validators sign
 order a batch or decide an outcome, and the first block in each `commitment_interval_ms` of block time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

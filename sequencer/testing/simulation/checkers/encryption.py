@@ -4,8 +4,6 @@ The expectations come from what the clients encrypted. `ExecutionChecker` compar
 reference interpreter.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -4,8 +4,6 @@ The closing block is the last of its epoch that is executed, and its descendants
 the proof that an epoch has ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

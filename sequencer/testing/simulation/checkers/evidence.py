@@ -3,8 +3,6 @@
 A behaviour is a named attack that a simulated Byzantine validator runs.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, TypeAlias

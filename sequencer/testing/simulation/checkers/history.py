@@ -3,8 +3,6 @@
 `EpochHistory` holds the votes and certificates of each epoch. F is the tolerated Byzantine power.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

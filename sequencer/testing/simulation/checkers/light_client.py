@@ -1,7 +1,5 @@
 """Check that a light client can follow the run, and believes exactly the outcomes that the validators computed (E8)."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from contextlib import suppress

@@ -6,8 +6,6 @@ can all cause a permitted delay. A run fails only if an obligation outlasts one 
 liveness mode of TigerBeetle's simulator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeAlias
 

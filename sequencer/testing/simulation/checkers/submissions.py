@@ -3,8 +3,6 @@
 A validator accepts an item by writing it to one of its own batches.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from itertools import dropwhile
 from typing import TYPE_CHECKING

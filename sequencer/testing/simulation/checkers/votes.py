@@ -3,8 +3,6 @@
 These checkers compare each message with the global history of the run at the time it leaves the node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The EVM rollups of a simulated network, their users and their contracts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import sha256
 

@@ -1,7 +1,5 @@
 """Check the atomicity, the ether, the gas budgets and the blocks of the EVM rollups (A32-A34, I27)."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from sequencer.execution.engine.engine import ExecutionEngine

@@ -5,8 +5,6 @@ exceeds a small gas budget without growing without bound. The last user offers l
 its transactions may have to wait for ever, and the others sponsor its delegations (EIP-7702).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Every transfer is received by an account that has no ether on that chain, so it commits only with an advance.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterable

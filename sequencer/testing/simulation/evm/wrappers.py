@@ -5,8 +5,6 @@ The reference interpreter supplies the expected results. The users are also host
 wrapper of their own just before the bundle, and add junk to plain wrappers or declare too little gas for them.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterator, Sequence

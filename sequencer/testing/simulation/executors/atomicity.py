@@ -8,8 +8,6 @@ in part. A rollup is *compromised* if its lying executors can form a certificate
 verdict, and its honest executors must then freeze it (A12).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Draw bundles with the access sets that external rollups require."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 

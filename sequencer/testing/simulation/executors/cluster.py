@@ -1,7 +1,5 @@
 """Assemble the executors of one simulated run and the checkers that observe them."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Mapping, Sequence

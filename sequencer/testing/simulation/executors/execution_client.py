@@ -1,7 +1,5 @@
 """What the simulated execution clients have in common (A37)."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from typing import Self

@@ -4,8 +4,6 @@ It runs the node's EVM. Like geth, it refuses a block that has an invalid transa
 Its blocks survive a crash of the executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

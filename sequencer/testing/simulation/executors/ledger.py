@@ -1,7 +1,5 @@
 """The execution client of each executor of a client rollup, which is a `Ledger` without HTTP (A58)."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from sequencer.api.execution import ExecutionBlock, describe_block

@@ -1,7 +1,5 @@
 """The simulated nodes of executors. Each runs the product's replica, which follows the validators by block sync."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ live rollup a *probe*, which is a cross-rollup bundle that only sets an unused k
 rollup is suspended and every probe has committed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 

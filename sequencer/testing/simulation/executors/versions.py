@@ -1,7 +1,5 @@
 """Check that whatever changes a key on an executor raises its version, on which early verdicts rely (A49e)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Find the item that most likely caused wrong values in a rollup's state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from sequencer.protocol.items.client_item import SignedBundle

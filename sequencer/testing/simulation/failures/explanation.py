@@ -1,7 +1,5 @@
 """Run a seed with a transcript, and build the report that explains its first violation."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

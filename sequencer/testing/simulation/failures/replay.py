@@ -3,8 +3,6 @@
 The file holds the seed, the options with an explicit fault plan, and the expected violation and trace hash.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Literal
 

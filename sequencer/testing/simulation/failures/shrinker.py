@@ -4,8 +4,6 @@ A change is kept if the run still violates the same rule first. Features go firs
 are removed by delta debugging (Zeller and Hildebrandt, 2002): halves of the plan, then quarters and so on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Any

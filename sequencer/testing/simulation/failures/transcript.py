@@ -1,7 +1,5 @@
 """Record everything that the report of a run may need. Recording does not change the run."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress

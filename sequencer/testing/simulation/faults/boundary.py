@@ -5,8 +5,6 @@ a node reaches one crash point of one `BoundaryWrite`. For example, the node cra
 block but not yet synced it. It then stays down for at most the fault's duration.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import product
 

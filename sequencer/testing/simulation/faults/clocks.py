@@ -4,8 +4,6 @@ Unreliable validators may exceed the protocol's allowed clock drift, and count t
 power. Each `_draw_*` function plans a fault before a simulated run, and `_inject_*` applies it.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from sequencer.testing.simulation.faults.fault import FaultContext, FaultKind, PlanContext, SimulatedFault

@@ -4,8 +4,6 @@ The protocol assumes that synced data is durable. Faults that break this assumpt
 that the plan designates as unreliable, which count towards the tolerated faulty voting power.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from sequencer.testing.simulation.faults.fault import FaultContext, FaultKind, PlanContext, SimulatedFault

@@ -3,8 +3,6 @@
 Permanent and Byzantine faults are in `sequencer.testing.simulation.executors.behaviours`.
 """
 
-from __future__ import annotations
-
 import random
 
 from sequencer.testing.simulation.faults.fault import FaultKind, PlanContext, SimulatedFault

@@ -7,8 +7,6 @@ a correct validator.
 A *transient* fault ends by the virtual time `HEAL_US`. A *lasting* one starts before that time and has no end.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A real network needs more than 512 blocks without a finalization for that, which
 therefore lower the limits of a sync response.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -5,8 +5,6 @@ virtual time `HEAL_US`, the injector restarts every crashed node that no lasting
 A crash's `Survival` mode selects which unsynced disk writes survive it.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence

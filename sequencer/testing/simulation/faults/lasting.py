@@ -4,8 +4,6 @@ They are drawn without regard for the network's survival. `ConnectedQuorum` late
 would be promised.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import product
 

@@ -3,8 +3,6 @@
 A link is one direction of a connection. It has one ordered stream for votes and one for data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import product
 

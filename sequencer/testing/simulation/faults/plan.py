@@ -4,8 +4,6 @@ Each seed enables only a random subset of the fault kinds, so that one kind cann
 Groce et al., 2012).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import replace

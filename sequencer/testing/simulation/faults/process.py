@@ -7,8 +7,6 @@ A fault counts as fired once it has affected a correct validator. A `Survival` m
 survive a crash.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from sequencer.testing.simulation.faults.fault import FaultContext, FaultKind, PlanContext, SimulatedFault

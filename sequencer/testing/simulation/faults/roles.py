@@ -5,8 +5,6 @@ Byzantine validators use that budget first, and validators with unreliable hardw
 more Byzantine validators than F allows in order to show that the checkers then report a violation.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 

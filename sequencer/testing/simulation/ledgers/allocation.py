@@ -1,7 +1,5 @@
 """The client rollups of a simulated network, and the faults of their executors."""
 
-from __future__ import annotations
-
 import random
 
 from sequencer.protocol.chain.genesis import GenesisExecutor, Rollup, RollupKind

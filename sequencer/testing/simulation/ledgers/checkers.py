@@ -4,8 +4,6 @@ The expected balances follow from the reference interpreter's decisions and a se
 depend neither on the division into blocks nor on what executors tell their clients.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ They move large amounts between three accounts, so whether a payment succeeds de
 also send junk, declare too little gas, and put transactions that are bound to another account into their own legs.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

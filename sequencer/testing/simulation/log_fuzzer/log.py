@@ -1,7 +1,5 @@
 """Convert a log that the executable specification draws into the node's types."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 

@@ -4,8 +4,6 @@ The nodes execute different subsets of the external rollups, but must reach the 
 A12, E2).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.execution.engine.capture import take_snapshot

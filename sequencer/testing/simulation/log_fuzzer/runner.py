@@ -1,7 +1,5 @@
 """Run the log of one seed through all checks."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from sequencer.protocol.items.attestation import ExecutorCertificate

@@ -1,7 +1,5 @@
 """The optimistic rollup of a simulated network, and the settings that a seed draws for it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The dishonest seats of an optimistic rollup. Two of them behave alike, which suffices to certify anything."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Challenges that dishonest accounts send, built from the steps that the reference interpreter has run (W12)."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Check that only true results become final, that honest signers keep their stake, and that steps become final."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The users of the optimistic rollup, and the accounts that bond, unbond and send hostile challenges."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections import Counter

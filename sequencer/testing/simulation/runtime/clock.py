@@ -4,8 +4,6 @@ Both clocks are functions of the scheduler's virtual time. A fault can change th
 the wall clock in either direction. It passes an `on_read` callback to learn when the replica first sees the change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer.protocol.primitives import Instant

@@ -1,7 +1,5 @@
 """The points at which the simulator can crash a node, and the ways in which a crash loses unsynced writes."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from dataclasses import dataclass

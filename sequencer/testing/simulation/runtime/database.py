@@ -1,7 +1,5 @@
 """A dictionary in place of the state database, with injectable crashes and damage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.node.store.database import Record

@@ -1,7 +1,5 @@
 """Connect the simulated nodes that are cut off to peers outside the mesh, as a real node's router does (F9)."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

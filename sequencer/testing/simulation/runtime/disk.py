@@ -7,8 +7,6 @@ the same for its names. A power loss resets the directory to that copy, plus a r
 The store only appends to files or replaces them, and the disk relies on this. New directories are durable at once.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import random

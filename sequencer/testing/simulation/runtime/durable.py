@@ -4,8 +4,6 @@ No replica reads this record. A write that the store skips or does not sync is m
 store fails to recover is still in it, so the checkers notice both.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field

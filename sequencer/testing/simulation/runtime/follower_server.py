@@ -4,8 +4,6 @@ This is the counterpart of `sequencer.node.peers.follower_server`, without its b
 that does not exist yet is long-polled.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from sequencer.protocol.chain.commitment import CommitmentCertificate

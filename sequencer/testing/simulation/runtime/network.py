@@ -7,8 +7,6 @@ break after its own delay, and the nodes redial. Messages that a node sent befor
 Links have no bandwidth. A response that a fault delays stands for a large one, whose bytes arrive meanwhile (R2c).
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Dispatch is on the simulator's hot path, so an observer is called only for the h
 that it lists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from sequencer.protocol.chain.block import BlockHeader

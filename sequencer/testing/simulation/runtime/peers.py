@@ -5,8 +5,6 @@ off, requests data from the open hosts that it knows. The genesis validators als
 node that is cut off uses discovered peers too (F9).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from sequencer.protocol.chain.epoch_change import Membership

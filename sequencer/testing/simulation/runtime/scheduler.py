@@ -1,7 +1,5 @@
 """The discrete-event scheduler that advances the simulator's virtual time."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
 from math import inf

@@ -5,8 +5,6 @@ receive only their own signer, so they cannot forge signatures. The public keys 
 genesis requires.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from hashlib import blake2b
 

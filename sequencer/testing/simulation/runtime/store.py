@@ -3,8 +3,6 @@
 Recovery, pruning, the answers to peers and the vote log are the product's. Only RocksDB is replaced, by a dictionary.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager

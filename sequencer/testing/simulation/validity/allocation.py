@@ -1,7 +1,5 @@
 """The validity rollups of a simulated network, and the behaviour that a seed draws for their dishonest seats."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import replace

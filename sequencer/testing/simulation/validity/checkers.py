@@ -1,7 +1,5 @@
 """Check that a proof finalizes only the true results of a validity rollup, and that its steps become final."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The users of the validity rollups, two honest provers and a dishonest one."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections import Counter

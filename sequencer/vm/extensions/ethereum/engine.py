@@ -8,8 +8,6 @@ For example, a plain transfer of 21,000 gas ends in its first slice, and the gen
 that burns a million gas yields about ten times, and the journal is still unchanged at each of those pauses.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias

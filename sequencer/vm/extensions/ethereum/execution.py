@@ -1,7 +1,5 @@
 """The inputs and the result of running one Ethereum transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping
 from types import MappingProxyType
 from typing import NamedTuple, TypeAlias

@@ -3,8 +3,6 @@
 Each committed bundle and each valid plain transaction is a block of its own, and so is a deposit on a secured rollup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

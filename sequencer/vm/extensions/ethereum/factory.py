@@ -1,7 +1,5 @@
 """Create the VMs of a rollup whose VM in the genesis is `evm`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 

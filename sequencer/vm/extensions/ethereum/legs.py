@@ -1,7 +1,5 @@
 """Run the Ethereum legs of a bundle in order, and find the first failure (A32, A36)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 

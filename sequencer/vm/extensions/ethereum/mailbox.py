@@ -4,8 +4,6 @@ Before each leg, the node places the messages that are sent but not yet taken in
 which `take` reads them. The contract's logs tell the node what the leg has sent and taken.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.protocol.ethereum.block import Log

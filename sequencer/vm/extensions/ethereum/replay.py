@@ -4,8 +4,6 @@ Chains that called each other at a height are replayed together, in the order of
 no such call can depend on what an earlier one has written from another chain.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

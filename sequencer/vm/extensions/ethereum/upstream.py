@@ -4,8 +4,6 @@ Every other key has its value in the *upstream*, the immutable state after the p
 root depends on which values a node has loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer.protocol.chain.genesis import Rollup

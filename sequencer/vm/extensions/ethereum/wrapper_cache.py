@@ -1,7 +1,5 @@
 """Keep decoded wrappers, because an executor runs a pending one again whenever a prediction before it changes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from operator import attrgetter
 

@@ -11,8 +11,6 @@ build it. The keys are:
     client/undecided/<id>  the number of an undecided item
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count, takewhile
 

@@ -5,8 +5,6 @@ Its state follows from the log alone, so replay and snapshots need no client. Be
 verdict, which the VM can only look up among those that the client has given.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from hashlib import sha256

@@ -5,8 +5,6 @@ error in the VM makes the step void everywhere. If a replay gave no result inste
 assertion about that step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple

@@ -8,8 +8,6 @@ created. A key of the genesis appears too if a step empties it and another one f
     has_leaf/<state key>   1 for each
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from sequencer.protocol.chain.genesis import Rollup

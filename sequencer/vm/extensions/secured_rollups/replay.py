@@ -3,8 +3,6 @@
 Both functions use a `StepVM` only for the definition of its rollup, and neither read nor change its state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from sequencer.protocol.items.extensions.steps import Step, StepResult, Void

@@ -1,7 +1,5 @@
 """The `VM` with which executors run a secured rollup (W2, W9)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import NamedTuple

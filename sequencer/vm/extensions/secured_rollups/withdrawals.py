@@ -4,8 +4,6 @@ Validators act on a withdrawal without further checks, so these functions raise 
 plug-in or a hostile state has produced a malformed one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from sequencer.protocol.codec import convert

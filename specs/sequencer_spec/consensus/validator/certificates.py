@@ -3,8 +3,6 @@
 A notarization causes a finalize vote (V12), which can complete a finalization, so votes are cast here too.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.consensus import voting

@@ -1,7 +1,5 @@
 """How finalized blocks reach execution (O1-O3, E2)."""
 
-from __future__ import annotations
-
 from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.consensus.signed_heights import is_signed_height
 from sequencer_spec.consensus.validator.state import ValidatorState

@@ -1,7 +1,5 @@
 """The entry points. Every input updates what the validator knows, and `act` then does what the rules require."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer_spec import peer_messages as messages

@@ -1,7 +1,5 @@
 """How certificates and headers reach the validators that lack them (F1, F4, F5, P3)."""
 
-from __future__ import annotations
-
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus import voting
 from sequencer_spec.consensus.host import EPOCH

@@ -1,7 +1,5 @@
 """How a validator reports its missing links, and helps the peers that report theirs (F7, F8, D3b)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec import signatures

@@ -1,7 +1,5 @@
 """How a leader proposes (P1-P6)."""
 
-from __future__ import annotations
-
 from sequencer_spec.consensus import voting
 from sequencer_spec.consensus.headers import list_advances
 from sequencer_spec.consensus.host import EPOCH

@@ -1,7 +1,5 @@
 """How a validator notices that its vote log is incomplete, and becomes an observer (D3)."""
 
-from __future__ import annotations
-
 from sequencer_spec.consensus.validator.state import ValidatorState
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.vote import Certificate

@@ -1,7 +1,5 @@
 """What a validator knows. The methods only read it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple

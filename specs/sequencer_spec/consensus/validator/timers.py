@@ -1,7 +1,5 @@
 """The timers of the current view (T1-T6). The module `timeouts` has their formulas."""
 
-from __future__ import annotations
-
 from sequencer_spec.consensus import timeouts
 from sequencer_spec.consensus.validator.state import ValidatorState
 from sequencer_spec.consensus.voting import NULLIFY

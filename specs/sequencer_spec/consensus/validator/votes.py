@@ -3,8 +3,6 @@
 Start with `evaluate`, which applies the checks of a proposal in order. A check returns `VALID` if its own rule holds.
 """
 
-from __future__ import annotations
-
 import enum
 
 from sequencer_spec.consensus import timeouts, voting

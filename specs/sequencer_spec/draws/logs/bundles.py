@@ -1,7 +1,5 @@
 """Draw bundles on the built-in VMs and on client rollups."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Draw the test controls of a development network."""
 
-from __future__ import annotations
-
 from sequencer_spec.draws.logs.ethereum import draw_evm_item
 from sequencer_spec.draws.logs.log import Log
 from sequencer_spec.draws.logs.network import PAYEES, SENDERS, USERS

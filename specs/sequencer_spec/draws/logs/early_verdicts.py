@@ -4,8 +4,6 @@ A true verdict goes stale by itself if an item writes its keys in between, and a
 number of blocks. Logs with honest executors therefore test that no stale verdict counts.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.draws.logs.bundles import draw_legs, draw_terms

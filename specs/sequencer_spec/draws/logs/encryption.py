@@ -1,7 +1,5 @@
 """Draw encrypted bundles."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec import pvss

@@ -1,7 +1,5 @@
 """Draw Ethereum transactions, bundles and wrappers. They run only the programs of `generators.evm_programs`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Draw the certificates of executors, who may be late, speculate on undecided bundles, or lie."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

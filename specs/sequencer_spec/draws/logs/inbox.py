@@ -1,7 +1,5 @@
 """Draw ranges of the L1 inbox."""
 
-from __future__ import annotations
-
 from sequencer_spec.draws.committees import draw_signers
 from sequencer_spec.draws.logs.log import Log
 from sequencer_spec.draws.logs.network import SENDERS, USERS

@@ -1,7 +1,5 @@
 """A log under construction, which the specification executes as it grows."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace

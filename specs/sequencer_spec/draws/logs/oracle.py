@@ -4,8 +4,6 @@ An executor votes on a bundle before earlier bundles are decided, by predicting 
 with the states of all rollups. It supplies the verdicts of honest executors, and the expected values of tests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from sequencer_spec.execution.entry import LogEntry

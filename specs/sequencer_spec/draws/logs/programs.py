@@ -1,7 +1,5 @@
 """Predict the result of the batch contract, with which one transaction calls several of the other programs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Draw queries about the block that has just ended, for the handler `block_queries`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from sequencer_spec.draws.logs.log import Log

@@ -1,7 +1,5 @@
 """Draw the steps, assertions, challenges and validity proofs of secured rollups."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.draws.corruption import corrupt

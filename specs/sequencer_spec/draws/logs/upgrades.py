@@ -1,7 +1,5 @@
 """Draw the genesis of a continuation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.draws.logs.log import Log

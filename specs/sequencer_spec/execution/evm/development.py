@@ -1,7 +1,5 @@
 """The clock and the test controls of a development network (A43, A44)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

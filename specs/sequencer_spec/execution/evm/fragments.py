@@ -1,7 +1,5 @@
 """The fragments of a control that is too large for one item (A44f)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer_spec.encoding import U64, decode, encode

@@ -1,7 +1,5 @@
 """The accounts and the blocks of one EVM rollup (A33)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The snapshots of a development network, which are positions in a log of overwritten values (A44d)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgpack

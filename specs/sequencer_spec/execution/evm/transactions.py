@@ -1,7 +1,5 @@
 """Run one Ethereum transaction, given the result of its code (A32, A45)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias

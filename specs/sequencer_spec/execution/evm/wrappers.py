@@ -1,7 +1,5 @@
 """The Ethereum legs of wrappers, on external EVM rollups and in mixed bundles (A36, A47, A48)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import NamedTuple

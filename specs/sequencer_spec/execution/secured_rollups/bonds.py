@@ -1,7 +1,5 @@
 """The bonds of the executors of secured rollups (W5)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from sequencer_spec.execution.staking import Stake

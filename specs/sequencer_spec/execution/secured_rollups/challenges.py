@@ -1,7 +1,5 @@
 """What uploads carry: assertions of accounts, challenges and validity proofs (W8, W10, W12, Z6)."""
 
-from __future__ import annotations
-
 from sequencer_spec.encoding import DecodeError, convert
 from sequencer_spec.execution.secured_rollups.bonds import has_bonded_threshold, is_bonded, slash
 from sequencer_spec.execution.secured_rollups.rollup import SecuredRollup, compute_chain

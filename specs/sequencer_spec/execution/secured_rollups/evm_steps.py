@@ -3,8 +3,6 @@
 The transaction must neither delegate nor use the mailbox, and must leave no account empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import count
 

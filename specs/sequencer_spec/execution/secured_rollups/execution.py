@@ -1,7 +1,5 @@
 """Make the committed items of a secured rollup its steps, and run them as an executor does (W2, W9, W14)."""
 
-from __future__ import annotations
-
 from sequencer_spec.encoding import InvalidError
 from sequencer_spec.execution.claims import GWEI
 from sequencer_spec.execution.entry import LogEntry

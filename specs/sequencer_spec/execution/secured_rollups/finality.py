@@ -1,7 +1,5 @@
 """What secured rollups do at the end of a block: verify one upload, and finalize segments (W7, W8, W11, Z6)."""
 
-from __future__ import annotations
-
 from sequencer_spec.claims import ETHER
 from sequencer_spec.execution.growth import queue_transfer
 from sequencer_spec.execution.layout import get_ethereum_address, pack_u64

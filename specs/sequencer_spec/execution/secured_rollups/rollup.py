@@ -1,7 +1,5 @@
 """What validators keep of one secured rollup: its segments, its assertions and their effects (W5-W7, W10-W12)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Run one step of a rollup whose VM has operations, and find the transfers of any step (W9)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, MutableMapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Uploads, their deposits and their queues (W8). Blocks have the time of the window clock here (W11)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from sequencer_spec.encoding import encode

@@ -1,7 +1,5 @@
 """What validators keep of one validity rollup: its payments and its proven state (Z3, Z6, Z8)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from sequencer_spec.claims import ETHER

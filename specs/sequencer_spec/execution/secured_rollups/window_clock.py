@@ -1,7 +1,5 @@
 """The clock of challenge windows and of the deadlines of uploads (W11)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from sequencer_spec.encoding import encode

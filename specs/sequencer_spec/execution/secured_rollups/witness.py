@@ -1,7 +1,5 @@
 """A state of which only some nodes are known, and the nodes that a step loads from it (W9c)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from hashlib import sha256
 from typing import Annotated, TypeAlias

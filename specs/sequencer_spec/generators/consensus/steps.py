@@ -1,7 +1,5 @@
 """Drive the model of a validator through a list of steps, and report what an observer sees."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from sequencer_spec import peer_messages as messages

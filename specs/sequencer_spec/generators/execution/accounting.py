@@ -1,7 +1,5 @@
 """Cases for fees, state growth, system items, transfers and reserves."""
 
-from __future__ import annotations
-
 from sequencer_spec.execution.fees import DELIVERY_BYTES, NONCE_KEY_BYTES
 from sequencer_spec.generators.execution.network import (
     ALICE,

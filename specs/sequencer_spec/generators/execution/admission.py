@@ -1,7 +1,5 @@
 """Cases for admission, replay protection and the limits on pending items."""
 
-from __future__ import annotations
-
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.fees import NONCE_KEY_BYTES, count_excess_bytes
 from sequencer_spec.generators.execution.network import (

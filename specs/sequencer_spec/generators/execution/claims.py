@@ -1,7 +1,5 @@
 """Cases for exit addresses, withdrawals and the claims of closing blocks."""
 
-from __future__ import annotations
-
 from sequencer_spec.execution.inbox import WITHDRAWN_BYTES
 from sequencer_spec.execution.vm import measure
 from sequencer_spec.generators.execution.network import (

@@ -1,7 +1,5 @@
 """Cases for the legs, the gas and the blocks of client rollups (A38, A58)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -4,8 +4,6 @@ A node sees a whole block before it applies the first item, but a scenario does 
 `has_inbox_item` or `excludes_transactions` itself where a later item of the block implies it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Cases on a network with the shape of the default devnet: built-in rollups and EVM rollups that call each other."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Cases for the registration of rollups and the replacement of executors' keys."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Any

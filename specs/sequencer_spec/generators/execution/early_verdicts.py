@@ -1,7 +1,5 @@
 """Cases for the versions of keys and for early certificates (A49e, A9f). Those of extensions are in their suites."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import count
 

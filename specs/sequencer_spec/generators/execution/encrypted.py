@@ -3,8 +3,6 @@
 These cases state whole blocks, because an encrypted bundle affects the items before it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial

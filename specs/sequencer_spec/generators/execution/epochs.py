@@ -1,7 +1,5 @@
 """Cases for the execution of closing blocks and of the blocks that follow them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Cases for a node that also executes the external rollup `delta`."""
 
-from __future__ import annotations
-
 from sequencer_spec.generators.execution import directory
 from sequencer_spec.generators.execution.network import ALPHA, BETA, BOB, DELTA, EPSILON
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, make_early, op, put, ref

@@ -1,7 +1,5 @@
 """Cases for the state at height 0."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Cases for the state that an executor of a geth rollup derives from the log (A38), and for last changes (A49)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.generators.execution.network import DELTA

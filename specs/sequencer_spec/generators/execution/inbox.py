@@ -1,7 +1,5 @@
 """Cases for INBOX items, deposits and forced items."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.encoding import U64_MAX, decode, encode

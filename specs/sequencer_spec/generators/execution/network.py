@@ -1,7 +1,5 @@
 """The network on which the execution cases run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Cases for the operations of the built-in VMs, for conditions, and for the order of their failures."""
 
-from __future__ import annotations
-
 from sequencer_spec.encoding import U64_MAX
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, CAROL, FEED, GAMMA, balance
 from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, Suite, leg, op, put, ref

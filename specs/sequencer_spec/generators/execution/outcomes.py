@@ -1,7 +1,5 @@
 """Cases for the commit rule on embedded and external rollups, and for executor certificates."""
 
-from __future__ import annotations
-
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA, EPSILON, FEED, GAMMA, ZETA
 from sequencer_spec.generators.execution.scenario import DIFFER, READ, WRITE, Scenario, Suite, fail, leg, op, put, ref
 from sequencer_spec.types.bundle import Equals, HeightWindow, TimeWindow

@@ -1,7 +1,5 @@
 """Cases for plug-in VMs (A40), in which `alpha` runs `probe` and the external rollup `delta` another plug-in."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

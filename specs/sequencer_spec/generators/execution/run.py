@@ -1,7 +1,5 @@
 """Execute a case with the specification, and report the results in the format that `DESCRIPTION` defines."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ A scenario runs the specification as it goes, because certificates depend on the
 the outcome that its author expects, so generation fails if a case does not show what its name says.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import astuple, replace

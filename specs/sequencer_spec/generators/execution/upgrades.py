@@ -1,7 +1,5 @@
 """Cases for the first blocks of a continuation (U4)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

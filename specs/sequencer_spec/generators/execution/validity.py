@@ -3,8 +3,6 @@
 Bob and Carol own the first two seats of delta, which sign by default. A step of block 1 can be proven in block 3.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

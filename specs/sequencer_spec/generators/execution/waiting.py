@@ -4,8 +4,6 @@ Unless a case says otherwise, each block is a tick, a bundle may use 24 of them,
 bundle of block 1 therefore times out in block 30 if it uses every tick, and in block 60 if it uses none.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

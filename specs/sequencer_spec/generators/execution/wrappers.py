@@ -1,7 +1,5 @@
 """Cases for wrappers on external Ethereum rollups and for mixed bundles (A36, A47, A48)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Answer the queries of a case with the specification."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import fields, replace

@@ -1,7 +1,5 @@
 """Cases for the queries that `answers` defines."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

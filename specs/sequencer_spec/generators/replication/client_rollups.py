@@ -1,7 +1,5 @@
 """Cases for the executor of a client rollup, which test A38 without Ethereum transactions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

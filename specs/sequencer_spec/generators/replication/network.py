@@ -1,7 +1,5 @@
 """The chain that the peers of a case have finalized, and the objects that they can sign."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Cases for what a node owes across restarts, epochs and missing data, whenever it acts and whomever it asks."""
 
-from __future__ import annotations
-
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.choices import Choice
 from sequencer_spec.generators.execution.scenario import leg

@@ -1,7 +1,5 @@
 """A network with external rollups, whose blocks a case finalizes one at a time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

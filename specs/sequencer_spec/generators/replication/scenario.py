@@ -1,7 +1,5 @@
 """Write a case by playing the peers of a running model. `expect` states the outcome that its name promises."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

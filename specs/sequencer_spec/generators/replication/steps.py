@@ -1,7 +1,5 @@
 """Run the steps of a case on the model of replication, in the format that `DESCRIPTION` defines."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """Run the calls of a case on the model of the contract, in the format that `DESCRIPTION` defines."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from copy import deepcopy

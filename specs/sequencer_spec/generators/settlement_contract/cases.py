@@ -1,7 +1,5 @@
 """The cases of `settlement_contract`. A rejected call breaks exactly one rule."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import astuple, replace
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Write a case call by call. Each call states why it is rejected, if it is, so a case cannot miss its point."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import astuple, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """A page in Chromium."""
 
-from __future__ import annotations
-
 import re
 import shutil
 

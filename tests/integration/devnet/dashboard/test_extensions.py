@@ -1,7 +1,5 @@
 """Each view of an extension agrees with the RPC, both in a page that outlives a restart and in a new one."""
 
-from __future__ import annotations
-
 import json
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """During faults, the dashboard follows the chain and shows nothing as a fact that its node cannot know."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

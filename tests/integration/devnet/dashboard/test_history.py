@@ -1,7 +1,5 @@
 """The dashboard finds what has happened while it was not looking, and its links last."""
 
-from __future__ import annotations
-
 import json
 import re
 

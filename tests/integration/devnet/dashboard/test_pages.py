@@ -1,7 +1,5 @@
 """The overview, the search and the buttons of the dashboard."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

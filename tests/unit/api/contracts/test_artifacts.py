@@ -1,7 +1,5 @@
 """The compiled contracts match their sources."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.build_contracts import ARTIFACTS, build_artifacts

@@ -1,7 +1,5 @@
 """The mailbox, the bridged token and the pool in the execution engine."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The contracts that use cross-chain calls: the bridged token, the flash swap, the gateway and the token bridge."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

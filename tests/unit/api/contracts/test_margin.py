@@ -1,7 +1,5 @@
 """The margin contract and its client's calls in the execution engine."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import replace

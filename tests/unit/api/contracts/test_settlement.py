@@ -1,7 +1,5 @@
 """Run the forge tests of the settlement contract."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

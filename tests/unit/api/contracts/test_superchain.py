@@ -1,7 +1,5 @@
 """The contracts that a devnet has at the addresses of the Superchain's interop predeploys."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.api.contracts import SUPERCHAIN_PREDEPLOYS, load_contract

@@ -1,7 +1,5 @@
 """Admission and the commit rule on embedded rollups, in the cases that the conformance vectors do not cover."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.execution.atomicity import decision_records

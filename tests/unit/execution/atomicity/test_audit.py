@@ -1,7 +1,5 @@
 """An executor reports the certificates that contradict its own results (A12b)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The log stores an early verdict as an ordinary one, if no key of its bundle can have changed since (A49e, A9f)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.execution.atomicity.pending_item import merge_access

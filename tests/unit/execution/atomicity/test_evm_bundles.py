@@ -1,7 +1,5 @@
 """Ethereum transactions and bundles in the execution engine."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import pairwise
 from random import Random

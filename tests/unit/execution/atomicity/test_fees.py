@@ -1,7 +1,5 @@
 """The default prices of bytes, work and state growth, and the limit on the state's size (A17, A28)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The execution of INBOX items, deposits and forced items (B3-B5, B8)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """System items and the `pay` operation (A27)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

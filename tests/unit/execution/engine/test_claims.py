@@ -1,7 +1,5 @@
 """Closing blocks assign deposits, withdrawals and balances to claims (S1-S10). The vectors cover the encodings."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from unittest.mock import Mock

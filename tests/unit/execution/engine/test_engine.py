@@ -1,7 +1,5 @@
 """The engine's block lifecycle, commitments and queries."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

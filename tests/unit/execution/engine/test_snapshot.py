@@ -1,7 +1,5 @@
 """An engine restored from a snapshot continues identically, and corrupt snapshots are rejected."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.execution.atomicity import decision_records

@@ -1,7 +1,5 @@
 """Reserves limit what Byzantine executors can export from their rollup (A24)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.codec import U64_MAX

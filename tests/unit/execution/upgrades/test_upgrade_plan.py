@@ -1,7 +1,5 @@
 """Every node derives the same genesis from a plan, and no state can make that fail (U2-U4)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Generating, validating and editing `config.toml`."""
 
-from __future__ import annotations
-
 import os
 import socket
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The choice of a node's peers and of their addresses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Connection caps under a limit on open files."""
 
-from __future__ import annotations
-
 import resource
 from unittest.mock import Mock
 

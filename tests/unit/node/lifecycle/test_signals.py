@@ -1,7 +1,5 @@
 """Graceful and forced shutdown on stop signals."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """Every stop is logged with its cause, and the next start knows that cause."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

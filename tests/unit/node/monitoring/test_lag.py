@@ -1,7 +1,5 @@
 """When a node counts as behind, in virtual time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Roots are overdue only after both block time and blocks have passed."""
 
-from __future__ import annotations
-
 from sequencer.node.monitoring.rollup_health import ROOTS_DUE_MS, RootsDeadline
 from sequencer.replica.executors.report_pool import RETENTION_HEIGHTS
 

@@ -1,7 +1,5 @@
 """The choice of the peers that a node follows while it is cut off (F9)."""
 
-from __future__ import annotations
-
 from sequencer.node.peers.discovery import RELEASE_SECONDS, REVIEW_SECONDS, TRIAL_SECONDS, DiscoveredPeers
 
 

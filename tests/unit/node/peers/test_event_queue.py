@@ -1,7 +1,5 @@
 """Priorities and limits of the replica's event queue."""
 
-from __future__ import annotations
-
 from sequencer.node.peers.event_queue import (
     MAX_ENTRIES_PER_EVENT,
     MAX_QUEUED_EVENT_BYTES,

@@ -1,7 +1,5 @@
 """Long polling, limits and fair scheduling of responses to followers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Packing of items into gossip messages, and rejection of invalid messages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """The peers that get no copy of a gossip message because of the recipients in its header."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The download of a rollup's state from another executor, and the latest EVM block that comes with it (A49c)."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """A fee buys a little CPU time for the calls around its transaction, and nothing for any other call."""
 
-from __future__ import annotations
-
 from collections import Counter
 from types import SimpleNamespace
 

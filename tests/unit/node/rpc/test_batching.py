@@ -1,7 +1,5 @@
 """Concurrent simulations share a request, but never an error."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from unittest.mock import AsyncMock, Mock

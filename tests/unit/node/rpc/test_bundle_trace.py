@@ -1,7 +1,5 @@
 """Tests of how a bundle's status is derived from its trace."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

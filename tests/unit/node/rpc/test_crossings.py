@@ -1,7 +1,5 @@
 """The chain of each frame in a `callTracer`'s result."""
 
-from __future__ import annotations
-
 import json
 
 from sequencer.api.encoding import to_hex

@@ -1,7 +1,5 @@
 """`anvil_loadState` on a forked rollup, whose accounts must first be loaded from the upstream."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing, nullcontext
 from pathlib import Path

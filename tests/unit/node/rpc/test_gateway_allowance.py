@@ -1,7 +1,5 @@
 """Gateways with endless queues share one gas meter, which shows their wrappers only after a delay (A39d, A54)."""
 
-from __future__ import annotations
-
 from collections import deque
 from random import Random
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The gateway's pool keeps a plain transaction until it has run, and the geth source caps what users can ask (A39)."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock
 

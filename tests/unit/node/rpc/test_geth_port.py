@@ -1,7 +1,5 @@
 """What a user pays for the time that geth takes."""
 
-from __future__ import annotations
-
 from itertools import count
 from unittest.mock import AsyncMock, Mock
 

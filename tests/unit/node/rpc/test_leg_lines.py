@@ -1,7 +1,5 @@
 """The lines in which a node describes the legs of a bundle."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

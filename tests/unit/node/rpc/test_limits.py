@@ -1,7 +1,5 @@
 """Tests of the counter that bounds concurrent requests, streams and body bytes."""
 
-from __future__ import annotations
-
 import trio
 from trio.testing import MockClock
 

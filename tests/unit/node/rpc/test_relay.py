@@ -1,7 +1,5 @@
 """A node that relays to the executors of an external rollup (A39)."""
 
-from __future__ import annotations
-
 import json
 import math
 from unittest.mock import AsyncMock, Mock

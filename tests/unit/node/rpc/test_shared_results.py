@@ -1,7 +1,5 @@
 """Clients that read the same block share the work, also if another server has the block."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """Tests that bundle traces and receipts can be built from the store alone."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from sequencer.api.results.submissions import BundleStatus

@@ -1,7 +1,5 @@
 """The cache of Merkle trees hashes a block once, and is bounded."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.node.rpc import tree_cache

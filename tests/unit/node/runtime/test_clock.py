@@ -1,7 +1,5 @@
 """The wall clock slews while block time is ahead of the system clock, and is the system clock otherwise."""
 
-from __future__ import annotations
-
 import trio
 from trio.testing import MockClock
 

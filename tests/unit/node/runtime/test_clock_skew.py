@@ -1,7 +1,5 @@
 """The estimate of the difference between the local clock and block time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Effect ordering, timers and backpressure in the driver, with a scripted replica and store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from unittest.mock import Mock, patch

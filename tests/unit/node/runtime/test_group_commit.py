@@ -1,7 +1,5 @@
 """Deferral, limits and failures of the group commit. `test_driver.py` covers the order of effects."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext

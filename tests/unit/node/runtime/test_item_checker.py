@@ -1,7 +1,5 @@
 """The order of checks, the use of the worker thread, and what a client is charged for."""
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Sequence

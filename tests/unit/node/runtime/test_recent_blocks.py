@@ -1,7 +1,5 @@
 """Searches of the newest blocks in memory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.node.runtime.recent_blocks import MAX_SEARCHED_TRANSACTIONS, RecentBlocks

@@ -1,7 +1,5 @@
 """The durability of the transactions that a node has reported as held."""
 
-from __future__ import annotations
-
 import errno
 import os
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """The history of the state on an archive node, and the retention of empty blocks on other nodes."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests of block store queries, including items that are ordered repeatedly or decided in a later block."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The store keeps the claims that users may still need (S9)."""
 
-from __future__ import annotations
-
 import errno
 from contextlib import closing
 from dataclasses import replace

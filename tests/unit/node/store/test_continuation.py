@@ -1,7 +1,5 @@
 """Tests that a store is continued in place, whatever it holds and wherever the process is killed (U4)."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A workload that includes rotation, pruning and snapshots is run repeatedly and i
 each time.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Platform differences in durability."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import resource

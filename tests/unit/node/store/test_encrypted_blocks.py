@@ -1,7 +1,5 @@
 """The store keeps decryption shares and plaintexts, and refuses the frames of another version (H10)."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The store keeps the data of different epochs apart (E5)."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of deferred indexing and of retention by size."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import threading

@@ -1,7 +1,5 @@
 """Tests of `NodeStore`'s write order, recovery and pruning."""
 
-from __future__ import annotations
-
 import errno
 import sqlite3
 from contextlib import closing

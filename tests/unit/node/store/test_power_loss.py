@@ -1,7 +1,5 @@
 """Tests of power loss, using a model of which writes have reached the disk."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections import defaultdict

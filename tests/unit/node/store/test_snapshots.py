@@ -1,7 +1,5 @@
 """Tests of serving snapshots to peers, installing snapshots from peers, and pruning."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os

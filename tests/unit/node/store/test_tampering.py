@@ -1,7 +1,5 @@
 """Altered index rows, and altered records whose checksums are valid."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests that the vote log retains synced records, detects corruption and rejects equivocation."""
 
-from __future__ import annotations
-
 import errno
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Peers cannot make consensus use unbounded memory, bandwidth or CPU (C1, C2, F4, I11)."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Vote counting, certificate validation, view changes and finalization (C1-C4, G4)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A validator says why it has not voted, and what it awaits."""
 
-from __future__ import annotations
-
 from sequencer.protocol.primitives import Tip
 from tests.support.core.consensus import (
     COMMITTEE,

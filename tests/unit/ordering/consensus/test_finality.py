@@ -4,8 +4,6 @@ The first case follows a restart, because a block finalized through a descendant
 second arises during catch-up.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

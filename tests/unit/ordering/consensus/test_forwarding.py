@@ -1,7 +1,5 @@
 """Forwarding and requesting certificates so that lagging validators can advance (F1-F6, P3)."""
 
-from __future__ import annotations
-
 from sequencer.ordering.consensus.state import MAX_FUTURE_VIEWS
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.host.peer_messages import MAX_CERTIFICATES_PER_RESPONSE, GetCertificates

@@ -1,7 +1,5 @@
 """Voters withhold votes from leaders that censor a lane (V8), and skip inactive leaders (T5)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

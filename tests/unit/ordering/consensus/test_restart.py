@@ -1,7 +1,5 @@
 """Recovery of consensus from the vote log, including a crash of all validators at once (R1, F5, D1)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.ordering.consensus.core import Consensus

@@ -1,7 +1,5 @@
 """The view timeout, its deadlines and its backoff (T1-T3, T6)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.ordering.consensus.timeouts import DECAY_FINALIZATIONS, TimeoutBackoff, ViewClock, compute_view_timeout

@@ -1,7 +1,5 @@
 """The history of votes that operators see."""
 
-from __future__ import annotations
-
 from sequencer.ordering.consensus.vote_history import MAX_VIEWS, VoteHistory
 from tests.support.core.consensus import FINALIZE, FIRST, NULLIFY, at, certify, leader_of, make_non_leader, sign_vote
 

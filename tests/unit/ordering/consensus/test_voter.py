@@ -1,7 +1,5 @@
 """The votes that one validator casts in response to scripted peers and timers (V1-V12, R1)."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import replace

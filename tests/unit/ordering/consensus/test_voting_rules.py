@@ -1,7 +1,5 @@
 """Cases of the voting rules that the conformance vectors do not cover."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.ordering.consensus.view_record import ViewRecord

@@ -1,7 +1,5 @@
 """Fetching the batches that a proposal or finalized block names, and serving such requests (L6)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

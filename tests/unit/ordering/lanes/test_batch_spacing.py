@@ -1,7 +1,5 @@
 """A validator with spare CPU time builds no more batches than distant leaders can order (L1d)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.ordering.lanes.own_lane import OwnLane

@@ -1,7 +1,5 @@
 """Peers cannot make the lanes store or request unbounded amounts of data (I11, L3, L6)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.ordering.lanes import state

@@ -1,7 +1,5 @@
 """A validator announces only one batch per position of a forked lane, even across restarts (L4d)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.chain.batch import Batch

@@ -1,7 +1,5 @@
 """Leaders propose tips that a quorum has announced, and voters accept a weak quorum (L5, V6, P2)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 

@@ -1,7 +1,5 @@
 """Creation, pushing and retransmission of a validator's own batches (L1, L2, L2b)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

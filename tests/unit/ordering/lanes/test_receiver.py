@@ -1,7 +1,5 @@
 """Validation of pushed batches, and their announcement in HAVE messages (L3, L4)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Deterministic throttling of lanes that carry inadmissible items (L9)."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

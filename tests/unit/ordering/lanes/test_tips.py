@@ -1,7 +1,5 @@
 """Optimistic tips, which a leader proposes before a quorum has announced them, and lane penalties (P2, L8)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.ordering.lanes.reputation import (

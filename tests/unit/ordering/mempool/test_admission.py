@@ -1,7 +1,5 @@
 """Mempool admission, fee reservation, eviction and client responses (A3, A6, A17, A18)."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

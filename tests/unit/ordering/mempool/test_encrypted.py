@@ -1,7 +1,5 @@
 """Encrypted Ethereum transactions in the mempool (O11)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

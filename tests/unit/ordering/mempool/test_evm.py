@@ -1,7 +1,5 @@
 """Ethereum transactions in the mempool, on top of a real engine (O10)."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Random events keep the mempool's invariants, which `CheckedMempool` verifies after each of them."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Execution, expiry, requeueing and gossip of admitted transactions (A6)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.ordering.mempool.queues import MAX_AGE_MS

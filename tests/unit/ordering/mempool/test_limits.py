@@ -1,7 +1,5 @@
 """The limits on the decoded size and the age of transactions (O8)."""
 
-from __future__ import annotations
-
 import tracemalloc
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """An admission window that large items fill stays open for small ones, and closed for further large ones (O6)."""
 
-from __future__ import annotations
-
 from sequencer.ordering.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare, compute_weight
 
 LARGE = bytes(60_000)

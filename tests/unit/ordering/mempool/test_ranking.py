@@ -1,7 +1,5 @@
 """The turns of validators for an item that all of them know (O7, A14)."""
 
-from __future__ import annotations
-
 from sequencer.ordering.mempool.ranking import compute_rank
 
 

@@ -1,7 +1,5 @@
 """Bundles that wait in the mempool for their rollups' executors (O12)."""
 
-from __future__ import annotations
-
 from sequencer.ordering.mempool.pacers.executors import (
     EXECUTORS_OVERLOADED,
     MAX_HELD_BUNDLES,

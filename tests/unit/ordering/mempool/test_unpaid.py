@@ -1,7 +1,5 @@
 """The quotas and charges of transactions that may never pay a fee (O8)."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

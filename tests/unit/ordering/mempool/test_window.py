@@ -1,7 +1,5 @@
 """The admission window's control loop, and the active transactions that the mempool reports to it (O6)."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from statistics import median

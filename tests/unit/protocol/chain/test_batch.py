@@ -1,7 +1,5 @@
 """Batch digests and payload decoding."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

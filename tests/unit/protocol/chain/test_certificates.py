@@ -1,7 +1,5 @@
 """Encoding and verification of consensus votes and quorum certificates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Detection, encoding and verification of evidence against validators."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Encoding and validation of the genesis and its parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields, replace
 from typing import Any

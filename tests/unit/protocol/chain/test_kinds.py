@@ -1,7 +1,5 @@
 """Each cell of the table of kinds is tried on a network that has a rollup of that kind."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import fields, replace

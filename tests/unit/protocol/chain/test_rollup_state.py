@@ -1,7 +1,5 @@
 """Which offers an executor believes when it downloads its rollup's state."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Merkle roots and inclusion paths."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.crypto.merkle import (

@@ -1,7 +1,5 @@
 """Ed25519 keys and signatures, and domain separation of hashes."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.crypto.hashing import DIGEST_BYTES, Tag, hash_tagged

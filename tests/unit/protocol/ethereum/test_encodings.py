@@ -1,7 +1,5 @@
 """RLP, tries and ABI data agree with the Ethereum Foundation's libraries."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Transactions agree with eth-account, and no input makes decoding or the stateless checks raise (A29)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from random import Random
 from typing import Any

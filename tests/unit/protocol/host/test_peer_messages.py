@@ -1,7 +1,5 @@
 """Encoding, streams and size limits of peer messages."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

@@ -1,7 +1,5 @@
 """Encoding and verification of the attestations and votes of executors."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

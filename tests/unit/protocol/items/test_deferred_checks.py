@@ -1,7 +1,5 @@
 """Deferring the signatures changes no result."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from sequencer.protocol.chain.genesis import Genesis

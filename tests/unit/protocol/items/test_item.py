@@ -1,7 +1,5 @@
 """Decoding and stateless checks of bundles, executor certificates and message deliveries."""
 
-from __future__ import annotations
-
 import tracemalloc
 from dataclasses import fields, replace
 

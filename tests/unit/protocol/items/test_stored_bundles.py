@@ -1,7 +1,5 @@
 """Bundles of protocol version 22 keep their ids wherever a node has stored them (U8)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A reader of a data rollup detects every way in which a node can misreport a height."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Offline verification of evidence files."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.chain.evidence import Evidence, encode_evidence

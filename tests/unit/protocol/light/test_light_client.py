@@ -1,7 +1,5 @@
 """The light client's reactions that the vectors do not show: errors, forks, old values and state sync (E9-E13)."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

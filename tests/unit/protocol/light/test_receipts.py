@@ -1,7 +1,5 @@
 """Building and verifying receipts. `ProofFixture` describes the blocks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Building and verifying proofs about the state at height 1, under a certificate of height 3."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Results are matched with plaintexts, batched items and inbox entries (B4, H8)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.codec import encode

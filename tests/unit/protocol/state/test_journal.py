@@ -1,7 +1,5 @@
 """The journal buffers, reverts and flushes writes."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.errors import LocalError

@@ -1,7 +1,5 @@
 """The state tree is persistent, and its root depends only on its contents."""
 
-from __future__ import annotations
-
 import gc
 
 import pytest

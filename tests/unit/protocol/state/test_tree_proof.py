@@ -1,7 +1,5 @@
 """Membership and absence proofs verify, and forged or non-canonical ones do not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

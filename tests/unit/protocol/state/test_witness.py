@@ -1,7 +1,5 @@
 """A partial tree agrees with the full one, and refuses every witness that is incomplete or malformed (W9)."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from itertools import count, islice
 from random import Random

@@ -1,7 +1,5 @@
 """The steps, the tree and the ledger of a validity rollup."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

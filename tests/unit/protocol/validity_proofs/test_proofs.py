@@ -1,7 +1,5 @@
 """The verification of recorded folds and aggregates."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Validators sign commitments, assemble certificates and stop signing if their results diverge."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import pairwise
 

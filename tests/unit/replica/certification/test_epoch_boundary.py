@@ -1,7 +1,5 @@
 """Replicas that reach the end of an epoch at different times, or with different knowledge of it (E5, E6, D3)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Replicas detect, verify, store and spread evidence of misbehaviour, and never accuse a correct validator."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """An executor votes while it keeps up with the chain and stays silent while it catches up."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.execution.engine.startup import start_engine

@@ -1,7 +1,5 @@
 """A validator holds early lists within a bound, and certifies those that agree at the current version (A14p, A14q)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import Mock
 

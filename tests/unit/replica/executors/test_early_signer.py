@@ -1,7 +1,5 @@
 """An executor signs early only what is true at a version, and bounds the work that nobody has paid for (A14n, A14q)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A validator certifies a rollup's latest roots, and verifies few reports of each executor."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.execution.engine.startup import start_engine

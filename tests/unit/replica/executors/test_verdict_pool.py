@@ -3,8 +3,6 @@
 Rollup gamma needs two of three executors for a certificate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A watcher waits for pruned blocks only while it gains on the chain."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.replica.extensions.block_preference import GRACE_MS, BlockPreference

@@ -1,7 +1,5 @@
 """Replicas exchange, store and sync the decryption shares of encrypted bundles (H7, H10, O11)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import replace

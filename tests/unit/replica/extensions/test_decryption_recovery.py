@@ -1,7 +1,5 @@
 """Encrypted bundles together with snapshots, epoch changes, executors and the L1 inbox (H7, H8, H10)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace

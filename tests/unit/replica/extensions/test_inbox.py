@@ -1,7 +1,5 @@
 """Replicas bring finalized L1 entries into the log, whatever a minority or the L1 does (B4, B7, B8)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

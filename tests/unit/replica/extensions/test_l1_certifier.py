@@ -1,7 +1,5 @@
 """The L1 certifier counts one valid signature per validator until their power is a quorum (E5e)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Replicas accuse an equivocator without help, and their evidence pools stay bounded over many epochs (K3)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

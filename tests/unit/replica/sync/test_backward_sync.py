@@ -1,7 +1,5 @@
 """One distant finalization proves a range of blocks that is longer than a sync response."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

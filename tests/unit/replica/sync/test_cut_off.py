@@ -1,7 +1,5 @@
 """A validator that is cut off keeps asking its peers for blocks (F9)."""
 
-from __future__ import annotations
-
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.events import MessageReceived, PeerConnected
 from sequencer.protocol.host.peer_messages import GetSnapshot, SnapshotOffer, SyncRequest, SyncResponse

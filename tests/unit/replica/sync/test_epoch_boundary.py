@@ -1,7 +1,5 @@
 """Block sync and state sync cross the end of an epoch only with its proof (E6c)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Epoch changes are requested from peers in rotation, and no single peer can withhold them (E6b)."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.host.peer_messages import GetEpochChanges

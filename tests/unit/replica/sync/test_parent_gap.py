@@ -1,7 +1,5 @@
 """Leaders recover when each correct validator lacks the nullification of a different old view."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sequencer.protocol.chain.vote import VoteKind

@@ -1,7 +1,5 @@
 """The blocks that a node keeps in memory for its followers."""
 
-from __future__ import annotations
-
 from sequencer.protocol.host.peer_messages import SyncRequest
 from sequencer.replica.sync.recent_chain import RecentChain
 from tests.support.store import ChainBuilder, make_commitment_certificate, make_executed

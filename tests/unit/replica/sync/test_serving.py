@@ -1,7 +1,5 @@
 """Sync requests and item checks are served within their size and concurrency limits."""
 
-from __future__ import annotations
-
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.vote import VoteKind

@@ -1,7 +1,5 @@
 """Peer state and certificates are carried over correctly when a snapshot is installed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.protocol.chain.vote import VoteKind

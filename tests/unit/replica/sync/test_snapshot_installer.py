@@ -1,7 +1,5 @@
 """The installer accepts only the certified snapshot and defers events until the snapshot is durable."""
 
-from __future__ import annotations
-
 import tracemalloc
 from dataclasses import replace
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """A node takes its blocks from the peer that supplies them first, and switches when that one fails."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """State sync selects and downloads a certified snapshot and attributes invalid data to its providers."""
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The counts that a node exports reach the search for leaks."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The replay against the model accepts exactly the outcomes and the states that follow from the log's order."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

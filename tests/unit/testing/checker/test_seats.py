@@ -1,7 +1,5 @@
 """`SeatHolders` follows the seats through statuses that arrive in any order."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from sequencer.testing.checker.seats import UNKNOWN_NODE, SeatHolders

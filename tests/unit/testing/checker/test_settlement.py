@@ -1,7 +1,5 @@
 """The checker counts the bridge's ether, and notices when the network or the contract creates or loses some."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The queries of `Devnet` that need no processes."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

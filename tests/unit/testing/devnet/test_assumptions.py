@@ -1,7 +1,5 @@
 """The service that a network of four validators, three executors and a full node owes under each set of faults."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 import pytest

@@ -1,7 +1,5 @@
 """Block summaries and the rate-limited block log of a devnet."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

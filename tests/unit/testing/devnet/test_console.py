@@ -1,7 +1,5 @@
 """The text of `console.log`, and its way from a node to the supervisor."""
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -1,7 +1,5 @@
 """`--genesis-state` for an EVM rollup, and the contracts of a new genesis."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The sentences for faults on the dashboard, and the symptoms that it attributes to them."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

@@ -1,7 +1,5 @@
 """Network faults change when bytes arrive, and never their order or content. These tests use a virtual clock."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable

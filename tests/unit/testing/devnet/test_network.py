@@ -1,7 +1,5 @@
 """Generating a network's genesis, keys and node homes from its configuration."""
 
-from __future__ import annotations
-
 import stat
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The `--param` option."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Finding free ports and identifying the owners of busy ones."""
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import closing

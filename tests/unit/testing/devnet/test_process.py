@@ -1,7 +1,5 @@
 """Tests of starting a devnet's node in a new interpreter."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

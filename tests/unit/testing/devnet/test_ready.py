@@ -1,7 +1,5 @@
 """The ready file that describes a running devnet, and the CLI features that read it."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from contextlib import nullcontext

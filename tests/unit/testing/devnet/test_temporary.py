@@ -1,7 +1,5 @@
 """Cleanup of temporary devnet directories, including those left by killed processes."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess

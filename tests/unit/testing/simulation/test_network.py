@@ -1,7 +1,5 @@
 """The simulated network provides the delivery guarantees of TCP and no stronger ones (G4)."""
 
-from __future__ import annotations
-
 import random
 
 from sequencer.protocol.host.peer_messages import GetBlockHeaders, PeerMessage, SyncRequest, SyncResponse

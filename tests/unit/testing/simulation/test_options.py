@@ -1,7 +1,5 @@
 """The faulty validators and protocol parameters that the simulator draws for a seed."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

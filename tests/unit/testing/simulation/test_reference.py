@@ -1,7 +1,5 @@
 """The reference interpreter is independent of the execution engine, and the workload is deterministic."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from random import Random

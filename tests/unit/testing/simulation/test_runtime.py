@@ -1,7 +1,5 @@
 """The simulator's scheduler, trace and signature scheme."""
 
-from __future__ import annotations
-
 from sequencer.protocol.crypto.signatures import SIGNATURE_BYTES, is_valid_public_key
 from sequencer.testing.simulation.runtime.scheduler import Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme

@@ -1,7 +1,5 @@
 """The checker of waits relates exactly the items that may wait for each other, and reports each wrong wait (I18)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

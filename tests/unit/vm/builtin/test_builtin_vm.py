@@ -1,7 +1,5 @@
 """The writes, outputs and revert codes of the built-in operations."""
 
-from __future__ import annotations
-
 import pytest
 
 from sequencer.protocol.primitives import StateValue

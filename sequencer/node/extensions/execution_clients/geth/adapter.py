@@ -1,7 +1,5 @@
 """Try and commit blocks on an unmodified geth (A37, A38)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Turn a block's first transactions into state overrides with the same effect, and verify them by their state root."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple, TypeAlias

@@ -1,7 +1,5 @@
 """Refuse a geth with the wrong version, genesis or flags before the executor signs anything (A37)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

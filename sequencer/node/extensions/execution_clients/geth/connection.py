@@ -1,7 +1,5 @@
 """The JSON-RPC methods of an unmodified geth, on its ordinary port and on that of the Engine API (A37)."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ therefore relies only on the accounts at the parent. Without EIP-7702, nothing b
 can lower its balance or change its nonce, unless it has code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from typing import NamedTuple

@@ -8,8 +8,6 @@ For example, a block starts with a transaction of 8 million gas, and 100 bundles
 simulation. The first two run that transaction, and the others start from a checkpoint after it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """A block of a geth rollup, in the form that executors store and that the Engine API imports (A37)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Run a rollup on a program that serves the execution protocol (A59)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from hashlib import sha256

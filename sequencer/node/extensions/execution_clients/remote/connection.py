@@ -1,7 +1,5 @@
 """Call the three methods of the execution protocol, and refuse answers that break its rules (A59)."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Run the program that `executor.command` names."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

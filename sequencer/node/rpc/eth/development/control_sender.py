@@ -1,7 +1,5 @@
 """Put a test control into the log, so that all validators apply it (A44)."""
 
-from __future__ import annotations
-
 import secrets
 
 import trio

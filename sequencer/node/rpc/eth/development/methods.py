@@ -1,7 +1,5 @@
 """The table of the methods that only a development network serves, under the names of anvil and Hardhat."""
 
-from __future__ import annotations
-
 from sequencer.api import ethereum_controls as api
 from sequencer.api.ethereum import AddressParams, HashParams, TransactionParams
 from sequencer.api.methods import NoParams

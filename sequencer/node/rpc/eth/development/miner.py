@@ -4,8 +4,6 @@ With automatic mining, a transaction that can run at once goes to the mempool, a
 in the node's waiting list until a `MineItems` control names it, so no limit of the mempool affects its block (A44e).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Show the waiting list and the mempool of a development network as one pool."""
 
-from __future__ import annotations
-
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.development.miner import Miner
 from sequencer.node.rpc.eth.pool import MempoolView

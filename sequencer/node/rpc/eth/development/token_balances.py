@@ -1,7 +1,5 @@
 """Find the storage slot that holds an ERC-20 balance, so that `anvil_dealERC20` can set it."""
 
-from __future__ import annotations
-
 import msgspec
 
 from sequencer.api.ethereum import CallObject

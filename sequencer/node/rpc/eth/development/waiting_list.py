@@ -1,7 +1,5 @@
 """The Ethereum transactions and bundles that wait at one node of a development network until it mines them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The unlocked and the impersonated accounts of a development network, for which a node sends transactions (A43)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

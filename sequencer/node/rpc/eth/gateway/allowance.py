@@ -6,8 +6,6 @@ The mempool cannot do this, because it releases gas at the rate of the budget, w
 This module performs no I/O.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from sequencer.protocol.items.extensions.wrapper import MAX_WRAPPER_GAS

@@ -1,7 +1,5 @@
 """The metrics and the health warning that show a gateway's fee balance."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Validators do not decode a wrapper for attested rollups, and an execution client
 therefore connect the two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias
 

@@ -1,7 +1,5 @@
 """Describe a wrapper for `seq_getRawBundle`, with the receipts that the sources of its rollups have (A39g)."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """`eth_simulateV1`, which runs calls in a series of hypothetical blocks of one rollup."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

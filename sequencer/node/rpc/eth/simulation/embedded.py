@@ -1,7 +1,5 @@
 """Simulate a bundle whose legs are all on embedded rollups, with the runner that executes it in a block (A32)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import zip_longest

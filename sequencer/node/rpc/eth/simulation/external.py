@@ -4,8 +4,6 @@ Sources keep no state between calls, so each leg repeats the earlier ones that c
 own external rollup, or the legs on all embedded rollups, which can call each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import TypeAlias

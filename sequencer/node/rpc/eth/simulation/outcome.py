@@ -1,7 +1,5 @@
 """What both runners of a simulated bundle return, and the report on it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Combine concurrent reads from another server, because an HTTP request costs more than simulating a transfer."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

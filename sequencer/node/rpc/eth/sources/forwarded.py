@@ -1,7 +1,5 @@
 """What the sources have in common that ask another server through Ethereum's JSON-RPC methods."""
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Hashable

@@ -1,7 +1,5 @@
 """The interface that hides who executes an Ethereum rollup."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

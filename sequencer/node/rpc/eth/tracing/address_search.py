@@ -1,7 +1,5 @@
 """Otterscan's searches by address. The node has no index of addresses, so they bisect states or replay blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Reduce the trace of a transaction that ran on several chains to what happened on one, in each tracer's format."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

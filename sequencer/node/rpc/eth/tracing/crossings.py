@@ -5,8 +5,6 @@ call to the contract `Calls`, whose first argument is that chain's id. Calls can
 JSON parser can recurse, so a tree is a list of frames in the order in which they began.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """geth's `debug_trace` methods."""
 
-from __future__ import annotations
-
 from msgspec import Raw
 
 from sequencer.api import ethereum_traces as api

@@ -1,7 +1,5 @@
 """Otterscan's `ots_` methods that describe one block or transaction. `address_search` has those that search."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

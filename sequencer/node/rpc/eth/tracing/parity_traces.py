@@ -1,7 +1,5 @@
 """Parity's `trace_` methods. They list a transaction's calls, creations and self-destructs, here all called *calls*."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The `prestateTracer` and `stateDiff` of a system transaction. The engine has these only for the source's chain."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeAlias
 

@@ -1,7 +1,5 @@
 """The handlers for snapshots, exports and the genesis of a continuation (U2, U3)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The handlers of embedded EVM rollups, which run transactions on the execution engine and derive aliases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The handler `block_queries`, which asks the execution engine for what it derives from executed blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from sequencer.api.encoding import to_hex

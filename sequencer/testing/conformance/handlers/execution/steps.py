@@ -1,7 +1,5 @@
 """The handler that replays one step of a secured rollup from a witness (W9)."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from sequencer.api.encoding import to_hex

@@ -1,7 +1,5 @@
 """The handlers for specs/extensions/validity-proofs.md."""
 
-from __future__ import annotations
-
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.validity_proofs.ledger import ValidityLedger
 from sequencer.protocol.validity_proofs.state import list_genesis_balances, make_domain

@@ -1,7 +1,5 @@
 """The handlers for the blocks of geth and client rollups, and the states of forked and recovering rollups."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from sequencer.api.encoding import to_hex

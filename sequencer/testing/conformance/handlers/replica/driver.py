@@ -1,7 +1,5 @@
 """The manual clock with which the handlers of step vectors drive a real `Replica`."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The node's thresholds, leaders, batch order, throttling, signed heights and commitment certifier (ordering.md)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer.api.encoding import to_hex

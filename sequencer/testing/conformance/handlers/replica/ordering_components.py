@@ -1,7 +1,5 @@
 """The node's commit rule, signing rules, timeout backoff, lane penalties and batch creation, each without a replica."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 from sequencer.ordering.consensus import voting_rules

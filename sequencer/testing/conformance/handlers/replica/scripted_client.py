@@ -1,7 +1,5 @@
 """The execution client that the handler `executor_steps` defines, which runs no code."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import sha256
 

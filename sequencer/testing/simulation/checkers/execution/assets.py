@@ -1,7 +1,5 @@
 """Check that assets are conserved and that no rollup gives up more than it holds (A20, I17)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

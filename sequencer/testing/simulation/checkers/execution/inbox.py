@@ -1,7 +1,5 @@
 """Check that the log executes each finalized L1 entry once and in order, and that ether is conserved (B4, B5, B8)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 

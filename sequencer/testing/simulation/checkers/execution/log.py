@@ -1,7 +1,5 @@
 """A base class for checkers that derive their expectations from the ordered log, without the reference interpreter."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Annotated, NamedTuple

@@ -1,7 +1,5 @@
 """Check that the indexes and counters of a replica's pending table agree with its items (A8)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from sequencer.testing.simulation.checkers.history import RunHistory

@@ -1,7 +1,5 @@
 """The checks that optimistic and validity rollups share (I28)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Container, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Check that the stakes elect the committees, that jailing keeps its limits, and who is slashed (I20, I24, K5)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator
 from itertools import pairwise

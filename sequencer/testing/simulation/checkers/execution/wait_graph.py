@@ -5,8 +5,6 @@ no code for those with the node or the specification. From the reference interpr
 define: the clock (A55), an item's keys (A7c), the verdicts that count (A8c, A9c) and the occupied slots (A54b).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Cases for uploads and challenges."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Cases for assertions and their finality."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.generators.execution.network import (

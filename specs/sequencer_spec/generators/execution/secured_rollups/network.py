@@ -4,8 +4,6 @@ Bob and Carol own its first two seats, which sign by default, and Alice is the w
 asserted in block 3, and is then final at the end of block 6.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Cases for the steps of optimistic rollups, and for the bonds of their executors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from sequencer_spec.execution.certificates import MAX_ASSUMPTIONS

@@ -1,7 +1,5 @@
 """Cases for the window clock."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sequencer_spec.execution.layout import MIN_PRICE

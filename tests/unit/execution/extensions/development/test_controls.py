@@ -1,7 +1,5 @@
 """Test controls, impersonation and keyless transactions in the execution engine."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Uploads, challenges and the watcher of an optimistic rollup (W8, W12, W13)."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from unittest.mock import sentinel

@@ -1,7 +1,5 @@
 """The steps and proofs of validity rollups in the engine (Z1, Z3, Z6, Z8, Z9)."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import replace

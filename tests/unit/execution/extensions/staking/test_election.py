@@ -1,7 +1,5 @@
 """The limits on unproven power (K1d), and jailing (K5). `StakingChain` also compares each block with the spec."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The bridge's health problems and their causes, in virtual time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

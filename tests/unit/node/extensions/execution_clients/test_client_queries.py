@@ -1,7 +1,5 @@
 """Users' queries see only final states, and verdicts do not wait for them (A60)."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Awaitable, Callable, Iterator

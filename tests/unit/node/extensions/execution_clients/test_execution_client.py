@@ -1,7 +1,5 @@
 """The loop that performs an executor's calls to its client (A37)."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 
 import trio

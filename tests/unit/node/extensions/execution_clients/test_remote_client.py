@@ -1,7 +1,5 @@
 """An executor with a client that serves the execution protocol, or fails to (A58 to A60)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import closing

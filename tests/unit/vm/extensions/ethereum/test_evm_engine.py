@@ -1,7 +1,5 @@
 """Hostile bytecode raises no Python error, uses bounded memory and runs in slices (A34)."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The node's side of the `Mailbox` contract, driven by hand-written logs (A35)."""
 
-from __future__ import annotations
-
 import pytest
 from eth_abi.abi import encode
 

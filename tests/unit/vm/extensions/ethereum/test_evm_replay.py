@@ -1,7 +1,5 @@
 """A replay from the parent's state and the recorded inputs gives the block that was sealed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

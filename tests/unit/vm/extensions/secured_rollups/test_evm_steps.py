@@ -1,7 +1,5 @@
 """Steps of an EVM rollup have the same result on their witnesses, and no hostile state harms a validator (W9, W14)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

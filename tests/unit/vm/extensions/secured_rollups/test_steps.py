@@ -1,7 +1,5 @@
 """Steps of built-in VMs and plug-ins have the same result on the full state and on their witnesses (W9)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace

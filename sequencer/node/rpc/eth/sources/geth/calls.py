@@ -3,8 +3,6 @@
 geth's own methods know only its final blocks, so the calls in the next block are built from simulations and traces.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, NamedTuple
 

@@ -4,8 +4,6 @@ While the open block's second lasts, the transaction would follow the committed 
 start another block at the current time.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Call geth for a user, and charge that user's CPU budget for the time that geth takes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, TypeAlias

@@ -3,8 +3,6 @@
 geth would also run any script that is given as a tracer, so only known names pass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -3,8 +3,6 @@
 Each tree is compiled into one contract. Every frame returns a checksum of all that it and its callees have observed.
 """
 
-from __future__ import annotations
-
 import random
 from typing import NamedTuple, TypeAlias
 

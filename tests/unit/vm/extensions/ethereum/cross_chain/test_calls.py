@@ -1,7 +1,5 @@
 """Identities, prices, refusals and system transactions of calls between chains (A45, A46)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest
