@@ -16,6 +16,7 @@ import inspect
 import json
 import re
 import sys
+from annotationlib import Format
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from importlib import import_module
@@ -95,7 +96,7 @@ def list_definition(path: str, value: Any) -> Iterator[str]:
 def _list_parameters(path: str, value: Any) -> Iterator[str]:
     # The EVM engine replaces some functions with built-in ones, and the list must not depend on whether it is there.
     if inspect.isfunction(inspect.unwrap(value)) or inspect.isbuiltin(value):
-        for name, parameter in inspect.signature(value).parameters.items():
+        for name, parameter in inspect.signature(value, annotation_format=Format.STRING).parameters.items():
             is_keyword = parameter.kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY)
             if is_keyword and name != "self" and not name.startswith("_"):
                 yield f"{path}({name})"
@@ -107,7 +108,7 @@ def _list_members(owner: type) -> Iterator[str]:
     # What a class inherits from a library depends on the library's version.
     bases = [base for base in owner.__mro__ if base.__module__.partition(".")[0] in ("sequencer", "p2p")]
     for base in bases:
-        members = [*vars(base), *inspect.get_annotations(base)]
+        members = [*vars(base), *inspect.get_annotations(base, format=Format.STRING)]
         constructor = vars(base).get("__init__")
         # A generated constructor only repeats the fields.
         if inspect.isfunction(constructor) and constructor.__code__.co_filename == inspect.getfile(base):

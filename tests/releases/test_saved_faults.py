@@ -1,6 +1,7 @@
 """A list of faults that a user has kept as a regression test means the same in every later release."""
 
 import inspect
+from annotationlib import Format
 from hashlib import sha256
 from pathlib import Path
 
@@ -24,4 +25,5 @@ def test_frozen_list_is_read_whole_and_each_call_still_fits_its_method():
     assert {call.verb for call in calls} == {*owners, "misbehave", "burst", "heal"}
     for call in calls:
         if call.verb in owners:
-            inspect.signature(getattr(owners[call.verb], call.verb)).bind(None, *call.arguments, **dict(call.options))
+            signature = inspect.signature(getattr(owners[call.verb], call.verb), annotation_format=Format.STRING)
+            signature.bind(None, *call.arguments, **dict(call.options))

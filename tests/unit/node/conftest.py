@@ -11,7 +11,7 @@ from sequencer.node.store.node_store import NodeStore
 
 @pytest.fixture(autouse=True)
 def _close_stores(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Python 3.13 warns about an unclosed database, which fails whichever test is running when it is collected."""
+    """Python warns about an unclosed database, which fails whichever test is running when it is collected."""
     initialize = NodeStore.__init__
 
     def initialize_and_register(store: NodeStore, *arguments: Any, **options: Any) -> None:
