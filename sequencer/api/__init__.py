@@ -13,5 +13,7 @@ key_spelling         the stored spelling of the state keys that users type
 user_files           the one reader of users' files and standard input
 durable_files        writes that survive a power cut
 genesis_file, keys   the files that hold a genesis and private keys
+keyring              the user's named keys
+usage                the error for a wrong option, and the options that mean the same everywhere
 l1_urls              lists of L1 endpoints, and how to keep their secrets out of messages
 """

@@ -12,7 +12,7 @@ from pathlib import Path
 import trio
 
 from sequencer.api.genesis_file import read_genesis
-from sequencer.cli.common import CommandError
+from sequencer.api.usage import CommandError
 from sequencer.cli.journals import DEPLOYMENT_JOURNAL
 from sequencer.cli.sending.payments import get_payment, ignore_signals
 from sequencer.node.genesis.files import prepare_directory

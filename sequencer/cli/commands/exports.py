@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Option
 
 from sequencer.api.keys import read_passphrase
-from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile
+from sequencer.api.usage import CommandError, JsonFlag
+from sequencer.cli.common import NodeHome, PassphraseFile
 from sequencer.cli.output import print_diagnostic, print_result
 from sequencer.protocol.errors import VerificationError
 

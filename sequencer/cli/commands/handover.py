@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Argument, Option
 
 from sequencer.api.keys import read_passphrase
+from sequencer.api.usage import CommandError, JsonFlag
 from sequencer.cli.commands.exports import ExportFile, ExportTrust, Predecessor, read_export
 from sequencer.cli.commands.members import describe_genesis
-from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile
+from sequencer.cli.common import PassphraseFile
 from sequencer.cli.light import get_state_directory
 from sequencer.cli.output import print_diagnostic, print_result
 from sequencer.cli.sending.evm import parse_key

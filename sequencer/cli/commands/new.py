@@ -7,7 +7,7 @@ from typing import Annotated
 
 from typer import Argument
 
-from sequencer.cli.common import CommandError, JsonFlag
+from sequencer.api.usage import CommandError, JsonFlag
 from sequencer.cli.output import print_json, print_line, print_lines, print_result
 
 TEMPLATE = Path(__file__).parents[1] / "template"

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Annotated, BinaryIO
 
 from typer import Exit, Option
 
+from sequencer.api.usage import CommandError, JsonFlag, reject_options
 from sequencer.api.user_files import iterate_standard_input
-from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options, resolve_node
+from sequencer.cli.common import ExitCode, resolve_node
 from sequencer.cli.output import print_diagnostic, print_json, print_lines
 from sequencer.protocol.errors import MissingEngineError
 

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from typer import Argument, Option
 
-from sequencer.cli.common import JsonFlag
+from sequencer.api.usage import JsonFlag
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
 
 app = typer.Typer(help="Inject faults into a running devnet. They last until `fault heal`.", rich_markup_mode=None)

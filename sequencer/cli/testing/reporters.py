@@ -17,6 +17,7 @@ from sequencer.cli.output import AddressText, print_diagnostic, print_json, prin
 from sequencer.node.genesis.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.testing.devnet.fault_types import describe_fault
+from sequencer.testing.devnet.ready import Ready
 from sequencer.testing.devnet.supervision.blocks import BlockLog, BlockSummary
 from sequencer.testing.devnet.supervision.reports import CallReport
 from sequencer.testing.devnet.supervision.supervisor import Totals
@@ -35,7 +36,7 @@ class JsonReporter:
     warnings: Sequence[str] = ()
     """The warnings to print to stderr once the devnet is ready. The caller may add to them until then."""
 
-    def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
+    def on_ready(self, ready: Ready, seconds: float) -> None:
         for warning in dict.fromkeys(self.warnings):
             print_diagnostic(f"warning: {warning}")
         print_json({"event": "ready", "ready_ms": round(seconds * 1000), **ready})
@@ -70,7 +71,7 @@ class TextReporter:
     """The warnings to print after the banner, where they cannot scroll out of sight."""
     _log: BlockLog = field(default_factory=BlockLog)
 
-    def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
+    def on_ready(self, ready: Ready, seconds: float) -> None:
         self._log.shows_idle = ready["profile"] != "development"
         print_line(f"sequencer {__version__} devnet ({self.key_source}), ready in {seconds:.1f} s", "bold")
         for title, fields in _make_banner_sections(ready):
@@ -116,7 +117,7 @@ def _print_warning(warning: str) -> None:
     print_lines(["", f"warning: {warning}"], "yellow", sys.stderr)
 
 
-def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mapping[str, str]]]:
+def _make_banner_sections(ready: Ready) -> Iterator[tuple[str, Mapping[str, str]]]:
     directory = Path(ready["genesis"]).parent
     l1 = ready.get("l1")
     chains = {rollup["name"]: _describe_chain(rollup) for rollup in ready["rollups"] if "eth_rpc" in rollup}
@@ -184,7 +185,7 @@ def _describe_nodes(nodes: Sequence[Mapping[str, Any]]) -> dict[str, str]:
     return {node["name"]: f"{node['rpc']}  {node['p2p']['open']}  pid {node['pid']}" for node in nodes}
 
 
-def suggest_commands(ready: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def suggest_commands(ready: Ready) -> Iterator[tuple[str, str]]:
     """Yield commands that work with this network's rollups, each with a description."""
     program = "uv run sequencer" if "UV" in os.environ else "sequencer"
     embedded = {rollup["name"]: rollup["vm"] for rollup in ready["rollups"] if rollup["kind"] == "embedded"}

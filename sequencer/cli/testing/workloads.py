@@ -1,24 +1,22 @@
 """The commands that run prepared traffic against a devnet: `example`, `load` and `bench`."""
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias, get_args
+from typing import TYPE_CHECKING, Annotated, Literal, TypeAlias, get_args
 
 from typer import Argument, Exit, Option
 
+from sequencer.api.usage import CommandError, JsonFlag, reject_options
 from sequencer.cli.common import (
     DEFAULT_RPC_URL,
-    CommandError,
     ExitCode,
-    JsonFlag,
     RpcUrl,
     find_devnet,
     get_chosen_url,
     get_node_urls,
     list_urls,
-    reject_options,
     resolve_node,
 )
 from sequencer.cli.output import print_diagnostic, print_result
@@ -113,16 +111,12 @@ def example(
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))
     urls = list_urls(url)
     module = import_module(f"examples.{name}")
-    raise Exit(module.main(urls, as_json, find_executors(find_devnet(urls[0]), urls[0])))
+    raise Exit(module.main(urls, as_json, find_executors(urls[0])))
 
 
-def find_executors(ready: Mapping[str, Any], url: str) -> dict[str, str]:
-    """Return an executor's URL for each external rollup of a devnet, or nothing if no node of it is at `url`."""
-    executors = ready.get("executors", ())
-    nodes = (*ready.get("validators", ()), *ready.get("full_nodes", ()), *executors)
-    if not any(node["rpc"] == url for node in nodes):
-        return {}
-    return {executor["rollup"]: executor["rpc"] for executor in executors}
+def find_executors(url: str) -> dict[str, str]:
+    """Return an executor's URL for each external rollup of the devnet that has a node at `url`, if there is one."""
+    return {executor["rollup"]: executor["rpc"] for executor in find_devnet(url).get("executors", ())}
 
 
 def load(

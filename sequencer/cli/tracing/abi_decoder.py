@@ -11,7 +11,7 @@ from eth_abi.grammar import parse
 
 from sequencer.api.contracts import abis
 from sequencer.api.typed_addresses import is_ethereum_address
-from sequencer.cli.common import CommandError
+from sequencer.api.usage import CommandError
 from sequencer.protocol.ethereum.revert import decode_revert_reason
 
 MAX_SHOWN_BYTES = 68

@@ -3,7 +3,7 @@
 import re
 from typing import TYPE_CHECKING
 
-from sequencer.cli.common import CommandError
+from sequencer.api.usage import CommandError
 
 if TYPE_CHECKING:
     from sequencer.sdk.blocking import SyncClient

@@ -6,9 +6,8 @@ The rest of the workload signs with counters of its own and picks its nodes, so 
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any
 
 import trio
 
@@ -22,6 +21,7 @@ from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError
 from sequencer.testing.devnet.accounts import HOT_ACCOUNT
+from sequencer.testing.devnet.ready import Ready
 from sequencer.testing.devnet.traffic.legs import Mark
 from sequencer.testing.invariants import Invariant, Sample
 
@@ -34,7 +34,7 @@ class Application:
 
     def __init__(
         self,
-        ready: Mapping[str, Any],
+        ready: Ready,
         rollups: Sequence[Rollup],
         urls: Sequence[str],
         fail: Callable[[Invariant, str], None],

@@ -7,10 +7,9 @@ active. `SettlementAudit` judges what reached the contract, and `BackingAudit` w
 import itertools
 import secrets
 import threading
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import trio
 
@@ -26,6 +25,7 @@ from sequencer.sdk.builder import Account, BundleBuilder
 from sequencer.sdk.client import Client
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing.devnet.accounts import HOT_ACCOUNT
+from sequencer.testing.devnet.ready import Ready
 from sequencer.testing.rpc import call
 from sequencer.vm.registry import has_balances
 
@@ -39,7 +39,7 @@ PAUSE_SECONDS = 0.5
 class BridgeWorkload:
     """One user of the bridge. It needs the devnet's own anvil, on which it can give itself ether."""
 
-    def __init__(self, ready: Mapping[str, Any], genesis: Genesis, urls: Sequence[str]) -> None:
+    def __init__(self, ready: Ready, genesis: Genesis, urls: Sequence[str]) -> None:
         self._genesis = genesis
         self._urls = urls
         self._provider = ready["l1"]["provider"]

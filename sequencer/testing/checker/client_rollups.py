@@ -6,10 +6,11 @@ from typing import Any
 
 from sequencer.node.home.home import read_home
 from sequencer.testing import ledger
+from sequencer.testing.devnet.ready import Ready
 from sequencer.testing.invariants import Invariant, State
 
 
-def read_commands(ready: Mapping[str, Any]) -> dict[str, str]:
+def read_commands(ready: Ready) -> dict[str, str]:
     """Return the command of each client rollup whose clients a devnet starts, given its ready file."""
     commands = {node["rollup"]: read_home(Path(node["home"])).config.executor.command for node in ready["executors"]}
     return {rollup: command for rollup, command in commands.items() if command}

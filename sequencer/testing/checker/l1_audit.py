@@ -1,8 +1,7 @@
 """Use the bridge of a devnet that has an L1, and compare its contract with the network."""
 
 import threading
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.chain.genesis import Genesis
@@ -10,13 +9,14 @@ from sequencer.protocol.items.extensions.inbox import INBOX_COUNT_KEY
 from sequencer.testing.checker.backing import BackingAudit
 from sequencer.testing.checker.bridge_workload import BridgeWorkload
 from sequencer.testing.checker.settlement import SettlementAudit
+from sequencer.testing.devnet.ready import Ready
 from sequencer.testing.invariants import ObservedChain, Sample, Violation, sum_withdrawals
 
 
 class L1Audit:
     """The part of a checker that concerns the L1. It uses the bridge only if the L1 is the devnet's own anvil."""
 
-    def __init__(self, ready: Mapping[str, Any], genesis: Genesis, chain: ObservedChain, urls: Sequence[str]) -> None:
+    def __init__(self, ready: Ready, genesis: Genesis, chain: ObservedChain, urls: Sequence[str]) -> None:
         self._chain = chain
         self._settlement = SettlementAudit(genesis, ready["l1"]["rpc"])
         self._bridge = BridgeWorkload(ready, genesis, urls) if ready["l1"]["pid"] else None

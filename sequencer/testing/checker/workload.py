@@ -21,12 +21,11 @@ import secrets
 import threading
 import time
 from collections import Counter, deque
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import accumulate, cycle, islice
 from pathlib import Path
-from typing import Any
 
 from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import to_hex
@@ -57,6 +56,7 @@ from sequencer.testing.checker.predictions import Pair, add_action, get_series, 
 from sequencer.testing.checker.sizes import BOUNDARY_SIZES, list_bulk_sizes, make_padding
 from sequencer.testing.devnet.accounts import LOAD_ASSET, LOAD_KEYS
 from sequencer.testing.devnet.assumptions import Promises
+from sequencer.testing.devnet.ready import Ready
 from sequencer.testing.devnet.traffic.legs import Draft, Legs, Mark, make_creations, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficItem, TrafficPayer, TrafficSigner
 from sequencer.testing.invariants import ObservedChain, ObservedDecision
@@ -157,7 +157,7 @@ class ChaosBundle:
 class ChaosWorkload:
     """The bundles of one run. Its methods may be called from several threads."""
 
-    def __init__(self, ready: Mapping[str, Any], url: str, untrusted: Collection[str] = ()) -> None:
+    def __init__(self, ready: Ready, url: str, untrusted: Collection[str] = ()) -> None:
         """Continue from the sequence numbers at `url`. No leg takes an output from one of the `untrusted` rollups.
 
         Raises:

@@ -1,6 +1,6 @@
 """Generate, run and test networks of real node processes.
 
-`network` generates keys and a genesis, `directory` writes them to disk, `process` forks the nodes and `supervision`
-monitors them. The `devnet` and `init` commands are built on these modules and handle their output. `api.Devnet` runs a
-network from Python, and `faults` injects faults into it. `virtual` runs the same nodes inside the calling process.
+`options` describes a devnet. The command `devnet` and the class `api.Devnet` fill that description in, and `startup`
+carries it out: `network` generates keys and a genesis, `directory` writes them to disk, and `supervision` monitors the
+nodes. Those run in `process`es of their own, or inside the calling process in `virtual` time. `faults` injects faults.
 """

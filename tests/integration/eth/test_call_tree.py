@@ -11,8 +11,8 @@ from typer import Exit
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
 from sequencer.api.contracts.abis import parse_abi
 from sequencer.api.encoding import to_hex
+from sequencer.api.usage import CommandError
 from sequencer.cli.commands import bundle
-from sequencer.cli.common import CommandError
 from sequencer.cli.sending import evm
 from sequencer.cli.sending.payments import guard_payment
 from sequencer.cli.tracing.abi_decoder import load_decoder

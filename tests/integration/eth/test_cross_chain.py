@@ -12,8 +12,8 @@ import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_key
+from sequencer.api.usage import CommandError
 from sequencer.cli.commands import bundle, proof
-from sequencer.cli.common import CommandError
 from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting
 from sequencer.node.rpc.eth.tracing.crossings import UNDONE_REMOTELY

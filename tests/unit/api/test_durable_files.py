@@ -5,8 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.api import durable_files
-from sequencer.cli import keyring
+from sequencer.api import durable_files, keyring
 from sequencer.protocol.directories import get_cache_directory, get_runtime_directory, get_state_root
 from sequencer.sdk.private_rollups.keys import create_secret
 from sequencer.sdk.sending.journal import PaymentJournal, Signed

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from itertools import combinations
 from typing import TYPE_CHECKING
 
-from sequencer.cli.common import CommandError
+from sequencer.api.usage import CommandError
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort

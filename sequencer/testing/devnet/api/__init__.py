@@ -1,4 +1,4 @@
-"""The class `Devnet`, with which a script runs `sequencer devnet`, queries its nodes and injects faults into them.
+"""The class `Devnet`, with which a script starts a devnet, queries its nodes and injects faults into them.
 
 Nodes are addressed by name, such as "val0". A node's home is the directory with its keys, settings and data.
 

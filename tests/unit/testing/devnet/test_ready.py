@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 
 from sequencer.api.discovery import make_discovery_path, read_published
+from sequencer.api.usage import CommandError
 from sequencer.cli.commands import bridge
-from sequencer.cli.common import CommandError, add_node_names, find_devnet, list_urls
+from sequencer.cli.common import add_node_names, find_devnet, list_urls
 from sequencer.cli.testing.reporters import TextReporter, suggest_commands
 from sequencer.cli.testing.workloads import find_executors
 from sequencer.testing.devnet import ready
@@ -144,9 +145,10 @@ def test_command_uses_all_nodes_of_the_devnet_unless_one_is_named(monkeypatch: p
 
 
 def test_executors_are_found_only_for_a_node_of_the_same_devnet() -> None:
-    assert find_executors(READY, READY["rpc"]) == {"gamma": "http://127.0.0.1:8611"}
-    assert find_executors(READY, "http://127.0.0.1:3") == {}
-    assert find_executors({}, READY["rpc"]) == {}
+    assert find_executors(READY["rpc"]) == {}
+    ready.publish(make_discovery_path(), READY)
+    assert find_executors(READY["rpc"]) == {"gamma": "http://127.0.0.1:8611"}
+    assert find_executors("http://127.0.0.1:3") == {}
 
 
 def test_banner_describes_the_network_and_abridges_the_validator_list(capsys: pytest.CaptureFixture[str]) -> None:
