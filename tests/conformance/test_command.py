@@ -16,7 +16,7 @@ import pytest
 
 from sequencer.cli.main import main
 from sequencer.protocol.version import PROTOCOL_VERSION
-from sequencer.testing.conformance.comparison import find_difference
+from sequencer.testing.conformance.comparison import find_differences
 from sequencer.testing.conformance.vectors import read_vectors
 from tests.support.guides import read_blocks
 from tests.support.repository import ROOT
@@ -94,6 +94,12 @@ def test_node_passes_a_case_of_every_handler_directly_and_as_an_adapter(
     write_vectors(tmp_path, "unknown", {"V1": 0})
     code = main(["conformance", "--json", "--regression", "--vectors", str(tmp_path), *arguments])
     assert (code, get_counts(json.loads(capsys.readouterr().out))) == (0, (len(read_vectors()), 0, 1))
+
+
+@pytest.mark.release
+@pytest.mark.guide("conformance", "Look at a case")
+def test_guide_lists_the_cases_and_prints_one(terminal: Terminal) -> None:
+    terminal.follow()
 
 
 @pytest.mark.guide("conformance", "Write an adapter")
@@ -328,14 +334,15 @@ def test_passing_report_has_one_line_for_all_unsupported_handlers_and_the_totals
 
 
 @pytest.mark.parametrize("selection", [["--handler", "a"], ["--rule", "V1"], ["--case", "V1"]])
-def test_filtered_run_prints_only_its_totals(
+def test_filtered_run_says_that_it_has_left_cases_out(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], selection: list[str]
 ) -> None:
     write_vectors(tmp_path, "a", {"V1": 1})
     write_vectors(tmp_path, "b", {"V2": 2})
     command = make_adapter("say(output=r['input'])")
     assert main(["conformance", "--vectors", str(tmp_path), "--command", command, *selection]) == 0
-    assert capsys.readouterr().out.splitlines() == ["1 passed, 0 failed, 0 skipped"]
+    notice, totals = capsys.readouterr().out.splitlines()
+    assert ("left out 1 " in notice, totals) == (True, "1 passed, 0 failed, 0 skipped")
 
 
 @pytest.mark.parametrize(
@@ -351,13 +358,54 @@ def test_filtered_run_prints_only_its_totals(
     ],
 )
 def test_comparison_is_strict(expected: Any, actual: Any, path: str | None) -> None:
-    difference = find_difference(expected, actual)
-    assert (difference and difference.path) == path
+    assert [difference.path for difference in find_differences(expected, actual).values()] == ([path] if path else [])
+
+
+def test_each_wrong_field_is_listed_once_without_its_indexes_and_keys():
+    expected = {"blocks": [{"root": 1, "state": {"kv/a": 1, "kv/b": 2}}, {"root": 2, "status": "ABORT"}]}
+    actual = {"blocks": [{"state": {}}, {"status": "COMMIT"}, {}, {}]}
+    assert {field: difference.path for field, difference in find_differences(expected, actual).items()} == {
+        "$.blocks[].root": "$.blocks[0].root",
+        "$.blocks[].state.*": "$.blocks[0].state.kv/a",
+        "$.blocks[].status": "$.blocks[1].status",
+        "$.blocks[]": "$.blocks[2]",
+    }
+
+
+def test_wrong_rule_stands_out_among_many_cases_that_only_lack_their_roots(tmp_path, capsys):
+    cases = {f"A{number}": {"root": number, "status": "COMMIT"} for number in range(40)}
+    write_vectors(tmp_path, "execution", cases | {"V1": {"root": 0, "status": "ABORT"}})
+    arguments = [
+        "conformance",
+        "--vectors",
+        str(tmp_path),
+        "--command",
+        make_adapter("say(output={'status': 'COMMIT'})"),
+    ]
+    assert main(arguments) == 1
+    common, wrong_rule, _ = capsys.readouterr().out.split("\n\n")
+    assert ("39 more cases" in common, "$.status" in common) == (True, False)
+    assert ("$.root, $.status" in wrong_rule, str(tmp_path / "execution.json") in wrong_rule) == (True, True)
+
+    assert main([*arguments, *shlex.split(wrong_rule.rpartition("see it with")[2])]) == 0
+    assert json.loads(capsys.readouterr().out)["input"] == {"root": 0, "status": "ABORT"}
+
+
+def test_cases_are_listed_and_printed_without_running_them(run):
+    code, result = run("false", "--list", "--handler", "first")
+    assert (code, [case["name"] for case in result["cases"]]) == (0, ["case A1.1", "case A1.2", "case A10"])
+    code, result = run("false", "--print", "--case", "A1.2")
+    assert (code, result["handler"], result["expected"]) == (0, "first", {"legs": [0, 1]})
+    assert run("false", "--print", "--case", "A1")[0] == 2
+
+
+def test_case_whose_name_begins_another_can_be_printed(tmp_path, run):
+    write_vectors(tmp_path, "third", {"B1": 1, "B10": 10})
+    assert run("false", "--print", "--case", "case B1")[1]["input"] == 1
 
 
 def test_long_values_are_cut_around_their_difference() -> None:
-    difference = find_difference("0" * 5_000 + "a" + "0" * 5_000, "0" * 5_000 + "b" + "0" * 5_000)
-    assert difference is not None
+    difference = find_differences("0" * 5_000 + "a" + "0" * 5_000, "0" * 5_000 + "b" + "0" * 5_000)["$"]
     assert ("a" in difference.expected, "b" in difference.actual, len(str(difference)) < 500) == (True, True, True)
 
 

@@ -1,9 +1,11 @@
 """An obligation accepts its outcome in any step of its period, and the default run fails a node that misses one."""
 
+import re
+
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.testing.conformance.obligations import find_unmet_obligation, matches
+from sequencer.testing.conformance.obligations import find_unmet_obligations, matches
 from sequencer.testing.conformance.vectors import Json, Obligation
 
 BATCHED = {"lane": ["other", "item"]}
@@ -43,7 +45,7 @@ def test_only_a_complete_period_meets_an_obligation(
         obligation = Obligation(
             ("E5d.2",), first=1, last=2, forbidden=forbidden, pattern={"lane": {"contains": "item"}}
         )
-        assert (find_unmet_obligation([obligation], {"start": BATCHED, "steps": steps}) is None) == is_met
+        assert (not find_unmet_obligations([obligation], {"start": BATCHED, "steps": steps})) == is_met
 
 
 def test_E5d_node_that_requeues_nothing_in_a_new_epoch_fails(
@@ -51,4 +53,4 @@ def test_E5d_node_that_requeues_nothing_in_a_new_epoch_fails(
 ) -> None:
     monkeypatch.setattr("sequencer.ordering.mempool.mempool.Mempool.resume", lambda *_: None)
     assert main(["conformance", "--rule", "E5d.2", "--fail-fast"]) == 1
-    assert "unmet obligation (E5d.2" in capsys.readouterr().out
+    assert re.search(r"obligation \d \(E5d\.2", capsys.readouterr().out)

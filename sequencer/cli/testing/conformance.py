@@ -1,5 +1,6 @@
 """The `conformance` command, which checks an implementation against the specification."""
 
+import json
 import secrets
 import sys
 from collections.abc import Iterable, Iterator
@@ -20,6 +21,7 @@ from sequencer.protocol.errors import MissingEngineError
 
 if TYPE_CHECKING:
     from sequencer.testing.conformance.results import Check, Implementation, Result
+    from sequencer.testing.conformance.vectors import VectorFile
 
 DEFAULT_TIMEOUT_SECONDS = 20
 DEFAULT_SAVE_DIRECTORY = Path("conformance-failures")
@@ -129,6 +131,31 @@ def _apply_filters(checks: list[Check], handlers: list[str], rules: list[str], t
     return selected
 
 
+def _list_cases(checks: list[Check], *, as_json: bool) -> None:
+    if as_json:
+        fields = ("handler", "name", "rules", "extensions", "file")
+        print_json({"cases": [{field: getattr(check, field) for field in fields} for check in checks]})
+    else:
+        print_lines(f"{check.handler}: {check.name} [{' '.join(check.rules)}]" for check in checks)
+
+
+def _print_case(checks: list[Check], files: list[VectorFile], text: str | None, *, as_json: bool) -> None:
+    """Print the only selected case, or the one whose whole name is `text`, as its file has it."""
+    from msgspec import to_builtins
+
+    check, *others = [check for check in checks if check.name == text] or checks
+    if others:
+        raise CommandError(
+            f"--print: {1 + len(others)} cases match; see them with --list, and choose one with --handler and --case"
+        )
+    case = next(case for file in files if file.path == check.file for case in file.cases if case.name == check.name)
+    document = {"handler": check.handler, "file": check.file, **to_builtins(case)}
+    if as_json:
+        print_json(document)
+    else:
+        print_lines(json.dumps(document, indent=2).split("\n"))
+
+
 def _bind_client(command: str, samples: Path | None) -> list[Check]:
     from sequencer.testing.conformance.client.checks import bind_client_checks
     from sequencer.testing.conformance.client.samples import read_samples
@@ -221,6 +248,18 @@ def conformance(
             rich_help_panel=_SELECTION_SECTION,
         ),
     ] = False,
+    list_cases: Annotated[
+        bool,
+        Option("--list", help="List the selected cases instead of running them.", rich_help_panel=_SELECTION_SECTION),
+    ] = False,
+    print_case: Annotated[
+        bool,
+        Option(
+            "--print",
+            help="Print the input and the expected output of one selected case instead of running it.",
+            rich_help_panel=_SELECTION_SECTION,
+        ),
+    ] = False,
     fail_fast: Annotated[
         bool, Option("--fail-fast", help="Stop at the first failure.", rich_help_panel=_RUN_SECTION)
     ] = False,
@@ -266,6 +305,11 @@ def conformance(
             regression=regression or None,
             serve=serve or None,
         )
+    if list_cases or print_case:
+        conflict = f"cannot be used with {'--list' if list_cases else '--print'}"
+        reject_options(conflict, random=random, junit=junit, serve=serve or None)
+    if print_case:
+        reject_options("cannot be used with --print", rpc=rpc, peer=peer, client=client, list=list_cases or None)
     required = None
     if require is not None:
         reject_options("cannot be used with --require", rpc=rpc, peer=peer, client=client, serve=serve or None)
@@ -338,6 +382,12 @@ def conformance(
                 _require_selected_handlers(checks, suite, handler or [])
                 checks = suite
         selected = _apply_filters(checks, handler or [], rule or [], case or "")
+        if list_cases:
+            _list_cases(selected, as_json=as_json)
+            return
+        if print_case:
+            _print_case(selected, files, case, as_json=as_json)
+            return
         if junit is not None:
             junit_file = stack.enter_context(junit.open("wb"))
             stack.push(partial(_write_junit, junit_file, suite, outcomes))
@@ -355,6 +405,7 @@ def conformance(
     else:
         # Under a filter, the lines of the scopes would only list what the user has left out.
         is_filtered = bool(handler or rule or case)
-        print_lines("\n".join(report.format_text(outcomes, {} if is_filtered else scopes)).split("\n"))
+        lines = report.format_text(outcomes, {} if is_filtered else scopes, filtered_out=len(checks) - len(selected))
+        print_lines("\n".join(lines).split("\n"))
     if not report.is_success(outcomes):
         raise Exit(ExitCode.CHECK_FAILED)

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 from sequencer.api.errors import ErrorCode
 from sequencer.testing.checker.checker import Checker
 from sequencer.testing.checker.sampler import POLL_SECONDS
-from sequencer.testing.conformance.comparison import find_difference
+from sequencer.testing.conformance.comparison import find_differences
 from sequencer.testing.conformance.rpc.client import project
 from sequencer.testing.rpc import CallError, send
 
@@ -71,7 +71,7 @@ class NodeReader:
 
     def compare(self, subject: str, expected: Any, actual: Any) -> None:
         """Record a violation of agreement if what the node has reported about `subject` is not what is expected."""
-        if difference := find_difference(expected, actual):
+        if difference := next(iter(find_differences(expected, actual).values()), None):
             self.checker.fail("agreement", f"{self.name} misreports {subject} {difference}")
 
     def compare_fields(self, subject: str, expected: Any, actual: Any) -> None:

@@ -1,7 +1,9 @@
 """Compare JSON values strictly. Python's `==` would treat 1, 1.0 and true as equal."""
 
 import json
+from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import zip_longest
 
 from sequencer.testing.conformance.vectors import Json
 
@@ -11,7 +13,7 @@ _MISSING = object()
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """The first place at which two values differ, and a short rendering of each value there."""
+    """A place at which two values differ, and a short rendering of each value there."""
 
     path: str
     """A path such as `$.legs[0].status`."""
@@ -22,20 +24,30 @@ class Difference:
         return f"at {self.path}\nexpected {self.expected}\nactual   {self.actual}"
 
 
-def find_difference(expected: Json, actual: Json, path: str = "$") -> Difference | None:
-    """Return the first difference, or None if the values are equal. The order of an object's members is ignored."""
+def find_differences(expected: Json, actual: Json) -> dict[str, Difference]:
+    """Return the first difference in each field, in the order of `expected`. The order of members is ignored.
+
+    A field is a path without its indexes, such as `$.legs[].status`. It has `*` for a key that is not a name, such as
+    an address.
+    """
+    differences: dict[str, Difference] = {}
+    for field, path, *values in _walk(expected, actual, "$", "$"):
+        if field not in differences:
+            differences[field] = Difference(path, *_excerpt(*values))
+    return differences
+
+
+def _walk(expected: Json, actual: Json, field: str, path: str) -> Iterator[tuple[str, str, Json, Json]]:
+    """Yield the field, the path and both values of every difference."""
     if isinstance(expected, dict) and isinstance(actual, dict):
-        children = [
-            (expected.get(key, _MISSING), actual.get(key, _MISSING), f"{path}.{key}") for key in expected | actual
-        ]
+        for key in expected | actual:
+            child = f"{field}.{key if key.isidentifier() else '*'}"
+            yield from _walk(expected.get(key, _MISSING), actual.get(key, _MISSING), child, f"{path}.{key}")
     elif isinstance(expected, list) and isinstance(actual, list):
-        pairs = zip([*expected, _MISSING], [*actual, _MISSING], strict=False)
-        children = [(left, right, f"{path}[{index}]") for index, (left, right) in enumerate(pairs)]
-    elif type(expected) is type(actual) and expected == actual:
-        return None
-    else:
-        return Difference(path, *_excerpt(expected, actual))
-    return next(filter(None, (find_difference(*child) for child in children)), None)
+        for index, (left, right) in enumerate(zip_longest(expected, actual, fillvalue=_MISSING)):
+            yield from _walk(left, right, f"{field}[]", f"{path}[{index}]")
+    elif type(expected) is not type(actual) or expected != actual:
+        yield field, path, expected, actual
 
 
 def _excerpt(*values: Json) -> list[str]:

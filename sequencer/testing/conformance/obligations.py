@@ -9,18 +9,16 @@ from sequencer.testing.conformance.comparison import Difference
 from sequencer.testing.conformance.vectors import Json, Obligation
 
 
-def find_unmet_obligation(obligations: Iterable[Obligation], output: Json) -> tuple[Obligation, Difference] | None:
-    """Return the first obligation that the output {start, steps} does not meet, and what the output has instead.
-
-    Return None if it meets them all.
-    """
+def find_unmet_obligations(obligations: Iterable[Obligation], output: Json) -> dict[str, Difference]:
+    """Return what the output {start, steps} has instead of each obligation that it does not meet, by their names."""
     results = list_results(output)
-    for obligation in obligations:
+    unmet = {}
+    for number, obligation in enumerate(obligations):
         if actual := _describe_breach(obligation, results):
             path = f"the results {obligation.first} to {obligation.last}, where 0 is the startup"
             expected = f"{'no' if obligation.forbidden else 'a'} result like {json.dumps(obligation.pattern)}"
-            return obligation, Difference(path, expected, actual)
-    return None
+            unmet[f"obligation {number} ({' '.join(obligation.rules)})"] = Difference(path, expected, actual)
+    return unmet
 
 
 def _describe_breach(obligation: Obligation, results: list[Json]) -> str | None:

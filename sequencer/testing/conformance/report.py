@@ -1,6 +1,7 @@
 """Present results as text, JSON and JUnit XML."""
 
 import re
+import shlex
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
@@ -37,21 +38,28 @@ def summarize(results: list[Result], scopes: Mapping[str, ScopeResult]) -> dict[
     }
 
 
-def format_text(results: list[Result], scopes: Mapping[str, ScopeResult]) -> Iterator[str]:
-    """Yield the first failures, one line for each reason for skips and for each scope, and the totals."""
-    failures: defaultdict[str, list[Result]] = defaultdict(list)
+def format_text(results: list[Result], scopes: Mapping[str, ScopeResult], *, filtered_out: int) -> Iterator[str]:
+    """Yield the first failures, one line for each reason for skips and for each scope, and the totals.
+
+    One failure stands for all that have the same wrong fields in a handler, or else the same message. `filtered_out` is
+    the number of cases that the user's filters have left out.
+    """
+    failures: defaultdict[tuple[str, ...], list[Result]] = defaultdict(list)
     for result in results:
         if result.status == "failed":
-            failures[_explain(result)].append(result)
-    for explanation, (first, *others) in list(failures.items())[:MAX_FAILURES_SHOWN]:
+            symptom = (result.handler, *sorted(result.differences)) if result.differences else (result.message,)
+            failures[symptom].append(result)
+    for first, *others in list(failures.values())[:MAX_FAILURES_SHOWN]:
         more = f", and {len(others)} more cases" if others else ""
-        yield f"FAILED {first.handler}: {first.name} [{' '.join(first.rules)}]{more}\n{indent(explanation, '  ')}\n"
+        yield f"FAILED {first.handler}: {first.name} [{' '.join(first.rules)}]{more}\n{indent(_explain(first), '  ')}\n"
     if len(failures) > MAX_FAILURES_SHOWN:
         yield "Further failures are omitted. Use --json or --junit for all of them, or --handler, --rule or --case.\n"
     yield from _format_skips(results)
     width = max(map(len, scopes), default=0)
     for name, scope in scopes.items():
         yield f"{name:<{width}}  {_describe_scope(scope)}"
+    if filtered_out:
+        yield f"The filters have left out {filtered_out} of the cases, so this run does not show conformance."
     yield _format_totals(results)
 
 
@@ -122,7 +130,12 @@ def _describe_suite(name: str, results: list[Result]) -> dict[str, str]:
 
 def _explain(result: Result) -> str:
     """Return the reason for a result, without the characters that would corrupt a terminal or an XML file."""
-    return _UNPRINTABLE.sub("?", f"{result.message} {result.difference or ''}".strip())
+    fields = f" in {', '.join(result.differences)}" if result.differences else ""
+    lines = [result.message.strip() + fields, *map(str, result.differences.values())]
+    if result.status == "failed" and result.file is not None:
+        options = shlex.join(["--handler", result.handler, "--case", result.name, "--print"])
+        lines += [f"the input is in {result.file}", f"see it with {options}"]
+    return _UNPRINTABLE.sub("?", "\n".join(lines))
 
 
 def _count(results: Iterable[Result]) -> dict[str, int]:
@@ -157,4 +170,5 @@ def _group_by_rule(results: list[Result]) -> dict[str, list[Result]]:
 def _get_failure_fields(result: Result) -> dict[str, object]:
     fields = asdict(result)
     del fields["lacks_engine"]  # It concerns only skipped checks.
+    fields["difference"] = next(iter(fields["differences"].values()), None)
     return fields

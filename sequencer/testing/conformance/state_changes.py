@@ -1,17 +1,20 @@
 """Explain wrong `changes` in the output of an execution handler with the comparison that all test tools share."""
 
 import re
+from collections.abc import Iterable
 
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE
+from sequencer.testing.conformance.comparison import Difference
 from sequencer.testing.conformance.vectors import Json, VectorCase, from_hex
 from sequencer.testing.divergence import SPECIFICATION, BlockExecution, find_divergence
 
 
-def explain_changes(case: VectorCase, output: Json, path: str) -> str | None:
-    """Return the rule, namespace, key and values of a wrong state, if the first difference at `path` is in one."""
-    if not (match := re.match(r"\$\.blocks\[(\d+)\]\.changes", path)):
+def explain_changes(case: VectorCase, output: Json, differences: Iterable[Difference]) -> str | None:
+    """Return the rule, namespace, key and values of a wrong state, if one of the differences is in a state."""
+    matches = (re.match(r"\$\.blocks\[(\d+)\]\.changes", difference.path) for difference in differences)
+    if not (match := next(filter(None, matches), None)):
         return None
     expected = case.expected["blocks"][int(match[1])]
     actual = output["blocks"][int(match[1])]
