@@ -16,7 +16,7 @@ from typing import Any
 
 import psutil
 
-from sequencer.api.discovery import read_published
+from sequencer.api.discovery import find_devnet
 from sequencer.cli.common import DEFAULT_RPC_URL
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.ports import HOST, find_free_addresses
@@ -149,7 +149,7 @@ class Terminal:
         if ready:
             self._wait_for_lines(job, ready)
             if is_devnet:
-                self.devnet = read_published() or {}
+                self.devnet = find_devnet()
             return job
         job.process.wait()  # The test's own time limit bounds this.
         self._running.remove(job)

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 from typer import Argument, Option
 
+from sequencer.api.discovery import RPC_VARIABLE, list_published
 from sequencer.api.usage import JsonFlag
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
 
@@ -15,7 +16,7 @@ Node = Annotated[str, Argument(metavar="NODE", help="A node's name, such as val0
 Fraction = Annotated[float, Argument(metavar="FRACTION", help="A number from 0 to 1, such as 0.1 for 10%.")]
 Blocks = Annotated[int, Argument(metavar="BLOCKS", help="A number of L1 blocks.")]
 ReadyFile = Annotated[
-    Path | None, Option(metavar="FILE", help="The ready file of the devnet to use, if several are running.")
+    Path | None, Option(metavar="FILE", help="The ready file of the devnet to use. Overrides $SEQUENCER_RPC.")
 ]
 _NUMERIC = {"ignore_unknown_options": True}
 """The settings of a command that takes a number, because a negative one looks like an option."""
@@ -198,10 +199,15 @@ def shrink(
 
 
 def _run(verb: str, ready_file: Path | None, as_json: bool, **parameters: object) -> None:
-    from sequencer.testing.devnet.api import Devnet
+    from sequencer.testing.devnet.control import call_control, find_ready
     from sequencer.testing.devnet.fault_types import describe_fault
 
-    result = Devnet.attach(ready_file).control(f"fault_{verb}", **parameters)
+    ready = find_ready(ready_file)
+    result = call_control(ready, f"fault_{verb}", parameters)
+    if ready_file is None and (count := len(list_published())) > 1:
+        choice = f"Devnet at {ready['rpc']}, in {Path(ready['genesis']).parent}"
+        print_choice = print_diagnostic if as_json else print_line
+        print_choice(f"{choice} (one of {count}; {RPC_VARIABLE} chooses among them)")
     if as_json:
         print_json(result)
         return

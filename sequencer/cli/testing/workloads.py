@@ -8,17 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Literal, TypeAlias, get_args
 
 from typer import Argument, Exit, Option
 
+from sequencer.api.discovery import find_devnet, get_node_urls
 from sequencer.api.usage import CommandError, JsonFlag, reject_options
-from sequencer.cli.common import (
-    DEFAULT_RPC_URL,
-    ExitCode,
-    RpcUrl,
-    find_devnet,
-    get_chosen_url,
-    get_node_urls,
-    list_urls,
-    resolve_node,
-)
+from sequencer.cli.common import DEFAULT_RPC_URL, ExitCode, RpcUrl, get_chosen_url, list_urls, resolve_node
 from sequencer.cli.output import print_diagnostic, print_result
 
 if TYPE_CHECKING:

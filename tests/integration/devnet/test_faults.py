@@ -8,15 +8,18 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import httpx
 import psutil
 import pytest
 
+from sequencer.api.discovery import make_discovery_path
 from sequencer.cli.main import main
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ports import find_free_addresses
+from sequencer.testing.devnet.ready import publish
 
 MAX_SECONDS = 60
 LAG_BLOCKS = 6
@@ -102,6 +105,24 @@ def test_delay_of_a_link_is_listed_replaced_and_removed_apart_from_that_of_its_s
     assert "delay val0 -> full0 milliseconds=3" in [span.label for span in pair.make_report().nodes[0].faults]
     pair.delay("val0", 0, to="full0")
     assert pair.faults == [node_delay]
+
+
+def test_fault_hits_the_devnet_that_the_variable_names_and_says_so(
+    pair: Devnet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    publish(make_discovery_path(is_scripted=True), pair.ready)
+    with Devnet(1, "alpha", time="real", strict=False) as other:
+        monkeypatch.setenv("SEQUENCER_RPC", pair.get_url("full0"))
+        assert main(["fault", "delay", "val0", "1"]) == 0
+        assert (len(pair.faults), other.faults) == (1, [])
+        assert pair.ready["rpc"] in capsys.readouterr().out
+        assert Devnet.attach().ready["control"] == pair.ready["control"]
+        pair.delay("val0", 0)
+        monkeypatch.delenv("SEQUENCER_RPC")
+        assert main(["fault", "delay", "val0", "1"]) == 0
+        assert (pair.faults, len(other.faults)) == ([], 1)
+        assert other.ready["rpc"] in capsys.readouterr().out
 
 
 def test_command_injects_a_fault_and_the_devnet_prints_it(pair: Devnet, capsys: pytest.CaptureFixture[str]) -> None:

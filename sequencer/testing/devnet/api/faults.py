@@ -10,8 +10,6 @@ from sequencer.testing.devnet.waiting import wait_until
 if TYPE_CHECKING:
     from sequencer.testing.devnet.message_faults import Criteria, MessageFault, Predicate
 
-MAX_READY_FILE_BYTES = 16 << 20
-
 
 class DevnetFaults(DevnetReports):
     """The part of `Devnet` that has a method for each fault."""

@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from sequencer.testing.byzantine.behaviour import Behaviour
     from sequencer.testing.devnet.history import ChainReader
 
-MAX_READY_FILE_BYTES = 16 << 20
 MAX_TIMELINE_SECONDS = 15.0
 
 

@@ -9,8 +9,6 @@ from sequencer.testing.devnet.waiting import wait_for_nodes
 if TYPE_CHECKING:
     pass
 
-MAX_READY_FILE_BYTES = 16 << 20
-
 
 class DevnetWaits(DevnetReports):
     """The part of `Devnet` that waits for nodes, and diagnoses them if they take too long."""

@@ -9,10 +9,11 @@ from typing import Any
 
 import pytest
 
-from sequencer.api.discovery import make_discovery_path, read_published
+from sequencer.api.discovery import choose_devnet, find_devnet, make_discovery_path
 from sequencer.api.usage import CommandError
 from sequencer.cli.commands import bridge
-from sequencer.cli.common import add_node_names, find_devnet, list_urls
+from sequencer.cli.common import add_node_names, list_urls
+from sequencer.cli.main import main
 from sequencer.cli.testing.reporters import TextReporter, suggest_commands
 from sequencer.cli.testing.workloads import find_executors
 from sequencer.testing.devnet import ready
@@ -84,21 +85,47 @@ def test_second_devnet_is_the_default_only_while_it_runs() -> None:
     second = make_discovery_path()
     ready.publish(second, SECOND)
     ready.publish(first, READY)  # A devnet publishes again when it restarts a node.
-    assert read_published() == SECOND
+    assert choose_devnet() == SECOND
     second.unlink()
-    assert read_published() == READY
+    assert choose_devnet() == READY
     first.unlink()
-    assert read_published() is None
+    assert choose_devnet() == {}
 
 
 def test_devnet_of_a_script_is_the_default_only_while_none_was_started_by_hand() -> None:
     own = make_discovery_path()
     ready.publish(own, READY)
     ready.publish(make_discovery_path(is_scripted=True), SECOND)
-    assert read_published() == READY
+    assert choose_devnet() == READY
     assert find_devnet(network_id=SECOND["network_id"]) == SECOND
     own.unlink()
-    assert read_published() == SECOND
+    assert choose_devnet() == SECOND
+
+
+@pytest.mark.parametrize(
+    "url", ["http://127.0.0.1:8600", "http://localhost:8611/", "http://127.0.0.1:8610/evm/gamma?x=1"]
+)
+def test_variable_chooses_the_devnet_that_names_refer_to(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    ready.publish(make_discovery_path(is_scripted=True), READY)
+    ready.publish(make_discovery_path(), {**SECOND, "validators": [{"name": "val0", "rpc": "http://127.0.0.1:1"}]})
+    assert list_urls("val0") == ["http://127.0.0.1:1"]
+    monkeypatch.setenv("SEQUENCER_RPC", url)
+    assert list_urls("val0") == ["http://127.0.0.1:8600"]
+
+
+@pytest.mark.parametrize("node", ["http://127.0.0.1:1/?key=token", "http://127.0.0.1:port", "127.0.0.1:8600", "val99"])
+def test_faults_and_names_are_refused_if_no_devnet_has_the_chosen_node(
+    node: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    ready.publish(make_discovery_path(), READY)
+    monkeypatch.setenv("SEQUENCER_RPC", node)
+    for command in (["fault", "pause", "val0"], ["status", "--rpc", "val0"]):
+        assert main([*command, "--json"]) == 2
+        refusal = json.loads(capsys.readouterr().out)
+        assert refusal["error"] == "no_devnet"
+        assert refusal["message"].startswith("SEQUENCER_RPC: ")
+        assert "token" not in refusal["message"]
+    assert list_urls("http://127.0.0.1:2") == ["http://127.0.0.1:2"]
 
 
 def test_message_names_only_the_urls_of_a_devnets_nodes() -> None:
@@ -112,7 +139,7 @@ def test_file_of_a_killed_devnet_is_ignored_and_deleted() -> None:
     with subprocess.Popen(["true"]) as ended:
         path = make_discovery_path().with_name(f"devnet-1-1-{ended.pid}.json")
     ready.publish(path, READY)
-    assert read_published() is None
+    assert choose_devnet() == {}
     assert not path.exists()
 
 
