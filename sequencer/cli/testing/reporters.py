@@ -8,7 +8,7 @@ import os
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +16,10 @@ from sequencer import __version__
 from sequencer.cli.output import AddressText, print_diagnostic, print_json, print_line, print_lines, print_result
 from sequencer.node.genesis.accounts import USER_ACCOUNTS, USER_BALANCE
 from sequencer.protocol.chain.kinds import EVM_VM
-from sequencer.testing.devnet.fault_types import describe_fault
 from sequencer.testing.devnet.ready import Ready
 from sequencer.testing.devnet.supervision.blocks import BlockLog, BlockSummary
+from sequencer.testing.devnet.supervision.reporters import DEVNET_LOG_FILE, FAULT_LOG_FILE, LineReporter, Totals
 from sequencer.testing.devnet.supervision.reports import CallReport
-from sequencer.testing.devnet.supervision.supervisor import Totals
 
 MAX_VALIDATORS_SHOWN = 8
 VMS_WITH_BALANCES = ("transfer", "amm")
@@ -61,18 +60,23 @@ class JsonReporter:
         print_json({"event": "stopped", **asdict(totals)})
 
 
-@dataclass(slots=True)
-class TextReporter:
+class TextReporter(LineReporter):
     """Prints the banner, followed by a line for each non-empty block, fault and node exit."""
 
-    key_source: str
-    """The origin of the devnet's keys as the banner shows it, for example `seed 42` or `resumed`."""
-    warnings: Sequence[str] = ()
-    """The warnings to print after the banner, where they cannot scroll out of sight."""
-    _log: BlockLog = field(default_factory=BlockLog)
+    def __init__(self, key_source: str, warnings: Sequence[str] = ()) -> None:
+        """Take the origin of the keys, such as `seed 42`, and the warnings that are to follow the banner."""
+        super().__init__(BlockLog())
+        self.key_source = key_source
+        self.warnings = warnings
+
+    def _format_time(self) -> str:
+        return time.strftime("%H:%M:%S")
+
+    def _write(self, lines: Sequence[str], color: str | None = None, *, is_fault: bool = False) -> None:
+        print_lines(lines, color)
 
     def on_ready(self, ready: Ready, seconds: float) -> None:
-        self._log.shows_idle = ready["profile"] != "development"
+        self._blocks.shows_idle = ready["profile"] != "development"
         print_line(f"sequencer {__version__} devnet ({self.key_source}), ready in {seconds:.1f} s", "bold")
         for title, fields in _make_banner_sections(ready):
             if fields:
@@ -89,28 +93,8 @@ class TextReporter:
             _print_warning("anyone who can reach the RPC ports controls this devnet")
         print_lines(["", "Press Ctrl-C to stop.", ""])
 
-    def on_block(self, summary: BlockSummary) -> None:
-        if lines := self._log.on_block(summary, time.monotonic(), time.strftime("%H:%M:%S")):
-            print_lines(lines, "yellow" if summary.aborted else None)
-
-    def on_call(self, report: CallReport) -> None:
-        heading = f" {time.strftime('%H:%M:%S')}  {report.rollup}  {report.method}"
-        print_lines([heading, *(f"    {line}" for line in report.lines)])
-
-    def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
-        first, *others = message.split("\n")
-        lines = [f" {time.strftime('%H:%M:%S')}  {name} {first}", *(f"    {line}" for line in others)]
-        print_lines(lines, "yellow" if has_quorum else "red")
-
-    def on_fault(self, fault: Mapping[str, Any]) -> None:
-        print_line(f" {time.strftime('%H:%M:%S')}  fault: {describe_fault(fault)}", "magenta")
-
-    def on_relay(self, event: Mapping[str, Any]) -> None:
-        color = "cyan" if event["event"] == "checkpoint" else "yellow"
-        print_line(f" {time.strftime('%H:%M:%S')}  L1: {event['message']}", color)
-
     def on_stopped(self, totals: Totals) -> None:
-        print_line(f"Stopped at height {totals.height}: {totals.committed} committed, {totals.aborted} aborted")
+        print_line(totals.describe())
 
 
 def _print_warning(warning: str) -> None:
@@ -135,7 +119,8 @@ def _make_banner_sections(ready: Ready) -> Iterator[tuple[str, Mapping[str, str]
         "Network id": ready["network_id"],
         "Genesis": ready["genesis"],
         "Keys": str(Path(ready["accounts"][0]["key_file"]).parent),
-        "Logs": f"{directory}/*/node.log",
+        "Log": f"{directory / DEVNET_LOG_FILE} (the lines below; {FAULT_LOG_FILE} beside it has only the faults)",
+        "Node logs": f"{directory}/*/events.jsonl and node.log",
     }
     if ready["profile"] == "core":
         network["Extensions"] = ", ".join(ready["extensions"]) or "none"

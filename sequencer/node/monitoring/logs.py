@@ -23,7 +23,9 @@ EVENT_LOG_FILE = "events.jsonl"
 MAX_LOG_BYTES = 16 << 20
 
 
-class _BestEffortHandler(RotatingFileHandler):
+class BestEffortHandler(RotatingFileHandler):
+    """Appends to a log file, and rotates it."""
+
     def handleError(self, record: logging.LogRecord) -> None:
         """Ignore a failed write. If the disk is full, the store reports it and stops the node."""
 
@@ -37,7 +39,7 @@ def open_log(
     Warnings and errors also go to `console` or else to standard error, where a service manager collects them.
     """
     with wrap_os_errors("open", path):
-        handler = _BestEffortHandler(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
+        handler = BestEffortHandler(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
     output = logging.Logger(path.name)
     output.addHandler(handler)
     console_handler = logging.StreamHandler(console)

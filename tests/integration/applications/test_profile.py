@@ -30,7 +30,7 @@ def test_large_deployments_and_parallel_reads_succeed_and_are_logged(network: De
     result = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_SECONDS, check=False)
     assert result.returncode == 0, result.stderr[:2_000]
     line = "evm-a  {hash}  from {from}  {gas:,} gas  created {created}".format_map(json.loads(result.stdout))
-    log = network.directory / "devnet.log"
+    log = network.directory / "output.txt"
     wait_until(lambda: line in log.read_text(), COMMAND_TIMEOUT_SECONDS, "the last deployment in the log")
 
 

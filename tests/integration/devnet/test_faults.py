@@ -129,7 +129,7 @@ def test_command_injects_a_fault_and_the_devnet_prints_it(pair: Devnet, capsys: 
     options = ["--ready-file", str(pair.directory / "ready.json")]
     assert main(["fault", "clock-skew", "full0", "-1.5", *options]) == 0
     assert "clock_skew full0 seconds=-1.5" in capsys.readouterr().out
-    assert "fault: clock_skew full0 seconds=-1.5" in (pair.directory / "devnet.log").read_text()
+    assert "fault: clock_skew full0 seconds=-1.5" in (pair.directory / "output.txt").read_text()
     assert main(["fault", "clock-skew", "full0", "0", "--json", *options]) == 0
     assert json.loads(capsys.readouterr().out)["faults"] == []
     assert main(["fault", "kill", "val9", *options]) == 2

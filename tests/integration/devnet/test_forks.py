@@ -514,7 +514,7 @@ def test_error_omits_the_host_or_decoded_key_that_the_provider_quotes(upstreams:
 
 
 def test_banner_shows_the_pin_and_warns_about_the_chain_id(network: Devnet, a: Chain) -> None:
-    log = network.directory / "devnet.log"
+    log = network.directory / "output.txt"
     wait_until(lambda: "Press Ctrl-C" in log.read_text(), MAX_SECONDS, "the banner")
     assert f"fork of chain 7001 at block {a.pin}" in log.read_text()
     assert "evm-a is also valid on the real chain 7001" in log.read_text()

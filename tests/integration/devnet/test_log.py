@@ -34,7 +34,7 @@ def test_console_output_appears_once_and_a_temporary_devnet_still_has_disk_fault
         sent = rpc.call(near, "eth_sendTransaction", {"to": CONTRACT})
         failed = rpc.call(near, "eth_sendTransaction", {"to": REVERTING, "gas": hex(500_000)})
         last = rpc.call(far, "eth_sendTransaction", {"to": REVERTING})
-        log = devnet.directory / "devnet.log"
+        log = devnet.directory / "output.txt"
         wait_until(lambda: last in log.read_text(), COMMAND_TIMEOUT_SECONDS, "the last transaction in the log")
         sources = re.findall(r"evm-a  (\w+).*\n +near 1\n +\[evm-b\] far\n", log.read_text())
         assert sorted(sources) == sorted(["eth_call", "eth_estimateGas", sent, failed])

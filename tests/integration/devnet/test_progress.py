@@ -188,7 +188,7 @@ def test_unequal_powers_outlast_elections_and_decide_which_crashes_are_tolerated
             assert checker.committees.get_latest_powers() == {"val0": 5, "val1": 1, "val2": 1}
             devnet.kill("val1")
             devnet.kill("val2")
-        assert "1 of 3 validators running, quorum intact" in (devnet.directory / "devnet.log").read_text()
+        assert "1 of 3 validators running, quorum intact" in (devnet.directory / "home/faults.log").read_text()
         devnet.retire_validators("val0")
         stakes = devnet.call("val0", "seq_getStakes")["stakes"]
         assert [int(stake["bonded"]) for stake in stakes if stake["name"] == "val0"] == [0]
