@@ -1,10 +1,10 @@
 /** Funds the account that pays for a sender's wrappers on a devnet, whose nodes publish the key of a faucet. */
 import { concat, keccak256, stringToHex, type Address, type Hex } from "viem";
-import { operation } from "./builder.js";
-import { signBundle } from "./bundle.js";
-import type { Client } from "./client.js";
+import { operation, type BundleRequest } from "./builder.js";
+import { signBundle, type Bundle } from "./bundle.js";
 import { seedToAccount, type Account } from "./crypto.js";
 import { DroppedError, RpcError } from "./errors.js";
+import type { SignedBundle } from "./item.js";
 
 /** This covers the deposit of a bundle at raised prices too. */
 const FEE_AMOUNT = 100_000_000_000n;
@@ -13,12 +13,19 @@ const MAX_ATTEMPTS = 32;
 const METHOD_NOT_FOUND = -32601;
 const SERVER_ERROR = -32000;
 
+/** What the faucet needs of a client. */
+interface Sender {
+  request<T>(method: string, params?: object): Promise<T>;
+  prepareBundle(request: Omit<BundleRequest, "sequence" | "validFrom">): Promise<Bundle>;
+  sendAndWait(bundle: SignedBundle): Promise<unknown>;
+}
+
 /**
  * Returns the payer of an Ethereum address. Each has its own, so that senders do not compete for sequence numbers.
  *
  * @throws RpcError with the reason NO_PAYER if the network is not a devnet.
  */
-export async function fundDevnetPayer(client: Client, sender: Address): Promise<Account> {
+export async function fundDevnetPayer(client: Sender, sender: Address): Promise<Account> {
   const faucet = await fetchFaucet(client);
   const payer = seedToAccount(keccak256(concat([stringToHex("sequencer devnet payer"), sender])));
   const account = await client.request<{ fee_balance: string }>("seq_getAccount", { address: payer.address });
@@ -26,7 +33,7 @@ export async function fundDevnetPayer(client: Client, sender: Address): Promise<
   return payer;
 }
 
-async function fetchFaucet(client: Client): Promise<Account> {
+async function fetchFaucet(client: Sender): Promise<Account> {
   const accounts = await client.request<{ name: string; seed: Hex }[]>("dev_accounts").catch((error) => {
     if (error instanceof RpcError && error.code === METHOD_NOT_FOUND) return [];
     throw error;
@@ -38,7 +45,7 @@ async function fetchFaucet(client: Client): Promise<Account> {
 }
 
 /** Sends fee units from the faucet, and signs again whenever another caller takes the sequence number. */
-async function pay(client: Client, faucet: Account, to: Hex): Promise<void> {
+async function pay(client: Sender, faucet: Account, to: Hex): Promise<void> {
   const legs = [{ rollup: "system", signer: faucet.address, operations: [operation("pay", to, FEE_AMOUNT)] }];
   for (let attempt = 1; ; attempt++) {
     const bundle = await client.prepareBundle({ payer: faucet.address, nonceKey: Math.floor(Math.random() * NONCE_KEYS), legs });
