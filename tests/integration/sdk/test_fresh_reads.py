@@ -150,6 +150,24 @@ def test_E11_read_after_a_revert_shows_the_reverted_state() -> None:
         assert client.get_balance("inner", RECIPIENT) == 0
 
 
+@needs_engine
+def test_E11_synchronous_clients_that_are_shared_read_what_a_mixed_bundle_has_written() -> None:
+    with make_devnet("inner:evm,gamma:executors=1") as devnet, devnet.client() as client:
+        alice = sdk.Account(client.get_dev_accounts()[0].seed)
+        payment = Call("inner", RECIPIENT, value=1, key=derive_key(0))
+        for count in (1, 2, 3):
+            leg = sdk.BundleBuilder(client.genesis).add_leg("gamma", alice, [sdk.operation("add", "kv/sold", 1)])
+            with SyncEvmClient(client) as evm:
+                evm.send_bundle([payment, leg], payer=alice)
+            assert client.get_state_proof("state", rollup="gamma", key="kv/sold").value == count
+
+        survivor = SyncEvmClient(client)
+        client.close()
+        for closed in (evm, survivor):
+            with pytest.raises(sdk.LocalError, match="closed"):
+                closed.get_balance("inner", RECIPIENT)
+
+
 def test_first_read_after_a_power_cut_gets_past_the_broken_connection() -> None:
     with make_devnet() as devnet, devnet.client() as client:
         for count in (1, 2):
