@@ -30,7 +30,9 @@ def get_clean_result() -> SeedResult:
 
 def shrink(failure: SeedResult, options: SimulationOptions, run: Run) -> Shrinker:
     shrinker = Shrinker(failure, options, run)
-    assert len(list(shrinker.search())) < 100
+    runs = []
+    shrinker.search(runs.append)
+    assert len(runs) < 100
     return shrinker
 
 

@@ -5,7 +5,8 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from itertools import count
 from pathlib import Path
 
 from sequencer.cli.output import print_diagnostic, print_lines
@@ -55,7 +56,11 @@ class KeptFailure:
         print_diagnostic(f"Shrinking for up to {max_seconds:g} s into {self._directory / 'shrunk.json'}")
         self._save("shrunk.json")
         started = printed = time.monotonic()
-        for run, is_kept in enumerate(self._shrinker.search(), 1):
+        runs = count(1)
+
+        def on_run(is_kept: bool) -> None:
+            nonlocal printed
+            run = next(runs)
             now = time.monotonic()
             if is_kept:
                 self._save("shrunk.json")
@@ -64,7 +69,10 @@ class KeptFailure:
                 printed = now
             if now - started >= max_seconds:
                 print_diagnostic("The time is up. To go on, replay shrunk.json with --shrink-seconds.")
-                break
+                raise TimeoutError
+
+        with suppress(TimeoutError):
+            self._shrinker.search(on_run)
         self._explain("shrunk.json", "shrunk.html")
 
     def _save(self, name: str) -> None:
