@@ -8,12 +8,14 @@ from pathlib import Path
 from sequencer.testing import Devnet
 from sequencer.testing.chaos.procedures import Operator
 from sequencer.testing.devnet.replay import format_faults, read_cause
-from sequencer.testing.random_faults.fault_list import format_steps, read_lists
+from sequencer.testing.random_faults.fault_list import find_end, format_steps, read_lists
 from sequencer.testing.random_faults.runner import DEVNET_VERBS
 from sequencer.testing.random_faults.schedule import PROCEDURES
 
 SAMPLE = Path(__file__).with_name("faults-0.9.0.txt")
 DIGEST = "7382602c03005a79480f5555b684e3021391d1be368a5589dda0f0053f4fc6fc"
+SAMPLE_WITH_END = Path(__file__).with_name("faults-with-end.txt")
+DIGEST_WITH_END = "d34c75727228005661794bd45fe9f985a2ebc0386d97d54fcf1f8c193e227816"
 
 
 def test_frozen_list_is_read_whole_and_each_call_still_fits_its_method():
@@ -27,3 +29,10 @@ def test_frozen_list_is_read_whole_and_each_call_still_fits_its_method():
         if call.verb in owners:
             signature = inspect.signature(getattr(owners[call.verb], call.verb), annotation_format=Format.STRING)
             signature.bind(None, *call.arguments, **dict(call.options))
+
+
+def test_frozen_lists_of_short_runs_keep_their_faults_and_their_lengths():
+    assert sha256(SAMPLE_WITH_END.read_bytes()).hexdigest() == DIGEST_WITH_END, "a sample never changes; add another"
+    lists = read_lists(SAMPLE_WITH_END)
+    assert format_faults(list(map(format_steps, lists)), read_cause(SAMPLE_WITH_END)) == SAMPLE_WITH_END.read_text()
+    assert [find_end(steps).seconds for steps in lists] == [2, 7.5]

@@ -10,7 +10,6 @@ from pathlib import Path
 from sequencer.testing.checker.checker import Checker
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.replay import make_command
 from sequencer.testing.interrupts import is_failure
 from sequencer.testing.random_faults.fault_list import MAX_SECONDS, Step
 from sequencer.testing.random_faults.runner import FaultRunner
@@ -38,12 +37,14 @@ def inject_faults(
         devnet: A running devnet.
         workloads: Functions without arguments that each do one piece of work, such as a payment. An exception in one
             ends the run, and is raised as it is. Pass none if your application runs in another process.
-        seconds: How long the run lasts at least. It takes longer if the network is slow to recover.
+        seconds: How long the run lasts at least, unless a file of faults has an `end()`. It takes longer if the
+            network is slow to recover.
         checker: The running `Checker` of the devnet, if it has one. The run ends at its first violation.
-        faults: A file with the faults to inject in place of drawn ones, such as a shrunk `faults.txt`.
+        faults: A file with the faults to inject in place of drawn ones, such as a shrunk `faults.txt`. A strict
+            devnet fails at its end if one of the file's lists was never injected.
 
     Raises:
-        DevnetError: An argument or a line of the file is invalid, or a node failed to start.
+        DevnetError: An argument or a line of the file is invalid, the file has no faults, or a node failed to start.
         TimeoutError: The network did not recover, or a workload did not return, within two minutes.
 
     Example:
@@ -57,8 +58,7 @@ def inject_faults(
     threads = Workloads(workloads, runner.stopped)
     steps = runner.choose_steps(
         lambda: _draw_steps(devnet, seconds, has_checker=checker is not None),
-        command=devnet.replay_command or make_command(),
-        path=None if faults is None else Path(faults),
+        None if faults is None else Path(faults),
     )
     threads.start()
     try:

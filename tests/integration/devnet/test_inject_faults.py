@@ -18,6 +18,7 @@ import trio
 from sequencer import sdk
 from sequencer.cli.main import main
 from sequencer.testing import Checker, Devnet, DevnetError, ViolationError, inject_faults, ledger
+from sequencer.testing.devnet.replay import read_unreached_episodes
 from sequencer.testing.random_faults import workloads
 from tests.integration.devnet.test_user_node import VOTER
 from tests.support.geth import needs_geth
@@ -79,7 +80,7 @@ def test_exception_of_a_workload_ends_the_run_at_once_and_is_raised_as_it_is(tmp
         if devnet.states["val0"] == "dead":
             raise error
 
-    (tmp_path / "faults.txt").write_text("2 kill('val0')\n500 heal()")
+    (tmp_path / "faults.txt").write_text("2 kill('val0')\n500 heal()\n550 pause('val0')")
     with pytest.raises(KeyError) as raised, make_devnet() as devnet, devnet.client() as client:  # noqa: PT012
         started = time.monotonic()
         try:
@@ -89,6 +90,7 @@ def test_exception_of_a_workload_ends_the_run_at_once_and_is_raised_as_it_is(tmp
             seconds = time.monotonic() - started
     assert raised.value is error
     assert seconds < 30
+    assert read_unreached_episodes(devnet.directory / "faults.txt") == 1
     page = (devnet.directory / "report.html").read_text()
     assert "val0 is dead" in page
     assert "transfer(" in page
@@ -105,12 +107,48 @@ def test_summary_counts_the_faults_and_the_calls(tmp_path, capsys):
     assert summary.endswith("Passed: none of your own checks has failed under these faults.\n")
 
 
+def test_end_of_a_list_replaces_the_seconds_and_heals_the_last_episode(tmp_path):
+    (tmp_path / "faults.txt").write_text("1 pause('val0')\n2 end()")
+    with make_devnet() as devnet:
+        started = time.monotonic()
+        inject_faults(devnet, seconds=600, faults=tmp_path / "faults.txt")
+        assert 2 <= time.monotonic() - started < 30  # These seconds are virtual.
+        assert devnet.faults == []
+
+
+@pytest.mark.parametrize(("first_list", "line"), [("", 2), ("0.2 pause('val0')\n0.4 heal()\n", 4)])
+def test_list_that_is_never_injected_fails_the_run(tmp_path, first_list, line):
+    def run(calls):
+        with make_devnet() as devnet:
+            for _ in range(calls):
+                inject_faults(devnet, seconds=1, faults=tmp_path / "faults.txt")
+        return devnet.verdict
+
+    (tmp_path / "faults.txt").write_text(f"{first_list}---\n0.5 kill('val0')\n1 heal()\n")
+    with pytest.raises(DevnetError, match=f"line {line}: this list was never injected"):
+        run(calls=1)
+    assert run(calls=2).startswith("Passed")
+
+
+def test_run_that_ignores_the_variable_has_no_verdict(monkeypatch):
+    monkeypatch.setenv("SEQUENCER_FAULTS", "faults.txt")
+    with make_devnet() as devnet:
+        devnet.checked.append("my own check")
+    assert devnet.verdict.startswith("No verdict: the faults of $SEQUENCER_FAULTS were not injected")
+
+
+def test_devnet_without_a_checker_or_faults_prints_one_line(capsys):
+    with make_devnet() as devnet:
+        devnet.restart("val0")
+    assert re.fullmatch(r"No verdict: .* seed 1 and trace hash \w+\.\n", capsys.readouterr().err)
+
+
 def test_mistakes_in_the_call_are_named(tmp_path, monkeypatch):
     async def pay():
         await trio.lowlevel.checkpoint()
 
     monkeypatch.setattr(workloads, "MAX_FINISH_SECONDS", 1)
-    (tmp_path / "none.txt").write_text("")
+    (tmp_path / "mild.txt").write_text("0 clock_skew('val0', -1)")
     (tmp_path / "unknown.txt").write_text("\n1 pause('val9')")
     with make_devnet() as devnet:
         with pytest.raises(DevnetError, match="without parentheses"):
@@ -122,7 +160,7 @@ def test_mistakes_in_the_call_are_named(tmp_path, monkeypatch):
         with pytest.raises(DevnetError, match=r"unknown.txt, line 2: .*val9"):
             inject_faults(devnet, seconds=1, faults=tmp_path / "unknown.txt")
         with pytest.raises(TimeoutError, match="<lambda> has not returned"):
-            inject_faults(devnet, lambda: wait_virtual_time(5), seconds=1, faults=tmp_path / "none.txt")
+            inject_faults(devnet, lambda: wait_virtual_time(5), seconds=1, faults=tmp_path / "mild.txt")
         with Checker(devnet), pytest.raises(DevnetError, match="pass it as checker"):
             inject_faults(devnet, seconds=10)
 
@@ -260,3 +298,7 @@ def test_guide_goes_from_a_workload_to_a_shrunk_regression_test(terminal, monkey
     buggy = shop[shop.index("        try:") : shop.index("        if receipt")]
     Path("shop.py").write_text(shop.replace(buggy, textwrap.indent(fixed.strip(), " " * 8) + "\n"))
     terminal.run("pytest -s")
+    assert terminal.run("Try many seeds", replace={"1-100": "1-2"}).has_printed("2 of 2 seeds passed.")
+    (fixture,) = read_blocks(GUIDE, "Share a devnet between tests", "python")
+    Path("test_shared.py").write_text(f"{fixture}\n\ndef test_runs(shared_devnet):\n    assert shared_devnet.nodes\n")
+    terminal.enter("pytest test_shared.py")

@@ -115,6 +115,7 @@ def test_plugin_survives_a_power_cut_in_virtual_time_and_its_determinism_is_not_
             wait_until(
                 lambda: client.get_state_proof("state", rollup="mine", key="winners").value is not None, 10, "the state"
             )
+        devnet.checked.append("the state of the plug-in")
     assert "the determinism of the plug-in raffle" in capsys.readouterr().err.partition("Not checked")[2]
 
 
@@ -130,8 +131,9 @@ def test_passing_run_says_what_it_has_not_checked(capsys: pytest.CaptureFixture[
         devnet.restart("val0")
         devnet.allows_missed_power_cuts = True
         devnet.power_cut("val0", at_sync=1_000)
+        devnet.exercised.append("my own scenario")
     summary = capsys.readouterr().err
-    assert "faults: 1 restart." in summary
+    assert "faults: 1 restart; my own scenario." in summary
     assert "plug-in" not in summary
     assert "Not checked: a power_cut of val0 whose sync never came;" in summary
     assert summary.endswith("No verdict: the guarantees were not checked, because no Checker ran to its end.\n")
@@ -158,4 +160,5 @@ def test_summary_names_the_operations_of_a_plugin_that_never_ran(capsys):
     assert "Passed with exceptions: no bundle has run an operation that the plug-in of mine defines." in summary
     with Devnet(1, "mine:raffle", time="virtual", seed=1) as devnet:
         call_plugin(devnet, "shuffle")
+        devnet.checked.append("the plug-in's receipt")
     assert ("no bundle has run: crash;" in capsys.readouterr().err, devnet.exceptions) == (True, [])

@@ -6,6 +6,7 @@ import traceback
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -21,7 +22,7 @@ from sequencer.testing.devnet.node_output import (
     SafetyFailure,
     find_safety_failure,
 )
-from sequencer.testing.devnet.replay import SavedFaults, make_replay_command
+from sequencer.testing.devnet.replay import Failure, Origin, SavedFaults
 from sequencer.testing.interrupts import is_failure
 from sequencer.testing.reports.model import Diagnosis, Finding, NodeHistory, Report
 from sequencer.testing.reports.storage import make_failure_directory, write_report
@@ -39,17 +40,28 @@ class DevnetReports(DevnetQueries):
 
     def __init__(self, seed: int | None, byzantine: Mapping[str, str | type[Behaviour]]) -> None:
         super().__init__(seed, byzantine)
-        self.replay_command = None if seed is None else make_replay_command(seed)
-        """The shell command that repeats a run in virtual time. A failure prints it."""
+        self._origin = Origin(seed)
+        # The first failure that the devnet has reported.
+        self.failure: Failure | None = None
         # The accounts of the checkers, whose bundles a report leaves out.
         self.checker_addresses: set[str] = set()
         # The faults of `inject_faults` or `sequencer chaos`, which a failure writes to a file.
         self.saved_faults: SavedFaults | None = None
         self._kept: Path | None = None
+        self._advised_command: str | None = None
         self._has_failed = False
         """Whether an exception has ended the test, as opposed to one that the script may have caught."""
         self._diagnosed: tuple[BaseException, Diagnosis | None] | None = None
         """The latest exception of the scenario, and the state of the nodes when it was first seen."""
+
+    @property
+    def replay_command(self) -> str | None:
+        """The shell command that repeats a run in virtual time. A failure prints it."""
+        return None if self.seed is None else self._origin.make_command()
+
+    @replay_command.setter
+    def replay_command(self, command: str) -> None:
+        self._origin.command = command
 
     def has_evidence(self, error: BaseException) -> bool:
         """Return whether a failure gets a directory. An attached devnet has its own files, except for its faults."""
@@ -109,12 +121,19 @@ class DevnetReports(DevnetQueries):
             if not self._is_attached:
                 home = shlex.quote(str(self._kept / "home"))
                 report.notes.append(f"Resume its chain with: sequencer devnet --home {home}")
-        if self.saved_faults is not None:
-            report.notes += self.saved_faults.write(self._kept, _name_cause(report.findings))
-        elif self.replay_command is not None:
-            report.notes.append(f"Replay it with: {self.replay_command}")
+        cause = _name_cause(report.findings)
+        advice = self._advise(self._kept, cause)
+        self.failure = self.failure or Failure(self._kept, cause, advice)
+        report.notes += advice
         earlier = len(list(self._kept.glob("report*.html")))
         return write_report(report, self._kept / f"report{earlier or ''}.html")
+
+    def _advise(self, directory: Path, cause: str) -> list[str]:
+        """Save the faults, and return sentences with the commands that replay and shrink a failure."""
+        self._advised_command = self._origin.make_command()
+        if self.saved_faults is not None:
+            return self.saved_faults.write(directory, cause, self._advised_command)
+        return [] if self.seed is None else [f"Replay it with: {self._advised_command}"]
 
     def _add_bundles(self, report: Report) -> None:
         try:
@@ -133,7 +152,11 @@ class DevnetReports(DevnetQueries):
         """Keep the devnet with a report of a scenario's exception, unless an earlier failure has been reported."""
         self._has_failed = True
         if self._kept is not None:
-            return f"The devnet is kept in {self._kept}"
+            lines = [f"The devnet is kept in {self._kept}"]
+            if self._advised_command != self._origin.make_command():  # A later test of a shared devnet has failed.
+                directory = Path(mkdtemp(prefix="later-", dir=self._kept))
+                lines += self._advise(directory, _name_cause([_describe_exception(error)]))
+            return "\n".join(lines)
         report = self.make_report()
         report.findings = [_describe_exception(error)]
         report.add_diagnosis(self.diagnose_error(error))

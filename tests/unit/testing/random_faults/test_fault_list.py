@@ -3,7 +3,7 @@
 import pytest
 
 from sequencer.testing import Devnet, DevnetError
-from sequencer.testing.random_faults.fault_list import MAX_FILE_BYTES, Call, Step, read_lists
+from sequencer.testing.random_faults.fault_list import MAX_FILE_BYTES, Call, Step, count_faults, read_lists
 from sequencer.testing.random_faults.runner import FaultRunner
 
 PLAIN = "3.0 pause('val1')\n7.5 heal()\n"
@@ -16,7 +16,7 @@ def list_nodes(monkeypatch):
 
 def choose(tmp_path, text):
     (tmp_path / "faults.txt").write_text(text)
-    return FaultRunner(Devnet(), None).choose_steps(list, command="test", path=tmp_path / "faults.txt")
+    return FaultRunner(Devnet(), None).choose_steps(list, path=tmp_path / "faults.txt")
 
 
 @pytest.mark.parametrize(
@@ -56,6 +56,7 @@ def test_file_as_people_save_it_means_the_same(tmp_path, data):
         ("8 delay('val0', 5, to='val9')", "'val9' is unknown"),
         ("8 misbehave('val0', 'mine:Class')", "behaviour is unknown"),
         ("8 heal(wait=False)", "do not fit"),
+        ("8 end(9)", "no arguments"),
     ],
     ids=lambda value: value[:30],
 )
@@ -64,6 +65,22 @@ def test_bad_line_is_named_and_runs_nothing(tmp_path, monkeypatch, line, problem
     with pytest.raises(DevnetError, match=f"faults.txt, line 3: .*{problem}"):
         choose(tmp_path, PLAIN + line)
     assert not (tmp_path / "marker").exists()
+
+
+def test_step_after_the_end_is_refused(tmp_path):
+    with pytest.raises(DevnetError, match=r"line 2: this step follows end\(\)"):
+        choose(tmp_path, "1 end()\n2 kill('val0')")
+
+
+@pytest.mark.parametrize("text", ["", "# Cause of the failure: A\n", "---\n", "1 heal()\n2 end()"])
+def test_file_without_faults_is_refused_except_in_a_run_of_the_shrinker(tmp_path, monkeypatch, text):
+    with pytest.raises(DevnetError, match="has no faults"):
+        choose(tmp_path, text)
+    monkeypatch.setenv("SEQUENCER_FAULTS", str(tmp_path / "faults.txt"))
+    with pytest.raises(DevnetError, match="has no faults"):
+        choose(tmp_path, text)
+    monkeypatch.setenv("SEQUENCER_SHRINKING", "1")
+    assert count_faults(choose(tmp_path, text)) == 0
 
 
 def test_missing_or_huge_file_is_refused(tmp_path):
@@ -77,5 +94,5 @@ def test_variable_gives_each_call_its_own_list_and_replaces_the_argument(tmp_pat
     (tmp_path / "two.txt").write_text("1 kill('val0')\n---\n1 kill('val1')\n")
     monkeypatch.setenv("SEQUENCER_FAULTS", str(tmp_path / "two.txt"))
     devnet = Devnet()
-    lists = [FaultRunner(devnet, None).choose_steps(list, command="test", path=tmp_path / "none") for _ in range(3)]
+    lists = [FaultRunner(devnet, None).choose_steps(list, path=tmp_path / "none") for _ in range(3)]
     assert [[str(step.call) for step in steps] for steps in lists] == [["kill('val0')"], ["kill('val1')"], []]
