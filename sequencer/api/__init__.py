@@ -14,6 +14,7 @@ user_files           the one reader of users' files and standard input
 durable_files        writes that survive a power cut
 genesis_file, keys   the files that hold a genesis and private keys
 keyring              the user's named keys
+plain_values         the quick conversion of an option's plain value
 usage                the error for a wrong option, and the options that mean the same everywhere
 l1_urls              lists of L1 endpoints, and how to keep their secrets out of messages
 """

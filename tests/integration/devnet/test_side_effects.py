@@ -87,3 +87,17 @@ def test_unusable_option_is_refused_before_the_start(time: str, options: list[st
     with pytest.raises(DevnetError, match=options[0]) as raised:
         Devnet(options=options, time=time)
     assert raised.value.reason == "usage"
+
+
+def test_virtual_devnet_loads_neither_the_commands_nor_their_packages() -> None:
+    program = """
+import inspect, sys
+from sequencer.testing import Devnet
+for function in (Devnet, Devnet.client, Devnet.hold, Devnet.drop, Devnet.list_messages):
+    inspect.signature(function)
+with Devnet(1, "alpha", options=["--set", "log.level=info"], time="virtual", seed=1, strict=False):
+    print(*sys.modules)
+"""
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True, timeout=60).split()
+    assert "libp2p" in loaded
+    assert not {"sequencer.cli", "pydantic", "rich.console", "click"}.intersection(loaded)

@@ -1,22 +1,28 @@
 """Help, exit codes, error reporting and output formatting common to all commands."""
 
+import io
 import json
 import os
 import re
 import subprocess
 import sys
 from pathlib import Path
+from typing import Annotated, Literal
 
 import pytest
+import typer
+from typer.core import TyperCommand
 
 from sequencer import __version__
+from sequencer.api.plain_values import PlainValueCommand
 from sequencer.cli.common import get_reason, run_guarded
 from sequencer.cli.main import main
-from sequencer.cli.output import print_result
+from sequencer.cli.output import print_lines, print_result
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError, StoreError, VerificationError
 from tests.support.cli import list_commands
 
 SLOW_IMPORTS = {"trio", "libp2p", "httpx", "starlette", "h11", "nacl", "cryptography", "pyrsistent", "psutil"}
+SLOW_IMPORTS |= {"pydantic", "rich", "pytest"}
 
 
 def find_slow_imports(commands: list[list[str]]) -> set[str]:
@@ -27,11 +33,55 @@ def find_slow_imports(commands: list[list[str]]) -> set[str]:
 
 
 def test_help_loads_no_slow_modules() -> None:
-    assert find_slow_imports([[*path, "--help"] for path in list_commands()]) == set()
+    # typer converts the paths of `sequencer node` before it shows the help of a command below it.
+    assert find_slow_imports([[*path, "--help"] for path in list_commands()]) <= {"pydantic"}
 
 
-def test_slow_import_by_a_real_command_is_detected() -> None:
-    assert "trio" in find_slow_imports([["status", "--rpc", "http://127.0.0.1:1"]])
+def test_short_commands_load_only_the_slow_modules_of_the_sdk() -> None:
+    node = ["--rpc", "http://127.0.0.1:1"]
+    commands = [["status", *node], ["account", "send", "--to", "bob", "--amount", "1", "--nonce-key", "2", *node]]
+    assert find_slow_imports(commands) == {"trio", "h11", "nacl", "cryptography"}
+
+
+def test_fault_command_loads_no_slow_modules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    assert find_slow_imports([["fault", "pause", "val0"]]) == set()
+
+
+@pytest.mark.parametrize("value", ["0", "1", "007", "16", "17", "-1", "+3", "1.0", "", "\u0663", "9" * 30, "core"])
+def test_plain_values_get_the_results_and_the_errors_of_typer(value: str) -> None:
+    def command(
+        text: str | None = None,
+        texts: list[str] | None = None,
+        choice: Literal["core", "1"] | None = None,
+        number: Annotated[int, typer.Option(min=1, max=16)] = 1,
+        digit: Annotated[str, typer.Option(pattern="^[0-9]$")] = "1",
+    ) -> None: ...
+
+    def parse(cls: type[TyperCommand], option: str) -> object:
+        app = typer.Typer(add_completion=False)
+        app.command(cls=cls)(command)
+        try:
+            return typer.main.get_command(app).make_context("command", [f"{option}={value}"]).params
+        except typer.TyperException as error:
+            return error.format_message()
+
+    for option in ("--text", "--texts", "--choice", "--number", "--digit"):
+        assert parse(PlainValueCommand, option) == parse(TyperCommand, option)
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "variable", "expected"),
+    [(True, "OTHER", "\x1b[31m\x1b[1mstop\x1b[0m\n"), (True, "NO_COLOR", "stop\n"), (False, "OTHER", "stop\n")],
+)
+def test_only_a_terminal_gets_colours(
+    is_terminal: bool, variable: str, expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "environ", {variable: "1"})
+    stream = io.StringIO()
+    stream.isatty = lambda: is_terminal
+    print_lines(["stop"], "bold red", stream)
+    assert stream.getvalue() == expected
 
 
 @pytest.mark.parametrize("path", list(list_commands()), ids=" ".join)

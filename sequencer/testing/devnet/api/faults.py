@@ -1,13 +1,14 @@
 """Inject faults into a devnet, and heal it."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Literal, Unpack
+from typing import Literal, Unpack
 
+from p2p.lazy_imports import defer_imports
 from sequencer.testing.devnet.api.reports import DevnetReports
 from sequencer.testing.devnet.recovery import Recovery
 from sequencer.testing.devnet.waiting import wait_until
 
-if TYPE_CHECKING:
+with defer_imports("sequencer.testing.devnet.message_faults"):
     from sequencer.testing.devnet.message_faults import Criteria, MessageFault, Predicate
 
 

@@ -1,13 +1,9 @@
 """Wait until the nodes of a devnet have advanced."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from sequencer.testing.devnet.api.reports import DevnetReports
 from sequencer.testing.devnet.waiting import wait_for_nodes
-
-if TYPE_CHECKING:
-    pass
 
 
 class DevnetWaits(DevnetReports):
