@@ -25,6 +25,7 @@ from sequencer.protocol.signing import SignatureKind
 from sequencer.testing.byzantine.behaviour import Behaviour, get_own_proposal, get_own_vote
 from sequencer.testing.byzantine.executors import STOLEN_GWEI, THIEF, ExecutorBehaviour, get_own_attestations
 from sequencer.testing.byzantine.host import Effect, Event, FollowerRequest, FollowerResponse
+from sequencer.testing.byzantine.seen_bundles import SeenBundle, list_bundles
 
 __all__ = [
     "STOLEN_GWEI",
@@ -46,6 +47,7 @@ __all__ = [
     "MessageReceived",
     "Proposal",
     "RootAttestation",
+    "SeenBundle",
     "Send",
     "SignatureKind",
     "SyncRequest",
@@ -57,4 +59,5 @@ __all__ = [
     "get_own_attestations",
     "get_own_proposal",
     "get_own_vote",
+    "list_bundles",
 ]

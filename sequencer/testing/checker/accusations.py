@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from sequencer.node.home.config_file import CONFIG_FILE
 from sequencer.node.home.home import compute_peer_ids, get_advertised_address, get_p2p_addresses, read_home
@@ -22,12 +22,17 @@ class Accusation(NamedTuple):
 
 def list_evidence(witness: str, url: str) -> Iterator[Accusation]:
     """Yield a node's evidence against validators, or raise `CallError`. An executor's disputes are alarms instead."""
+    for evidence in iterate_evidence(url):
+        if accused := evidence.get("validator"):
+            detail = f"{witness} has evidence that {accused} {evidence['offence']} ({evidence['rule']})"
+            yield Accusation(accused, "agreement", detail)
+
+
+def iterate_evidence(url: str) -> Iterator[dict[str, Any]]:
+    """Yield all of a node's evidence and disputes, or raise `CallError`."""
     first_index = 0
     while page := call(url, "seq_getEvidence", **{"from": first_index}):
-        for evidence in page:
-            if accused := evidence.get("validator"):
-                detail = f"{witness} has evidence that {accused} {evidence['offence']} ({evidence['rule']})"
-                yield Accusation(accused, "agreement", detail)
+        yield from page
         first_index = page[-1]["index"] + 1
 
 

@@ -51,6 +51,14 @@ def read_disconnections(home: Path, peer: str) -> dict[str, str]:
     return reasons
 
 
+def has_installed_snapshot(home: Path) -> bool:
+    """Return whether a node's log says that it has skipped blocks, or has downloaded its rollup's state."""
+    from sequencer.node.monitoring.logs import EVENT_LOG_FILE
+
+    lines = (*_read_lines(home, f"{EVENT_LOG_FILE}.1"), *_read_lines(home, EVENT_LOG_FILE))
+    return any('"snapshot_installed"' in line or '"rollup_state_downloaded"' in line for line in lines)
+
+
 def read_last_output(home: Path) -> str:
     """Return a node's last plain lines as one. They include the error with which it has exited."""
     lines = [line for line in _read_lines(home) if not _parse_event(line) and not line.startswith(LIMITS_PREFIX)]

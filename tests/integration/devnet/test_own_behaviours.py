@@ -10,12 +10,10 @@ import pytest
 
 from sequencer import sdk
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.host.events import ItemsSubmitted
 from sequencer.testing import Checker, Devnet, DevnetError, wait_until
 from sequencer.testing.behaviours import (
     Behaviour,
     Effect,
-    Event,
     ExecutorBehaviour,
     FollowerResponse,
     SyncResponse,
@@ -107,28 +105,12 @@ def guide_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[st
     sys.modules.pop("guide_behaviours", None)
 
 
-def test_client_of_the_guide_submits_to_the_byzantine_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    behaviour, *_ = read_blocks("byzantine-nodes", "Write a behaviour", "python")
+def test_censor_of_the_guide_takes_only_the_bundles_of_others() -> None:
     (script,) = read_blocks("byzantine-nodes", "Send transactions to a Byzantine node", "python")
-    (tmp_path / "slow_voter.py").write_text(behaviour)
-    monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setenv("SEQUENCER_TIME", "virtual")
-    monkeypatch.setenv("SEQUENCER_SEED", "1")
-    submissions = []
-
-    def record_submission(self: Behaviour, event: Event) -> bool:
-        if isinstance(event, ItemsSubmitted):
-            submissions.append(event)
-        return True
-
-    names: dict[str, Any] = {}
-    try:
-        monkeypatch.setattr("slow_voter.SlowVoter.on_event", record_submission)
-        exec(script, names)
-    finally:
-        sys.modules.pop("slow_voter", None)
+    names: dict[str, Any] = {"__name__": "script"}
+    exec(script, names)
     assert names["receipt"].status is sdk.Status.COMMIT
-    assert submissions
+    assert names["batched_by"]["bob"] == "val3" != names["batched_by"]["alice"]
 
 
 @pytest.mark.release

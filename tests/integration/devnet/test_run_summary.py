@@ -41,9 +41,9 @@ def test_verdict_and_report_name_the_rollup_whose_executors_lie(
     with devnet, Checker(devnet, report=page):
         trio.run(pass_virtual_time, 2)
     verdict = read_verdict(capsys)
-    assert verdict == (
+    assert verdict.startswith(
         "Passed with exceptions: atomicity and progress were not guaranteed on gamma, "
-        "which lacked a majority of honest executors."
+        "which lacked a majority of honest executors; the first outcome on gamma that differs"
     )
     assert verdict in page.read_text()
 
