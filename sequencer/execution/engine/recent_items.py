@@ -9,7 +9,6 @@ from sequencer.execution.engine.explanations import AncestorWait, ExplanationTab
 from sequencer.execution.engine.history import StateVersion
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
-from sequencer.protocol.results.executed import VerdictPath
 
 
 class RecentItems:
@@ -21,8 +20,6 @@ class RecentItems:
         for height in decided:
             self.outcomes.append(height)
         self.explanations = ExplanationTable()
-        self.verdict_paths = dict.fromkeys(VerdictPath, 0)
-        """The number of bundles that have taken each path since this state was loaded."""
 
     def advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:
         """Record which items the next block has decided, and which it has left pending."""
@@ -30,8 +27,6 @@ class RecentItems:
         self.outcomes.append(decided_height)
         for item in decided:
             self.explanations.add(item)
-            if item.verdict_path is not None:
-                self.verdict_paths[item.verdict_path] += 1
 
     def get_pending(self, item_id: Digest) -> PendingRecord | None:
         """Return the item's record if it is undecided."""

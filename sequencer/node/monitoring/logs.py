@@ -20,6 +20,8 @@ from structlog.typing import EventDict, FilteringBoundLogger
 from sequencer.node.store.disk import wrap_os_errors
 
 EVENT_LOG_FILE = "events.jsonl"
+ABORT_LOG_FILE = "aborts.jsonl"
+LOGGED_HEIGHT_FILE = "logged_height"
 MAX_LOG_BYTES = 16 << 20
 
 
@@ -31,6 +33,20 @@ class BestEffortHandler(RotatingFileHandler):
 
 
 @contextmanager
+def open_rotating_file(path: Path, max_bytes: int = MAX_LOG_BYTES) -> Iterator[logging.Logger]:
+    """Yield a logger that appends its messages to `path`, and rotates it to `path.1` at `max_bytes`."""
+    with wrap_os_errors("open", path):
+        handler = BestEffortHandler(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
+    output = logging.Logger(path.name)
+    output.addHandler(handler)
+    try:
+        yield output
+    finally:
+        with suppress(OSError):
+            handler.close()
+
+
+@contextmanager
 def open_log(
     path: Path, level: str = "info", max_bytes: int = MAX_LOG_BYTES, *, console: TextIO | None = None
 ) -> Iterator[FilteringBoundLogger]:
@@ -38,19 +54,12 @@ def open_log(
 
     Warnings and errors also go to `console` or else to standard error, where a service manager collects them.
     """
-    with wrap_os_errors("open", path):
-        handler = BestEffortHandler(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
-    output = logging.Logger(path.name)
-    output.addHandler(handler)
     console_handler = logging.StreamHandler(console)
     console_handler.setLevel(logging.WARNING)
-    output.addHandler(console_handler)
     processors = (add_log_level, _add_timestamp, JSONRenderer())
-    try:
+    with open_rotating_file(path, max_bytes) as output:
+        output.addHandler(console_handler)
         yield structlog.wrap_logger(output, processors, structlog.make_filtering_bound_logger(level)).bind()
-    finally:
-        with suppress(OSError):
-            handler.close()
 
 
 def _add_timestamp(logger: object, level: str, event: EventDict) -> EventDict:

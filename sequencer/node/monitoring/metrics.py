@@ -67,7 +67,6 @@ class NodeCollector(Collector):
         ):
             yield CounterMetricFamily(f"sequencer_{name}", description, value)
         yield _collect_events(replica.counters, network.counters, store.counters, *self.counters)
-        yield self._collect_verdict_paths()
         skew_ms = self.driver.clock.skew_ms
         skew = math.nan if skew_ms is None else skew_ms / 1000
         yield GaugeMetricFamily("sequencer_clock_skew_seconds", "Local clock minus block time.", skew)
@@ -79,13 +78,6 @@ class NodeCollector(Collector):
             yield from self._collect_bridge()
         description = "Lowest block height that a connected follower has requested."
         yield _make_gauge("follower_lowest_requested_height", description, "peer", self.followers.lowest_requested)
-
-    def _collect_verdict_paths(self) -> Metric:
-        description = "Bundles that executors' verdicts have decided: early ones, or else why not."
-        family = CounterMetricFamily("sequencer_verdict_paths", description, labels=["path"])
-        for path, count in self.replica.engine.state.items.verdict_paths.items():
-            family.add_metric([path.value], count)
-        return family
 
     def _collect_bridge(self) -> Iterator[Metric]:
         for name, description, key in (

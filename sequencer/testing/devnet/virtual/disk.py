@@ -16,14 +16,14 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from sequencer.node.monitoring.logs import EVENT_LOG_FILE
+from sequencer.node.monitoring.logs import ABORT_LOG_FILE, EVENT_LOG_FILE, LOGGED_HEIGHT_FILE
 from sequencer.node.store.block_store import INDEX_FILE
 from sequencer.testing.devnet.node_output import LOG_FILE
 
 SECTOR_BYTES = 512
 TAIL_BYTES = 4_096
-LOGS = (EVENT_LOG_FILE, LOG_FILE)
-"""The files that survive whole, because they explain a failure and no node reads them."""
+LOGS = (EVENT_LOG_FILE, ABORT_LOG_FILE, LOGGED_HEIGHT_FILE, LOG_FILE)
+"""The files that survive whole, because they explain a failure and decide nothing in the protocol."""
 _SQLITE_HEADER = b"SQLite format 3\0"
 _SQLITE_SUFFIXES = ("-wal", "-shm", "-journal")
 _ROCKSDB_MARKER = "CURRENT"
