@@ -60,7 +60,11 @@ async def test_R2_full_node_serves_the_synced_state_and_reports_pruned_history(
     await wait_for_height(node.homes, await get_height(node.homes, "val0"), "full")
 
     full = EthNode(node.homes, http, "full")
-    assert any(entry["event"] == "snapshot_installed" for entry in read_log(node.homes, "full"))
+    events = read_log(node.homes, "full")
+    *_, installed = (entry["height"] for entry in events if entry["event"] == "snapshot_installed")
+    recorded = [entry["height"] for entry in events if entry["event"] == "block_executed"]
+    later = [recorded_height for recorded_height in recorded if recorded_height > installed]
+    assert (recorded, later) == (sorted(set(recorded)), list(range(installed + 1, installed + 1 + len(later))))
     assert await full.call("eth_getStorageAt", logger, "0x0") == "0x" + WORD.hex()
     assert await full.call("eth_getBlockByNumber", "0x0", False) == await node.call("eth_getBlockByNumber", 0, False)
     for each in (node, full):
