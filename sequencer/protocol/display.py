@@ -7,7 +7,6 @@ shortened, and must not be parsed, hashed or compared.
 import dataclasses
 import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import datetime, timedelta
 from itertools import islice
 from typing import Any
 
@@ -35,14 +34,6 @@ def readable[ClassT: type](*first: str, hidden: Sequence[str] = ()) -> Callable[
         return cls
 
     return decorate
-
-
-def format_time(time_ms: int) -> str:
-    """Return a block's timestamp in UTC, as in `2030-01-31T23:59:59.250Z`."""
-    try:
-        return f"{(datetime(1970, 1, 1) + timedelta(milliseconds=time_ms)).isoformat(timespec='milliseconds')}Z"
-    except OverflowError:
-        return f"{time_ms} ms after 1970"
 
 
 def escape(text: str) -> str:

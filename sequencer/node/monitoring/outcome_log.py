@@ -19,11 +19,11 @@ from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.registry import Collector
 from structlog.typing import FilteringBoundLogger
 
+from sequencer.api.timestamps import format_time
 from sequencer.execution.atomicity.system_state import make_suspended_key
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.node.monitoring.logs import ABORT_LOG_FILE, LOGGED_HEIGHT_FILE, open_rotating_file
 from sequencer.node.store.disk import wrap_os_errors
-from sequencer.protocol.display import format_time
 from sequencer.protocol.items.attestation import AttestationKind
 from sequencer.protocol.items.item import SYSTEM_ITEM_KIND, ItemKind
 from sequencer.protocol.items.leaves import get_envelope_kind

@@ -1,16 +1,16 @@
 """The logs and the metrics of every kind of node say what became of each bundle, exactly once."""
 
 import json
-import time
 from collections import Counter
 
 import pytest
 
 from sequencer import sdk
+from sequencer.api.timestamps import format_time
 from sequencer.node.monitoring.logs import ABORT_LOG_FILE, EVENT_LOG_FILE
 from sequencer.node.monitoring.outcome_log import MAX_WARNINGS_PER_MINUTE
-from sequencer.protocol.display import format_time
 from sequencer.testing import wait_until
+from tests.support.waiting import wait_virtual_time
 
 NODES = ("val0", "gamma-0", "full0")
 virtual_devnet = pytest.mark.devnet(1, "alpha,gamma:executors=1", full_nodes=1, time="virtual", seed=1)
@@ -115,7 +115,7 @@ def test_restarts_neither_repeat_nor_lose_a_block(devnet):
         catch_up(devnet)
         for node in NODES:  # A node that stores a block and dies has not recorded it.
             devnet.stall_writes(node)
-            time.sleep(1)
+            wait_virtual_time(1)
             devnet.kill(node)
             devnet.restart(node)
         devnet.heal()
