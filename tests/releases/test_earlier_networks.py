@@ -154,7 +154,7 @@ def test_U8_never_run_nodes_follow_a_plan_and_then_commit_the_bundle_that_was_pe
         assert network.get_receipt(bundle)["status"] == "pending"
         with new.start("node", "--home", "net/gamma-0"):
             assert network.wait_for_outcome(bundle) == "committed"
-            assert 'set("kv/sold", 1)' in new.run_python(
+            assert 'transfer("silver", ' in new.run_python(
                 "-m", "sequencer", "bundle", "trace", bundle, "--rpc", network.url
             )
             again = new.run("bundle", "send", SWAP, *keys, "--rpc", network.url, codes=[1])

@@ -22,6 +22,5 @@ def test_stranger_cannot_make_the_swap_of_the_readme_commit_again(tmp_path: Path
     with Devnet(1, "alpha,gamma:transfer:executors=1", time="virtual", seed=1) as devnet:
         bob = json.loads(run_cli(devnet, "account", "balance", "bob", "--json").stdout)["address"]
         assert send(swap) == "committed"
-        assert delete("kv/sold") == "committed"
         assert delete(f"nonce/{bob.removeprefix('0x').lower()}").startswith("NO:gamma:BAD_KEY")
         assert send(swap) == "NO:gamma:WRONG_NONCE@legs[1].conditions[0]"

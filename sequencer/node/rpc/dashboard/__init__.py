@@ -2,7 +2,7 @@
 
 The dashboard's JavaScript modules read the chain through `POST /`, `POST /evm/<name>` and `GET /metrics` of the server
 that sent them. They create elements only through `dom.js`, which inserts every value as text. Only `vocabulary.js` and
-`signatures.json` are generated.
+`signatures.json` are generated, and `checksums` is computed for each request.
 """
 
 from collections.abc import Sequence
@@ -17,6 +17,7 @@ from sequencer.node.rpc.dashboard.vocabulary import encode_signatures, make_voca
 
 DASHBOARD_PATH = "/dashboard"
 SIGNATURES_PATH = f"{DASHBOARD_PATH}/signatures.json"
+CHECKSUMS_PATH = f"{DASHBOARD_PATH}/checksums"
 CONTENT_SECURITY_POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
     "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"

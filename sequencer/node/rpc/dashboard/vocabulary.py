@@ -7,6 +7,7 @@ from functools import cache
 from sequencer.api.contracts.abis import AbiMember
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ABORT_SENTENCES, FAILURE_PHRASES, TIMEOUT_SENTENCES
+from sequencer.node.rpc.dashboard.checksums import MAX_CHECKSUMS
 
 
 @cache
@@ -18,7 +19,7 @@ def make_vocabulary_module() -> bytes:
         "TIMEOUT_SENTENCES": TIMEOUT_SENTENCES,
     }
     lines = [f"export const {name} = new Map({json.dumps([*table.items()])});\n" for name, table in tables.items()]
-    return "".join(lines).encode()
+    return "".join([*lines, f"export const MAX_CHECKSUMS = {MAX_CHECKSUMS};\n"]).encode()
 
 
 def encode_signatures(signatures: Iterable[AbiMember]) -> bytes:

@@ -48,9 +48,24 @@ class SampleSender:
         """What has happened to each sample that has been lost since the latest one was sent."""
 
     def take_rollups(self, legs: Legs, should_commit: bool) -> list[Rollup]:
-        """Return the rollup of each leg of a button's next bundle."""
-        turn, index = divmod(self._counts[should_commit], len(legs.groups))
+        """Return the rollup of each leg of a button's next bundle, and move that button on."""
+        rollups = self._get_next_rollups(legs, should_commit)
         self._counts[should_commit] += 1
+        return rollups
+
+    def describe_next(self) -> dict[str, list[str]] | None:
+        """Return the names of the rollups of each button's next bundle, or None if no rollup can take one."""
+        try:
+            legs = Legs(self._genesis)
+        except LocalError:
+            return None
+        return {
+            outcome: list(dict.fromkeys(rollup.name for rollup in self._get_next_rollups(legs, outcome == "commit")))
+            for outcome in ("commit", "abort")
+        }
+
+    def _get_next_rollups(self, legs: Legs, should_commit: bool) -> list[Rollup]:
+        turn, index = divmod(self._counts[should_commit], len(legs.groups))
         group = sorted(legs.groups, key=_is_embedded)[index]
         first = group[turn % len(group)]
         second = group[(turn + 1) % len(group)]

@@ -10,7 +10,7 @@ pytest.importorskip("playwright", reason="needs `uv sync --group browser`")
 from playwright.sync_api import expect
 
 from sequencer.cli.commands.bundle import EXAMPLE_DRAFT
-from sequencer.sdk import Account, BundleBuilder, operation
+from sequencer.sdk import Account, BundleBuilder, format_address, operation
 from sequencer.testing import Devnet, wait_until
 from tests.support.browser import get_field, get_row, search
 from tests.support.devnet import start_devnet
@@ -19,7 +19,7 @@ from tests.support.tools import TOOL_PATH, needs_chromium, needs_engine, needs_f
 
 pytestmark = [needs_chromium, pytest.mark.release]
 
-PAYEE = "0x" + "bb" * 20
+PAYEE = format_address(b"\xbb" * 20)
 
 
 @contextmanager
@@ -86,9 +86,10 @@ def test_bridge(page, tmp_path, monkeypatch):
                 f"{int(status['ether_deposited']) // 10**9:,} ether",
             ]
 
+        contract = devnet.call("val0", "seq_bridgeStatus")["contract"]
         for _ in across_restart(page, devnet):
             wait_until(agrees, 60, "the bridge's status")
-            expect(page.locator("#bridge")).to_contain_text(devnet.call("val0", "seq_bridgeStatus")["contract"])
+            expect(page.locator("#bridge")).to_contain_text(format_address(bytes.fromhex(contract[2:])))
 
 
 def test_secured_rollup(page, tmp_path):
@@ -173,3 +174,27 @@ def test_rollup_with_several_executors(page, tmp_path):
             search(page, "bob")
             balances = process.run_json("account", "balance", "bob")
             expect(page.locator("#details")).to_contain_text(f"gammasilver{int(balances['gamma/silver']):,}")
+
+
+def test_epochs_and_solvency(page, tmp_path):
+    options = ("--validators", "1", "--rollups", "alpha", "--epoch-seconds", "5")
+    with open_devnet(page, tmp_path, *options) as (_, devnet):
+        expect(page.locator("#epochs tbody tr").first).to_be_visible()
+
+        def agrees():
+            # Each epoch changes both cards, so the node is asked again.
+            solvency = devnet.call("val0", "seq_getSolvency")
+            (gold,) = (asset for asset in solvency["assets"] if asset["asset"] == "gold")
+            amounts = [gold[name] for name in ("supply", "balances", "in_transit", "withdrawn", "remainder", "claims")]
+            epoch, height, _, change = page.locator("#epochs tbody tr").first.locator("td").all_inner_texts()
+            return (
+                (epoch, height, change) == (str(solvency["epoch"] + 1), str(solvency["height"] + 1), "no change")
+                and f"At the end of epoch {solvency['epoch']}," in page.locator("#solvency").inner_text()
+                and page.locator("#solvency tr", has_text="gold").locator("td").all_inner_texts()
+                == ["gold", *(f"{int(amount):,}" for amount in amounts), "equals the supply"]
+            )
+
+        for _ in across_restart(page, devnet):
+            expect(page.locator("#epochs tbody tr").first).to_be_visible()
+            wait_until(agrees, 60, "the cards of epochs and solvency")
+            expect(page.locator("#next-epoch")).to_have_text("Committee of the next epoch: no change.")

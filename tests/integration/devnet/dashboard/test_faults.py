@@ -101,10 +101,11 @@ def test_node_that_is_cut_off_speaks_only_of_itself_and_shows_its_old_state_on_r
     url = f"{devnet.get_url('val0')}/dashboard"
     devnet.partition("val0")
     page.goto(f"{url}#alice")
-    expect(page.locator("#details")).to_contain_text("allow_stale=true")
+    expect(page.locator("#details h2")).to_have_text("Unavailable")
     search(page, str(devnet.get_height("val0") + 1))
     expect(page.locator("#details")).to_contain_text("above this node's latest height")
-    page.goto(f"{url}?allow_stale=true#alice")
+    search(page, "alice")
+    page.get_by_role("link", name="Show its old state").click()
     expect(get_field(page, "Name")).to_have_text("alice")
 
 

@@ -26,6 +26,7 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.sdk import format_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
 from tests.support.browser import search
@@ -36,6 +37,7 @@ from tests.support.tools import SOLC, TOOL_PATH, needs_chromium, needs_foundry, 
 pytestmark = needs_chromium
 
 PAYEE = b"\xbb" * 20
+SHORT_PAYEE = format_address(PAYEE)[:10]
 ORDERS = {"name": "orders", "type": "tuple[]", "components": [{"type": "string"}, {"type": "int8[2]"}]}
 ORDERS_ABI = [{"type": "function", "name": "place", "inputs": [ORDERS, {"type": "bytes2"}, {"type": "bool"}]}]
 HOSTILE_TEXT = '<img id="injected" src=x onerror=alert(1)>'
@@ -84,7 +86,7 @@ async def bridge_tokens(url: str) -> tuple[str, SignedItem, SignedItem]:
         await client.wait(committed)
         await client.submit(aborted := await client.sign_bundle([burn, wrong_claim, claim]))
         await client.wait(aborted)
-    return f"0x{token.hex()}", committed, aborted
+    return format_address(token), committed, aborted
 
 
 async def deploy_remotely(url: str) -> SignedItem:
@@ -118,7 +120,7 @@ def test_search_finds_a_block_by_height_and_by_hash(network: DevnetProcess, page
     expect(page.locator("#details")).to_contain_text(digest)
     expect(page.locator("#nodes .vote").first).to_be_visible()
     search(page, "0x" + "0" * 64)
-    expect(page.locator("#details h2")).to_have_text("Not found")
+    expect(page.locator("#details h2")).to_have_text("Unknown")  # A validator lacks the balances on gamma.
     search(page, digest)
     expect(page.locator("#details h2")).to_have_text("Sequencer block 1")
 
@@ -170,7 +172,7 @@ def test_quick_start_can_be_followed_from_a_shortened_id_to_the_balances(network
     details = page.locator("#details")
     page.goto(network.ready["dashboard"])
     search(page, aborted[:10])
-    lines = ['transfer("gold", bob, 7)', "nonce of bob is 0", "expected 0, got 1", "transfer(", 'set("kv/sold", 1)']
+    lines = ['transfer("gold", bob, 7)', "nonce of bob is 0", "expected 0, got 1", "transfer("]
     expect(details.locator(".lines li")).to_contain_text(lines)
     details.get_by_role("link", name=balances["address"]).click()
     expect(details.locator("h2")).to_have_text("Account")
@@ -184,7 +186,7 @@ def test_quick_start_can_be_followed_from_a_shortened_id_to_the_balances(network
 @pytest.mark.release
 def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network: DevnetProcess, page: Page) -> None:
     token, committed, aborted = trio.run(bridge_tokens, network.ready["rpc"])
-    sender = f"0x{get_address(derive_key(1)).hex()}"
+    sender = format_address(get_address(derive_key(1)))
     receipt = network.call(
         f"{network.ready['rpc']}/evm/evm-b", "eth_getTransactionReceipt", hash=f"0x{committed.hashes[1].hex()}"
     )
@@ -205,13 +207,13 @@ def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network
     expect(articles).to_have_count(2)
     for text in (f"Sender{sender}", f"Target{token}", f"Gas{int(receipt['gasUsed'], 16):,} of 200,000"):
         expect(articles.last).to_contain_text(text)
-    expect(articles.last.locator(".calls li")).to_contain_text(["claim(chainId: 901, to: 0xbbbbbbbb)", "take("])
-    expect(articles.last.locator(".logs li")).to_contain_text(["Taken(", "to: 0xbbbbbbbb, value: 70)"])
+    expect(articles.last.locator(".calls li")).to_contain_text([f"claim(chainId: 901, to: {SHORT_PAYEE})", "take("])
+    expect(articles.last.locator(".logs li")).to_contain_text(["Taken(", f"to: {SHORT_PAYEE}, value: 70)"])
 
     articles.last.get_by_role("link", name=token).click()
     expect(title).to_have_text("Address")
     expect(articles.locator("h3")).to_have_text(["evm-a", "evm-b"])
-    expect(articles.last).to_contain_text(f"Created by0x{CREATE2_DEPLOYER.hex()}")
+    expect(articles.last).to_contain_text(f"Created by{format_address(CREATE2_DEPLOYER)}")
     expect(articles.last.locator("tbody .status")).to_have_text(["failed", "failed", "succeeded", "succeeded"])
 
     for query, expected in (

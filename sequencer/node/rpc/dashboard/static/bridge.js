@@ -1,13 +1,15 @@
 // Shows what the log has learned from the settlement contract. The section stays hidden on a network without an L1.
 
-import { code, formatNumber, heightLink, html, render, statusLabel, table } from "./dom.js";
-import { call } from "./rpc.js";
+import { addChecksums } from "./addresses.js";
+import { addressCode, code, formatNumber, heightLink, html, render, statusLabel, table } from "./dom.js";
+import { call, ifNotFound } from "./rpc.js";
 
 const GWEI_PER_ETHER = 1_000_000_000n;
 const PROBLEM_LABELS = { freeze_near: "Freeze is near", inbox_stuck: "Inbox stuck", checkpoints_stuck: "Checkpoints stuck" };
 
 export async function updateBridge({ status }) {
-  const bridge = await call("seq_bridgeStatus");
+  const bridge = await call("seq_bridgeStatus").catch(ifNotFound(null));
+  if (!bridge) return;
   const { problems } = status;
   const own = Object.entries(problems).filter(([problem]) => problem in PROBLEM_LABELS);
   document.getElementById("bridge-section").hidden = false;
@@ -26,7 +28,7 @@ export async function updateBridge({ status }) {
     ),
     ...describeBackings(bridge),
     ...own.map(([problem, text]) => html("p", { class: "note" }, code(problem), ` ${text}`)),
-    html("p", { class: "note" }, "Contract ", code(bridge.contract), ` on chain ${bridge.l1_chain_id}. `,
+    html("p", { class: "note" }, "Contract ", await addChecksums(addressCode(bridge.contract)), ` on chain ${bridge.l1_chain_id}. `,
       bridge.is_frozen ? "Ether transfers above the anchored height are void." : "Only finalized L1 blocks count."),
   );
 }

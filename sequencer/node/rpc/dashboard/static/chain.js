@@ -4,7 +4,7 @@ import { listChains } from "./evm.js";
 import { findFailedChain, isDiscarded, mayBePublished, ranOnChains } from "./outcomes.js";
 import { explainAbortKind } from "./reasons.js";
 import { call, readHistogram } from "./rpc.js";
-import { describeStatus } from "./trace.js";
+import { describeStatus, describeWait } from "./trace.js";
 
 /** Of older blocks, the page reads only the latest that have transactions. */
 const MAX_CATCH_UP_BLOCKS = 300;
@@ -82,6 +82,8 @@ export class Chain {
   /** The last height that was read, and the local time at which it last grew. */
   height = 0;
   advancedAt = performance.now();
+  /** Whether the node has certified a block since the page was loaded. Until then, its chain may have stopped long ago. */
+  hasAdvanced = false;
   /** The result of seq_votes. */
   views = [];
   /** The latest blocks, as {height, epoch, view}. */
@@ -109,6 +111,7 @@ export class Chain {
     if (this.committee?.epoch !== status.epoch) this.committee = await call("seq_validators", { epoch: status.epoch });
     this.views = (await call("seq_votes")).filter(({ epoch }) => epoch === status.epoch);
     if (status.revert_count !== this.status?.revert_count) await this.#forgetDiscarded(status);
+    this.hasAdvanced ||= status.certified_height > this.status?.certified_height;
     this.status = status;
     const last = Math.min(status.height, status.certified_height);
     const next = this.height + 1;
@@ -118,15 +121,17 @@ export class Chain {
     const { blocks } = await call("seq_getBlocks", { from, until: last + 1 });
     for (const block of blocks) await this.#add(block);
     await this.#nameFailedChains(next);
-    await this.#markPublished().catch(() => {}); // A node that is behind refuses, and is asked again.
+    await this.#readReceipts().catch(() => {}); // A node that is behind refuses, and is asked again.
   }
 
-  async #markPublished() {
-    const unchecked = this.activeBlocks.flatMap((block) => block.transactions).filter((each) => !each.isChecked && mayBePublished(this.status, each));
-    for (const transaction of unchecked.slice(-MAX_EXPLAINED)) {
+  /** Learns what the latest pending bundles wait for, and which commits have only published their bundles. */
+  async #readReceipts() {
+    const needsReceipt = (each) => each.status === "pending" || (!each.isChecked && mayBePublished(this.status, each));
+    for (const transaction of this.activeBlocks.flatMap((block) => block.transactions).filter(needsReceipt).slice(-MAX_EXPLAINED)) {
       const receipt = await call("seq_getBundleReceipt", { id: transaction.id });
-      transaction.isChecked = true;
-      if (receipt.status === "committed") transaction.status = describeStatus(receipt);
+      transaction.isChecked = transaction.status !== "pending";
+      if (receipt.status === "pending") transaction.wait = describeWait(receipt);
+      else if (receipt.status === "committed" && transaction.isChecked) transaction.status = describeStatus(receipt);
     }
   }
 

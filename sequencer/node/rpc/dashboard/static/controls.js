@@ -1,6 +1,6 @@
 // The buttons that send sample bundles and inject faults. Only a devnet's control server enables them.
 
-import { html, render } from "./dom.js";
+import { html, note, render } from "./dom.js";
 import { call } from "./rpc.js";
 
 export const hasControls = !document.getElementById("controls").hidden;
@@ -33,7 +33,10 @@ export function startControls(onDone) {
   });
 }
 
-export function renderControls({ nodes } = { nodes: [] }) {
+const describeSamples = ({ commit, abort }) =>
+  note(`The next bundle that commits uses ${commit.join(" and ")}, and the next that aborts uses ${abort.join(" and ")}.`);
+
+export function renderControls({ nodes, next_samples: samples } = { nodes: [] }) {
   const group = (title, ...buttons) => html("div", { class: "group" }, html("h2", {}, title), buttons);
   const validators = nodes.filter(({ role }) => role === "validator").map(({ name }) => name);
   const half = Math.ceil(validators.length / 2);
@@ -42,6 +45,7 @@ export function renderControls({ nodes } = { nodes: [] }) {
     "controls",
     group("Send a bundle", button("That commits", "sample_send", { outcome: "commit" }), button("That aborts", "sample_send", { outcome: "abort" })),
     group("Network", button("Partition", "fault_partition", { groups }, validators.length > 1), button("Heal", "fault_heal", {}, !nodes.some(({ state }) => state === "starting"))),
+    samples && describeSamples(samples),
   );
 }
 

@@ -112,7 +112,7 @@ export function drawVotes({ status, views, blocks, committee }, { index, name },
     const dot = leader === index && svg("circle", { class: "leader", cx: x + size / 2, cy: size / 2, r: 2.5 });
     parts.push(svg("a", { href: height ? searchUrl(height) : false, tabindex: -1 }, cell, dot));
   }
-  return svg("svg", { width: SHOWN_VIEWS * VOTE_SIZE, height: size }, parts);
+  return svg("svg", { width: SHOWN_VIEWS * VOTE_SIZE, height: size, viewBox: `0 0 ${SHOWN_VIEWS * VOTE_SIZE} ${size}` }, parts);
 }
 
 /** Draws values from left to right, on a scale from zero to their maximum. */

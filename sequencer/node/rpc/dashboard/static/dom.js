@@ -56,8 +56,9 @@ export const code = (text) => html("code", {}, text);
 export const heightLink = (height) => html("a", { href: searchUrl(height) }, height);
 export const hashLink = (hash) => html("a", { href: searchUrl(hash), title: hash }, code(shorten(hash)));
 export const statusLabel = (status, text = status) => html("span", { class: `status ${status}` }, text);
-export const addressLink = (address, isShort = false) =>
-  html("a", { href: searchUrl(address), title: address }, code(isShort ? shorten(address) : address));
+/** Pass the finished content through `addChecksums`. */
+export const addressCode = (address, isShort = false) => html("code", { "data-address": address }, isShort ? shorten(address) : address);
+export const addressLink = (address, isShort = false) => html("a", { href: searchUrl(address) }, addressCode(address, isShort));
 export const note = (...children) => html("p", { class: "note" }, children);
 
 export const noteOmitted = (shown, total, what, end = "first") =>

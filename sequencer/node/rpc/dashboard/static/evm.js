@@ -3,6 +3,7 @@
 import { isKnownCall, showBytes, showCustomError, showInput, showLog, showOutput } from "./abi.js";
 import { hasControls } from "./controls.js";
 import { addressLink, code, formatNumber, hashLink, html, listFields, note, noteOmitted, searchUrl, statusLabel, table } from "./dom.js";
+import { noteFailure } from "./failures.js";
 import { call } from "./rpc.js";
 
 const MAX_ADDRESS_TRANSACTIONS = 10;
@@ -44,20 +45,25 @@ export async function describeAccount(name, address) {
   const [balance, nonce, bytecode, creation, page] = await Promise.all([
     ...["eth_getBalance", "eth_getTransactionCount", "eth_getCode"].map((method) => callChain(name, method, address, "latest")),
     // Only these two need old states, which a node may lack.
-    callChain(name, "ots_getContractCreator", address).catch(() => null),
+    callChain(name, "ots_getContractCreator", address).catch((error) => error),
     callChain(name, "ots_searchTransactionsBefore", address, 0, MAX_ADDRESS_TRANSACTIONS).catch((error) => error),
   ]);
   const fields = listFields({
     Balance: formatEther(balance),
     Nonce: formatQuantity(nonce),
     Code: bytecode === "0x" ? "none" : `${formatNumber(bytecode.length / 2 - 1)} bytes`,
-    "Created by": creation && [addressLink(creation.creator), " in ", hashLink(creation.hash)],
+    "Created by": bytecode !== "0x" && describeCreation(creation),
   });
   return html("article", {}, html("h3", {}, name), fields, describeHistory(name, page));
 }
 
+function describeCreation(creation) {
+  if (creation instanceof Error) return `unknown: ${creation.message}`;
+  return creation && [addressLink(creation.creator), " in ", hashLink(creation.hash)];
+}
+
 function describeHistory(name, page) {
-  if (page instanceof Error) return note(`The node cannot list the transactions: ${page.message}.`);
+  if (page instanceof Error) return noteFailure("The node cannot list the transactions", page);
   if (!page.txs.length) return note("No transaction involves this address.");
   const shown = page.txs.slice(0, MAX_ADDRESS_TRANSACTIONS);
   const isComplete = page.lastPage && shown.length === page.txs.length;
@@ -87,28 +93,38 @@ export async function describeEvmTransaction(chains, name, hash) {
   const transaction = await callChain(name, "eth_getTransactionByHash", hash);
   if (!transaction) return null;
   const receipt = await callChain(name, "eth_getTransactionReceipt", hash);
+  if (!receipt) return describeWaitingTransaction(transaction);
   const nameOf = (chainId) => chains.find((each) => Number(each.evm_chain_id) === Number(chainId)).name;
   const isEmbedded = chains.some((each) => each.name === name && each.kind === "embedded");
-  const { sourceTransaction: source, remoteTransactions: remotes = [] } = receipt ?? {};
+  const { sourceTransaction: source, remoteTransactions: remotes = [] } = receipt;
   const fields = listFields({
     Hash: code(hash),
-    Block: receipt && (isEmbedded ? blockLink(name, receipt.blockNumber) : formatQuantity(receipt.blockNumber)),
+    Block: isEmbedded ? blockLink(name, receipt.blockNumber) : formatQuantity(receipt.blockNumber),
     Source: source && [hashLink(source.hash), ` on ${nameOf(source.chainId)}, whose cross-chain calls this system transaction records`],
-    Sender: [addressLink(transaction.from), ` with nonce ${formatQuantity(transaction.nonce)}`],
-    Target: transaction.to ? addressLink(transaction.to) : ["a new contract", Number(receipt?.status) === 1 && [" at ", addressLink(receipt.contractAddress)]],
-    Value: formatEther(transaction.value),
-    Gas: receipt
-      ? `${formatQuantity(receipt.gasUsed)} of ${formatQuantity(transaction.gas)} at ${formatUnits(receipt.effectiveGasPrice, 9, "gwei")}`
-      : `at most ${formatQuantity(transaction.gas)}`,
+    ...listSignedFields(transaction, Number(receipt.status) === 1 && receipt.contractAddress),
+    Gas: `${formatQuantity(receipt.gasUsed)} of ${formatQuantity(transaction.gas)} at ${formatUnits(receipt.effectiveGasPrice, 9, "gwei")}`,
   });
-  if (!receipt) return fields;
   const tracerConfig = { allChains: isEmbedded || undefined, withLog: !Number(receipt.status) }; // Only the trace has the logs of an abort.
   const calls = await callChain(name, "debug_traceTransaction", hash, { tracer: "callTracer", tracerConfig }).then(
     (root) => drawCallTree(root, nameOf),
-    (error) => note(`There is no trace: ${error.message}.`),
+    (error) => noteFailure("The trace is missing", error),
   );
   const effects = await Promise.all(remotes.map((remote) => describeRemoteEffects(nameOf(remote.chainId), remote.hash)));
   return [fields, html("h4", {}, "Calls"), calls, html("h4", {}, "Logs"), listLogs(receipt), effects];
+}
+
+function listSignedFields({ from, nonce, to, value }, createdAddress) {
+  return {
+    Sender: [addressLink(from), ` with nonce ${formatQuantity(nonce)}`],
+    Target: to ? addressLink(to) : ["a new contract", createdAddress && [" at ", addressLink(createdAddress)]],
+    Value: formatEther(value),
+  };
+}
+
+/** Returns the fields of a result of eth_getTransactionByHash that is in no block yet. */
+export function describeWaitingTransaction(transaction) {
+  const { hash, gas } = transaction;
+  return listFields({ Hash: code(hash), Status: statusLabel("waiting"), ...listSignedFields(transaction), Gas: `at most ${formatQuantity(gas)}` });
 }
 
 /** Returns the fields of a transaction in an aborted wrapper, which has neither a receipt nor a trace. */

@@ -3,7 +3,7 @@
 import { updateBridge } from "./bridge.js";
 import { Chain } from "./chain.js";
 import { hasControls, renderControls, startControls } from "./controls.js";
-import { searchUrl } from "./dom.js";
+import { render, searchUrl } from "./dom.js";
 import { updateEpochs } from "./epochs.js";
 import { renderOverview } from "./overview.js";
 import { call, repeat } from "./rpc.js";
@@ -34,7 +34,12 @@ async function refreshCluster() {
 /** Keeps the card around the element with this id up to date, and marks it for as long as that fails. */
 function followCard(id, update, pauseMs = CARD_POLL_MS) {
   const card = document.getElementById(id).closest("section");
-  const mark = (isOutdated) => void card.classList.toggle("outdated", isOutdated);
+  const mark = (isOutdated) => {
+    card.classList.toggle("outdated", isOutdated);
+    // A card is hidden if there is nothing to show, which a failed request leaves open.
+    const unknown = [...document.querySelectorAll("section.outdated[hidden] h2")].map(({ textContent }) => textContent);
+    render("unloaded", unknown.length > 0 && `These cards are hidden, but may have content that cannot be loaded now: ${unknown.join(", ")}.`);
+  };
   repeat(() => update(chain).then(() => mark(Boolean(failure)), () => mark(true)), pauseMs);
 }
 
@@ -67,7 +72,7 @@ repeat(refresh, BLOCKS_POLL_MS);
 followSearchResult(chain);
 followCard("slashings", refreshStaking);
 followCard("epochs", updateEpochs, BLOCKS_POLL_MS);
-followCard("bridge", updateBridge); // The call fails on a network without an L1, where the card stays hidden.
+followCard("bridge", updateBridge);
 followCard("security", updateSecurity);
 followCard("solvency", updateSolvency);
 // A proxy may hide the metrics. The latency then stays blank, and the banner reports a node that is down.

@@ -162,7 +162,7 @@ function describeTrouble({ status, cluster }, nodes, troubled) {
 
 /** The page follows the most advanced node, so the network is live as long as that node advances. */
 function summarize(chain, nodes) {
-  const { status, committee, advancedAt } = chain;
+  const { status, committee, advancedAt, hasAdvanced } = chain;
   if (!status.problems) return ["slow", "Connecting", ""];
   const troubled = nodes.filter(({ tone }) => !["healthy", "unknown"].includes(tone));
   const details = describeTrouble(chain, nodes, troubled);
@@ -176,5 +176,6 @@ function summarize(chain, nodes) {
     return ["unhealthy", "No quorum", `${details} ${quorum}`];
   }
   if (isWaiting) return ["slow", "Waiting", `${details} No block has been certified for ${SLOW_SECONDS} s.`];
+  if (!hasAdvanced) return ["slow", "Connecting", details];
   return [details ? "slow" : "healthy", "Live", details || "Blocks are being finalized and certified."];
 }

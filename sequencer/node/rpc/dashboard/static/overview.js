@@ -1,7 +1,7 @@
 // Renders the parts of the page that follow the chain.
 
 import { drawBlocks, drawSparkline } from "./diagrams.js";
-import { formatNumber, hashLink, heightLink, html, note, render, renderCard, searchUrl, statusLabel, table } from "./dom.js";
+import { formatNumber, hashLink, heightLink, html, note, noteOmitted, render, renderCard, searchUrl, statusLabel, table } from "./dom.js";
 import { listChains } from "./evm.js";
 import { describeRole, isAmong, renderNodes, SLOW_SECONDS } from "./nodes.js";
 import { reasonLabel } from "./reasons.js";
@@ -26,9 +26,9 @@ export function renderOverview(chain, error) {
   render("blocks-note", explainBlocks(waiting.length), chain.cluster?.sample_errors.map((text) => html("span", { class: "failure reason" }, text)));
   const recent = chain.activeBlocks.flatMap((block) => block.transactions).slice(-RECENT_TRANSACTIONS).reverse();
   renderCard("transactions", recent.length, listTransactions(recent));
-  const reasons = [...chain.abortReasons].sort((a, b) => b[1] - a[1]).slice(0, TOP_REASONS);
-  const counts = reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × ${reason}`));
-  renderCard("aborts", reasons.length, counts, note(`Counted from height ${formatNumber(chain.firstHeight)}.`));
+  const reasons = [...chain.abortReasons].sort((a, b) => b[1] - a[1]);
+  const counts = reasons.slice(0, TOP_REASONS).map(([reason, count]) => html("div", {}, `${formatNumber(count)} × ${reason}`));
+  renderCard("aborts", reasons.length, counts, noteOmitted(TOP_REASONS, reasons.length, "reasons"), note(`Counted from height ${formatNumber(chain.firstHeight)}.`));
 }
 
 function explainBlocks(waitingCount) {
@@ -50,16 +50,16 @@ function renderEndpoints({ status, nodeUrl }) {
 export function listTransactions(transactions) {
   return table(
     ["Id", "Height", "Rollups", "Outcome"],
-    transactions.map(({ id, height, rollups, isDecrypted, status, reason, failedChain }) => [
+    transactions.map(({ id, height, rollups, isDecrypted, status, reason, failedChain, wait }) => [
       hashLink(id),
       heightLink(height),
       [...(rollups.length ? rollups : ["system"]).flatMap((name, index) => [index ? ", " : "", html("span", { class: "name" }, name)]), isDecrypted && " (decrypted)"],
-      [statusLabel(status), reason && reasonLabel(status, reason, failedChain)],
+      [statusLabel(status), reason && reasonLabel(status, reason, failedChain), status === "pending" && wait && html("span", { class: "reason" }, `It waits for ${wait}.`)],
     ]),
   );
 }
 
-function makeFigures({ status, committee, throughput, latencies, advancedAt }, error) {
+function makeFigures({ status, committee, throughput, latencies, advancedAt, hasAdvanced }, error) {
   const figure = (title, value, unit, footer) =>
     html("div", { class: "figure" }, html("h2", {}, title), html("strong", {}, error ? "–" : value), !error && [html("span", { class: "muted" }, unit), footer]);
   // Block time stops during a stall, so the seconds since the last block are added as idle ones.
@@ -70,7 +70,7 @@ function makeFigures({ status, committee, throughput, latencies, advancedAt }, e
   const reachable = committee.validators.filter(({ name }) => isAmong(status.connected, name)).length + (status.role === "validator");
   const upgrade = status.upgrade ? `, upgrade after epoch ${formatNumber(status.upgrade.last_epoch)}` : "";
   // Without new blocks, the node cannot tell whether the others have stopped or go on without it.
-  const isAdvancing = performance.now() - advancedAt < 1000 * SLOW_SECONDS;
+  const isAdvancing = hasAdvanced && performance.now() - advancedAt < 1000 * SLOW_SECONDS;
   const hasLatency = latencies.length > 0 && isAdvancing;
   return [
     figure("Height", formatNumber(status.height), "", note(`Epoch ${formatNumber(status.epoch)}, view ${formatNumber(status.view)}, certified ${formatNumber(status.certified_height)}${upgrade}`)),

@@ -2,14 +2,17 @@
 
 import { loadSignatures, showCustomError } from "./abi.js";
 import { accountLink, describeSequencerAccount, listNamedAccounts } from "./account.js";
+import { addChecksums, Mistyped, verifyChecksum } from "./addresses.js";
 import { readDecisions, readTransactions } from "./chain.js";
-import { addressLink, code, formatNumber, hashLink, html, listFields, note, noteOmitted, render, searchUrl, shortened, statusLabel, table } from "./dom.js";
-import { blockLink, describeAccount, describeAttempt, describeEvmBlock, describeEvmTransaction, listAllChains, listChains } from "./evm.js";
+import { hasControls } from "./controls.js";
+import { addressCode, code, formatNumber, hashLink, html, listFields, note, noteOmitted, render, searchUrl, shortened, statusLabel, table } from "./dom.js";
+import { blockLink, describeAccount, describeAttempt, describeEvmBlock, describeEvmTransaction, describeWaitingTransaction, listAllChains, listChains } from "./evm.js";
+import { noteFailure } from "./failures.js";
 import { findFailedChain, isDiscarded, mayBePublished, ranOnChains } from "./outcomes.js";
 import { listTransactions } from "./overview.js";
 import { explainReason, reasonLabel } from "./reasons.js";
 import { call, ifNotFound, NotFound, repeat } from "./rpc.js";
-import { describeStatus, describeTrace, fetchTrace, listLegLines } from "./trace.js";
+import { describeStatus, describeTrace, describeWait, fetchTrace, listLegLines } from "./trace.js";
 
 /** A search that takes longer than this says that it is running. */
 const PATIENCE_MS = 400;
@@ -73,8 +76,7 @@ async function runSearch(chain, patienceMs, show) {
   const showPartial = (content) => running === search && performance.now() - startedAt >= patienceMs && show("Searching…", content);
   const timer = setTimeout(showPartial, patienceMs + 1);
   const query = new URLSearchParams(`query=${location.hash.slice(1)}`).get("query").trim();
-  const result = await find(chain, query, showPartial).catch((error) =>
-    error instanceof NotFound ? ["Not found", error.message] : ["Unavailable", `The request failed: ${error.message}.`]);
+  const result = await find(chain, query, showPartial).then(finish).catch(describeError);
   clearTimeout(timer);
   if (running !== search) return;
   running = undefined;
@@ -82,8 +84,16 @@ async function runSearch(chain, patienceMs, show) {
   else show(...result);
 }
 
+const finish = async (found) => (found instanceof Redirect ? found : [found[0], await addChecksums(found.slice(1))]);
+
+function describeError(error) {
+  if (error instanceof Mistyped) return ["Mistyped", error.message];
+  return error instanceof NotFound ? ["Not found", error.message] : ["Unavailable", noteFailure("The request failed", error)];
+}
+
 /** Returns a title followed by the content, or a `Redirect`. Throws a `NotFound` that explains why there is no result. */
 async function find(chain, query, showPartial) {
+  await verifyChecksum(query);
   const status = chain.status ?? (await call("seq_status"));
   const names = listChains(status).map(({ name }) => name);
   const text = query.toLowerCase().replace(/(?<=\d),(?=\d{3}\b)/g, ""); // The page groups the digits of numbers.
@@ -107,7 +117,7 @@ async function findHex(chain, status, hex, showPartial) {
   const matches = [...new Set(known.filter((each) => each.startsWith(hex)))];
   if (!matches.length) throw new NotFound(`The node has no id that starts with ${hex}. Enter an address in full.`);
   if (matches.length === 1) return new Redirect(matches[0]);
-  const links = matches.slice(0, MAX_LISTED_TRANSACTIONS).map((match) => html("div", {}, addressLink(match)));
+  const links = matches.slice(0, MAX_LISTED_TRANSACTIONS).map((match) => html("div", {}, html("a", { href: searchUrl(match) }, code(match))));
   return ["Several matches", links, note("There may be others. Enter more digits to narrow the search.")];
 }
 
@@ -131,16 +141,38 @@ async function findEvmBlock(names, name, number) {
 async function findAddress(status, address, showPartial) {
   const chains = listAllChains(status);
   if (!chains.length) throw new NotFound("This network has no EVM rollup, and so no Ethereum addresses.");
-  const describe = ({ name }) => describeAccount(name, address).catch((error) => note(`The account on ${name} is missing: ${error.message}.`));
+  const describe = ({ name }) => describeAccount(name, address).catch((error) => noteFailure(`The account on ${name} is missing`, error));
   const sections = chains.map(({ name }) => note(`Waiting for ${name}…`));
   // Rendering moves the children of its elements, so it gets copies.
   const timer = setInterval(() => showPartial(html("div", {}, sections).cloneNode(true)), PARTIAL_RESULT_MS);
   await Promise.all(chains.map(async (chain, index) => (sections[index] = await describe(chain))));
   clearInterval(timer);
-  return ["Address", code(address), sections];
+  return ["Address", addressCode(address), sections];
 }
 
+/** A transaction that is in no block yet may be at any node, so a devnet's page also asks the others. */
 async function findHash(chain, status, hash) {
+  const [found] = await Promise.allSettled([findOnNode(chain, status, hash)]);
+  if (found.value) return found.value;
+  const { waiting, silent } = hasControls ? await call("cluster_waiting", { id: hash }) : { silent: [] };
+  if (waiting) return describeWaiting(status, waiting);
+  if (chain.listWaiting().some(({ id }) => id === hash)) return ["Bundle", "The devnet is sending this bundle, and no node that answers has it yet."];
+  if (found.reason) throw found.reason;
+  const account = await describeSequencerAccount(status, hash);
+  if (account) return account;
+  const absence = `The node has no transaction, block or funded account ${hash}. Search for older blocks of the sequencer by height.`;
+  if (silent.length) return ["Unknown", absence, note(`A transaction may be waiting at a node that does not answer: ${silent.join(", ")}.`)];
+  throw new NotFound(absence);
+}
+
+/** Describes what `cluster_waiting` has found. */
+async function describeWaiting(status, { nodes, trace, rollup, transaction }) {
+  const found = trace ? await describeTransaction(listChains(status), trace) : [`Transaction on ${rollup}`, describeWaitingTransaction(transaction)];
+  return [...found, note(`It is waiting at ${nodes.join(", ")}.`)];
+}
+
+/** Returns null if the page's node has no transaction or block with this hash. */
+async function findOnNode(chain, status, hash) {
   if (hash === status.network_id || hash === status.genesis_hash) {
     return ["Network", listFields({ Name: status.network, "Network id": code(status.network_id), "Genesis hash": code(status.genesis_hash) })];
   }
@@ -164,10 +196,10 @@ async function findHash(chain, status, hash) {
     const transaction = await describeEvmTransaction(chains, name, hash);
     if (transaction) return [`${isSystem ? "System transaction" : "Transaction"} on ${name}`, transaction];
   }
-  const account = await describeSequencerAccount(status, hash);
-  if (account) return account;
-  if (chain.listWaiting().some(({ id }) => id === hash)) return ["Bundle", "The devnet is sending this bundle, and no node that answers has it yet."];
-  throw new NotFound(`The node has no transaction, block or funded account ${hash}. Search for older blocks of the sequencer by height.`);
+  // The node of an external chain is its gateway, which holds the transactions that it cannot pass on yet.
+  const own = listAllChains(status).find(({ name }) => name === status.executes);
+  const held = own && (await describeEvmTransaction(listAllChains(status), own.name, hash));
+  return held ? [`Transaction on ${own.name}`, held] : null;
 }
 
 async function describeBlock(chain, height) {
@@ -182,7 +214,7 @@ async function describeBlock(chain, height) {
   const nodeStatus = await call("seq_status");
   for (const open of transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter((each) => each.status === "pending" || mayBePublished(nodeStatus, each))) {
     const receipt = await call("seq_getBundleReceipt", { id: open.id }); // A later block may have decided it.
-    Object.assign(open, { status: describeStatus(receipt), reason: receipt.reason });
+    Object.assign(open, { status: describeStatus(receipt), reason: receipt.reason, wait: describeWait(receipt) });
   }
   for (const refused of transactions.slice(0, MAX_LISTED_TRANSACTIONS).filter(({ status }) => status === "inadmissible")) {
     const { status } = await call("seq_getBundleReceipt", { id: refused.id }); // It describes the admitted copy, if there is one.
@@ -213,14 +245,6 @@ function listDecisions(decisions) {
   return rows.length > 0 && [heading, table(["Id", "Outcome"], rows), noteOmitted(rows.length, decisions.length, "decisions")];
 }
 
-/** Says what an undecided bundle waits for. Behind another bundle, those are the rollups that the other one awaits. */
-function describeWait({ ordered_at: ordered, awaited_rollups: awaited, deadline, legs }) {
-  if (!ordered) return "a place in a block";
-  if (!awaited.length) return "a verdict";
-  const isOwn = deadline !== null && awaited.every((name) => legs?.some(({ rollup }) => rollup === name));
-  return `a verdict from ${awaited.join(" and ")}${isOwn ? "" : " on an earlier bundle"}`;
-}
-
 async function describeTransaction(chains, receipt, report) {
   const failedChain = await findFailedChain(chains, receipt);
   const isPending = receipt.status === "pending";
@@ -229,7 +253,7 @@ async function describeTransaction(chains, receipt, report) {
     Wrapper: report?.wrapperId && report.wrapperId !== report.bundleHash && code(report.wrapperId),
     Status: [statusLabel(describeStatus(receipt)), receipt.is_final && !Object.values(receipt.steps).includes("provisional") && " and final"],
     Steps: Object.entries(receipt.steps).map(([name, status]) => `${status ?? "no longer known"} on ${name}`).join(", "),
-    Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason, failedChain, receipt.late_rollups)),
+    Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason, failedChain)),
     "Waiting for": isPending && describeWait(receipt),
     Timeout: isPending && receipt.deadline && `not before height ${formatNumber(receipt.deadline)}`,
     // Ethereum transactions pay for gas instead.
@@ -273,7 +297,7 @@ async function describeEvmLeg(chains, receipt, { hash, status, error, revertData
     skipped: statusLabel("skipped", attempt ? "no effect" : "did not run"),
   }[status];
   const heading = html("h3", {}, receipt.legs.length > 1 ? `Leg ${index} on ${rollup}` : `On ${rollup}`, result);
-  const noteMissing = ({ message }) => note(`The transaction is missing: ${message}.`); // Its executors may be down.
+  const noteMissing = (cause) => noteFailure("The transaction is missing", cause); // Its executors may be down.
   const found = attempt ? describeAttempt(hash, attempt) : await describeEvmTransaction(chains, rollup, hash).catch(noteMissing);
   const details = found ?? listFields({ Hash: code(hash) });
   const isOpen = receipt.status !== "aborted" || status === "failed";

@@ -1,12 +1,13 @@
 // Shows how the supply of each asset was assigned to claims at the end of the latest epoch.
 
 import { code, formatNumber, heightLink, html, render, statusLabel, table } from "./dom.js";
-import { call } from "./rpc.js";
+import { call, ifNotFound } from "./rpc.js";
 
 /** The section stays hidden until the first epoch has ended. */
 export async function updateSolvency() {
-  const { epoch, height, assets } = await call("seq_getSolvency");
+  const { epoch, height, assets } = await call("seq_getSolvency").catch(ifNotFound({ assets: [] }));
   document.getElementById("solvency-section").hidden = assets.length === 0;
+  if (!assets.length) return;
   render(
     "solvency",
     table(["Asset", "Supply", "Balances", "In transit", "Withdrawn", "Remainder", "Claims", "Total"], assets.map(describeAsset)),

@@ -1,5 +1,6 @@
 // Shows the stakes of the validators and candidates, and the latest slashings.
 
+import { addChecksums } from "./addresses.js";
 import { addressLink, formatNumber, heightLink, html, noteOmitted, renderCard, statusLabel, table } from "./dom.js";
 import { call } from "./rpc.js";
 
@@ -11,7 +12,7 @@ export async function refreshStaking(chain) {
   const { slashing_count: count, stakes } = await call("seq_getStakes");
   const slashings = count ? await call("seq_getSlashings", { from: Math.max(0, count - MAX_SLASHINGS) }) : [];
   chain.stakes = stakes;
-  renderCard("slashings", count, listSlashings(slashings.reverse(), stakes), noteOmitted(slashings.length, count, "slashings", "latest"));
+  renderCard("slashings", count, await addChecksums(listSlashings(slashings.reverse(), stakes)), noteOmitted(slashings.length, count, "slashings", "latest"));
 }
 
 function describeStatus({ is_slashed: isSlashed, is_jailed: isJailed, is_offline: isOffline, power, next_power: nextPower }) {

@@ -22,8 +22,19 @@ const step = (name, ...content) => html("li", {}, html("b", {}, name), " ", html
 /** Returns a result of `seq_getBundleReceipt`. A devnet adds the failures that only its executors have seen. */
 export const fetchTrace = (id) => call(hasControls ? "cluster_trace" : "seq_getBundleReceipt", { id });
 
-/** A commit that needed no verdict proves only that the bundle was published (A21). */
-export const describeStatus = ({ status, no_verdict: noVerdict }) => (noVerdict && status === "committed" ? "published" : status);
+/** A bundle is waiting until it is ordered. A commit that needed no verdict proves only that it was published (A21). */
+export function describeStatus({ status, ordered_at: ordered, no_verdict: noVerdict }) {
+  if (status === "pending" && !ordered) return "waiting";
+  return noVerdict && status === "committed" ? "published" : status;
+}
+
+/** Says what an undecided bundle waits for. Behind another bundle, those are the rollups that the other one awaits. */
+export function describeWait({ ordered_at: ordered, awaited_rollups: awaited, deadline, legs }) {
+  if (!ordered) return "a place in a block";
+  if (!awaited.length) return "a verdict";
+  const isOwn = deadline !== null && awaited.every((name) => legs?.some(({ rollup }) => rollup === name));
+  return `a verdict from ${awaited.join(" and ")}${isOwn ? "" : " on an earlier bundle"}`;
+}
 
 /** Shows the lines in which the node has described a leg's conditions, operations and failure. */
 export function listLegLines({ lines }) {
