@@ -8,8 +8,7 @@ A swap has a leg on an embedded rollup and one on an external rollup. It is sent
 The part `summary` measures the latency of one caller and the throughput of many, for swaps, transfers and data.
 `callers` compares 256 concurrent callers that send transfers to one validator. They use the SDK on one client, from one
 account and on separate clients, each of which has its own address. The generator in `separate_callers` then makes one
-request for each transfer, the SDK's two, and those of an Ethereum wallet. The last two rows compare equal loads on new
-networks that have nothing but validators: this node's, and CometBFT's if that is on PATH.
+request for each transfer, the SDK's two, and those of an Ethereum wallet.
 `latency` offers swaps at a fixed rate through the pipelined sender, through `transact` on one client, and through
 `transact` on many clients. `overload` finds the peak, offers three times as much, and measures the latency afterwards.
 The overload ends by cancelling the open calls, while the node keeps the bundles that it has accepted.
@@ -22,7 +21,6 @@ import argparse
 import gc
 import math
 import os
-import shutil
 import statistics
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -34,7 +32,6 @@ from typing import Any, TypeAlias
 
 import trio
 
-from scripts.benchmarks import cometbft
 from scripts.benchmarks.separate_callers import Caller, connect_callers, use_address
 from scripts.support.tables import Row, format_table
 from sequencer.api.mnemonic import derive_accounts
@@ -45,7 +42,6 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, Completion, SignedBundle, open_sender, operation, sign_bundle
 from sequencer.sdk.errors import ClientError, RejectedError
 from sequencer.testing import Devnet
-from sequencer.testing.devnet.ports import HOST
 
 ROLLUPS = "alpha,gamma:transfer:executors=1,blobs:data"
 EVM_ROLLUP = "evm-a"
@@ -273,7 +269,7 @@ async def _repeat(callers: Sequence[Iterable[Call]], seconds: float) -> Outcomes
     return outcomes
 
 
-async def _generate_load[Signed](
+async def generate_load[Signed](
     url: str,
     send: Callable[[Caller, Signed], Awaitable[None]],
     transactions: Sequence[Sequence[Signed]],
@@ -288,12 +284,6 @@ async def _generate_load[Signed](
         outcomes = await _repeat(calls, seconds)
     outcomes.refused = sum(caller.refusals for caller in callers)
     return outcomes
-
-
-async def _call_cometbft(network: cometbft.CometNetwork, seconds: float) -> Row:
-    async with connect_callers(f"http://{HOST}:{network.rpc_ports[0]}", CALLERS) as callers:
-        outcomes = await _repeat([repeat(caller.broadcast_to_cometbft) for caller in callers], seconds)
-    return outcomes.to_row("Generator, CometBFT's `broadcast_tx_commit`", None)
 
 
 def _list_due_times(rate: float, seconds: float) -> list[float]:
@@ -376,7 +366,7 @@ class Benchmark:
         loads["Generator, one request"] = await self._generate_transfers(single, Caller.send_and_wait)
         loads["Generator, the SDK's two requests"] = await self._generate_transfers(single, Caller.send_as_sdk)
         payments = await _sign_payments(single.clients[0], self._signed_per_caller)
-        loads["Generator, Ethereum wallets"] = await _generate_load(
+        loads["Generator, Ethereum wallets"] = await generate_load(
             f"{url}/evm/{EVM_ROLLUP}", Caller.pay_as_wallet, payments, seconds
         )
         return [outcomes.to_row(name, None) for name, outcomes in loads.items()]
@@ -389,14 +379,13 @@ class Benchmark:
         self, users: Users, send: Callable[[Caller, SignedBundle], Awaitable[None]]
     ) -> Outcomes:
         transfers = [await users.sign_in_advance(caller, self._signed_per_caller) for caller in range(CALLERS)]
-        return await _generate_load(self._devnet.get_url(VALIDATOR), send, transfers, self._setup.seconds)
+        return await generate_load(self._devnet.get_url(VALIDATOR), send, transfers, self._setup.seconds)
 
-    async def call_validators(self) -> Row:
-        """Give a network without executors the load that CometBFT gets."""
+    async def call_validators(self) -> Outcomes:
+        """Let the generator commit transfers with one request each."""
         async with self._clients:
             users = await self._connect(VALIDATOR, add_transfer)
-            outcomes = await self._generate_transfers(users, Caller.send_and_wait)
-        return outcomes.to_row("Generator, one request, on validators alone", None)
+            return await self._generate_transfers(users, Caller.send_and_wait)
 
     async def _compare_latencies(self) -> list[Row]:
         rate = self._setup.rate
@@ -431,14 +420,6 @@ class Benchmark:
         ]
 
 
-def _measure_cometbft(setup: Setup) -> list[Row]:
-    if shutil.which("cometbft") is None or setup.delay_ms:
-        print_diagnostic(f"CometBFT is left out; to include it, omit --delay-ms and run `{cometbft.INSTALL}`")
-        return []
-    with cometbft.comet_network(setup.validators) as network:
-        return [trio.run(_call_cometbft, network, setup.seconds)]
-
-
 @contextmanager
 def _start_network(setup: Setup, rollups: str, **options: Any) -> Iterator[Devnet]:
     with Devnet(setup.validators, rollups, time="real", strict=False, **options) as devnet:
@@ -448,22 +429,21 @@ def _start_network(setup: Setup, rollups: str, **options: Any) -> Iterator[Devne
         yield devnet
 
 
-def _measure_callers(setup: Setup, problems: list[str]) -> list[Row]:
-    with _start_network(setup, f"{ROLLUPS},{EVM_ROLLUP}:evm", accounts=CALLERS) as devnet:
-        rows = trio.run(Benchmark(devnet, setup, problems).run, "callers")
+def measure_validators(setup: Setup) -> Outcomes:
+    """Give a network without executors the load that its peers get."""
     with _start_network(setup, "alpha") as devnet:
-        rows.append(trio.run(Benchmark(devnet, setup, problems).call_validators))
-    return rows + _measure_cometbft(setup)
+        return trio.run(Benchmark(devnet, setup, []).call_validators)
 
 
 def measure_calls(setup: Setup, problems: list[str]) -> Iterator[str]:
     """Yield the table of each part, which gets a new network, and add missing or wrong outcomes to `problems`."""
     for part in setup.parts:
         if part == "callers":
-            rows = _measure_callers(setup, problems)
+            network = _start_network(setup, f"{ROLLUPS},{EVM_ROLLUP}:evm", accounts=CALLERS)
         else:
-            with _start_network(setup, ROLLUPS) as devnet:
-                rows = trio.run(Benchmark(devnet, setup, problems).run, part)
+            network = _start_network(setup, ROLLUPS)
+        with network as devnet:
+            rows = trio.run(Benchmark(devnet, setup, problems).run, part)
         yield format_table(rows)
 
 

@@ -20,11 +20,11 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 from pathlib import Path
 
-from scripts.benchmarks import ordinary_calls, routes, scale
+from scripts.benchmarks import ordinary_calls, peers, routes, scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
-from scripts.benchmarks.cometbft import comet_network
 from scripts.benchmarks.hostile_bytecode import measure_programs
 from scripts.benchmarks.inner_loop import compare_with_anvil
+from scripts.benchmarks.ordering_data import send_entries, start_ordering
 from scripts.support.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.errors import SequencerError
@@ -130,10 +130,12 @@ def measure_data(session: Session) -> str:
     """512-byte data entries on four validators of this node and of CometBFT."""
     runs: defaultdict[tuple[int, str], list[BenchReport]] = defaultdict(list)
     for _ in range(DATA_ROUNDS):  # The machine's speed drifts, so the two take turns.
-        with comet_network() as comet:
-            comet.run(Phase(WARM_UP_RATE, 2 * WARM_UP_SECONDS))
+        with start_ordering() as comet:
+            send_entries(comet, Phase(WARM_UP_RATE, 2 * WARM_UP_SECONDS))
             for rate in DATA_RATES:
-                runs[rate, f"CometBFT {comet.version}"].append(comet.run(Phase(rate, 10 * session.time_scale)))
+                runs[rate, f"CometBFT {comet.version}"].append(
+                    send_entries(comet, Phase(rate, 10 * session.time_scale))
+                )
         with bench_network("data") as network:
             for rate in DATA_RATES:
                 runs[rate, "This node"].append(session.run(network, rate, 10))
@@ -145,6 +147,11 @@ def measure_data(session: Session) -> str:
         del row["Memory in MB"]  # Most of this node's is the interpreter and its imports.
         rows.append(row | {"p50 of each run": ", ".join(f"{median:.0f}" for median in medians)})
     return format_table(rows)
+
+
+def measure_peers(session: Session) -> str:
+    """Transfers from separate callers on four validators of this node, of CometBFT with a ledger, and of wasmd."""
+    return peers.compare_peers(seconds=peers.SECONDS * session.time_scale)
 
 
 def measure_calls(session: Session) -> str:
@@ -237,6 +244,7 @@ def measure_bytecode(session: Session) -> str:
 
 SECTIONS: dict[str, Callable[[Session], str]] = {
     "calls": measure_calls,
+    "peers": measure_peers,
     "routes": measure_routes,
     "distances": measure_distances,
     "executors": measure_executors,

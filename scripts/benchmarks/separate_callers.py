@@ -1,4 +1,4 @@
-"""A load generator whose callers cost little CPU time, so that it can give this node and CometBFT the same load.
+"""A load generator whose callers cost little CPU time, so that it can give this node and its peers the same load.
 
 Each caller has an IP address and an HTTP connection of its own, and waits for one commit before it begins the next.
 The transactions are signed before the load begins, and no caller verifies a proof. The addresses are those of the
@@ -6,7 +6,6 @@ loopback network 127.0.0.0/8, which needs Linux. `use_address` gives such an add
 """
 
 import json
-import os
 import re
 import socket
 from base64 import b64encode
@@ -27,8 +26,6 @@ from sequencer.sdk.connection.attempts import is_already_known
 from sequencer.sdk.errors import ResponseError
 
 FIRST_ADDRESS = IPv4Address("127.1.0.1")
-TRANSFER_BYTES = 280
-"""The size of a transaction for CometBFT. A signed transfer on this node has about 240 bytes."""
 WAIT_MS = 9_000
 RETRY_SECONDS = 0.2
 WALLET_POLL_SECONDS = 0.5
@@ -36,7 +33,6 @@ WALLET_POLL_SECONDS = 0.5
 _BUSY_CODES = (-32002, -32005)
 """The errors with which this node asks a caller to try again later."""
 _CONTENT_LENGTH = re.compile(rb"content-length: (\d+)", re.IGNORECASE)
-_COMETBFT_TIMEOUT = "timed out waiting for tx"
 _own_address: ContextVar[str | None] = ContextVar("own_address", default=None)
 
 
@@ -44,8 +40,8 @@ class Caller:
     """One connection to a JSON-RPC server.
 
     It reads HTTP itself, because a complete client would take a large part of the two cores from the nodes. Each
-    public method returns once its transaction has committed, even if a call has timed out meanwhile. It raises
-    `LocalError` or `ResponseError` if the transaction fails.
+    public method returns once its transaction has committed, and raises `LocalError` or `ResponseError` if
+    the transaction fails.
     """
 
     def __init__(self, stream: trio.SocketStream, url: str) -> None:
@@ -55,18 +51,10 @@ class Caller:
         self.refusals = 0
         """How often the server has asked this caller to try again."""
 
-    async def broadcast_to_cometbft(self) -> None:
-        """Call CometBFT's `broadcast_tx_commit` with random bytes, and with new ones after a timeout."""
-        while True:
-            parameters = {"tx": b64encode(os.urandom(TRANSFER_BYTES)).decode()}
-            try:
-                result = await self._call("broadcast_tx_commit", parameters)
-                break
-            except ResponseError as error:
-                if _COMETBFT_TIMEOUT not in str(error.data):
-                    raise
-                self.refusals += 1
-        if int(result["height"]) == 0:
+    async def broadcast_to_cometbft(self, transaction: bytes) -> None:
+        """Call CometBFT's `broadcast_tx_commit`. That cannot resume a wait, so a timeout is a failure."""
+        result = await self._call("broadcast_tx_commit", {"tx": b64encode(transaction).decode()})
+        if int(result["height"]) == 0 or result["tx_result"]["code"]:
             raise LocalError(f"CometBFT has not committed a transaction: {result}")
 
     async def send_and_wait(self, transfer: SignedBundle) -> None:
@@ -135,11 +123,11 @@ class Caller:
             headers, separator, body = received.partition(b"\r\n\r\n")
             if not separator:
                 continue
-            length = _CONTENT_LENGTH.search(headers)
-            if length is None:
-                raise LocalError(f"a response does not state its length: {headers!r}")
-            if len(body) >= int(length[1]):
-                return body
+            if (length := _CONTENT_LENGTH.search(headers)) is not None:
+                if len(body) >= int(length[1]):
+                    return body
+            elif body.endswith(b"\r\n0\r\n\r\n"):  # Go sends a long response in chunks, whose JSON has no CR.
+                return b"".join(body.split(b"\r\n")[1::2])
         raise LocalError("the server has closed a caller's connection")
 
 

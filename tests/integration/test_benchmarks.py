@@ -9,17 +9,23 @@ from xml.etree import ElementTree
 
 import pytest
 
+from tests.support.cosmos import STOCK, find_wasmd
+from tests.support.guides import read_blocks
 from tests.support.repository import ROOT
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_engine
 
 MAX_SECONDS = 240
+BUILD_SECONDS = 900
+"""Go may have to compile CometBFT."""
 
 
-def run_benchmark(name: str, *arguments: str | Path, status: int = 0) -> subprocess.CompletedProcess[str]:
+def run_benchmark(
+    name: str, *arguments: str | Path, status: int = 0, seconds: float = MAX_SECONDS
+) -> subprocess.CompletedProcess[str]:
     """Run a benchmark as a program, which must exit with `status`."""
     command = [sys.executable, "-m", f"scripts.benchmarks.{name}", *map(str, arguments)]
-    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=MAX_SECONDS, check=False)
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=seconds, check=False)
     assert result.returncode == status, result.stderr
     return result
 
@@ -54,7 +60,7 @@ def test_hostile_program_is_measured_in_several_slices() -> None:
 def test_failed_section_is_reported_and_keeps_the_tables_of_the_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("PATH", str(tmp_path))  # The section `data` then finds no CometBFT.
+    monkeypatch.setenv("PATH", str(tmp_path))  # The section `data` then finds no Go to build CometBFT.
     (tmp_path / "data.md").write_text("an earlier table\n")
     options = ["--simulated-sizes=2", f"--output={tmp_path}", f"--plots={tmp_path}"]
     errors = run_benchmark("report", "data", "simulation", *options, status=1).stderr
@@ -75,6 +81,15 @@ def test_scripts_of_the_guide_make_their_tables(terminal: Terminal) -> None:
 
 
 @pytest.mark.release
+def test_script_of_the_guide_times_swaps_in_message_delays() -> None:
+    (script,) = read_blocks("benchmarking", "A swap against delay and faults", "python")
+    command = [sys.executable, "-c", script]
+    output = subprocess.run(command, capture_output=True, text=True, timeout=MAX_SECONDS, check=True).stdout
+    near, distant, with_dead_node = map(float, re.findall(r"^delay .*: (.+) s$", output, re.MULTILINE))
+    assert near < 0.5 < distant <= with_dead_node
+
+
+@pytest.mark.release
 @pytest.mark.guide("benchmarking", "Routes, distance and failures")
 def test_bundle_benchmark_of_the_guide_makes_its_table(terminal: Terminal) -> None:
     terminal.enter(f"export PYTHONPATH='{ROOT}'")
@@ -87,6 +102,15 @@ def test_bundle_benchmark_of_the_guide_makes_its_table(terminal: Terminal) -> No
 def test_benchmark_of_ordinary_calls_commits_every_kind_of_bundle() -> None:
     output = run_benchmark("ordinary_calls", "--validators=1", "--seconds=1", "--rate=5").stdout
     generated = ("Generator, one request", "Generator, the SDK's two requests", "Generator, Ethereum wallets")
-    assert "| Generator, one request, on validators alone |" in output
     for row in ("60 kB of data, by gossip", *generated, "`transact` on 100 clients", "Overload"):
         assert f"| {row} |" in output
+
+
+@needs_engine
+@pytest.mark.release
+@pytest.mark.timeout(BUILD_SECONDS)
+def test_this_node_and_its_peers_commit_the_same_load() -> None:
+    find_wasmd(STOCK)
+    output = run_benchmark("peers", "--rounds=1", "--seconds=2", seconds=BUILD_SECONDS).stdout
+    rates = re.findall(r"^\| (This node|CometBFT|wasmd)[^|]*\| ([\d,.]+) ", output, re.MULTILINE)
+    assert [name for name, rate in rates if float(rate.replace(",", "")) > 0] == ["This node", "CometBFT", "wasmd"]
