@@ -3,6 +3,7 @@ import { bytesToHex, type Hex } from "viem";
 import * as c from "./codec.js";
 import { clientSigningBytes, hash, type Account } from "./crypto.js";
 import { MAX_U64 } from "./encoding.js";
+import { MalformedError } from "./errors.js";
 import { encodeItem, ItemKind, type SignedBundle } from "./item.js";
 import { checkMilliseconds, checkSeconds } from "./times.js";
 
@@ -59,7 +60,9 @@ const argument: c.Codec<Argument> = {
     if (typeof value === "string")
       return isBytes(value) ? argumentBytes.write(value, path) : argumentText.write(value, path);
     if (typeof value !== "object" || value === null) return c.u64.write(value, path);
-    return isReference(value) ? reference.write(value, path) : argumentText.write(value.text, path);
+    if (isReference(value)) return reference.write(value, path);
+    if ("text" in value) return argumentText.write(value.text, path);
+    throw new MalformedError(path, 'must be a bigint, a string, { text } or { leg, output }; write bytes as "0x" and hex digits');
   },
   read(value, path) {
     if (typeof value === "bigint") return value;

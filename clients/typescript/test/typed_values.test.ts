@@ -82,3 +82,8 @@ test("an Ethereum bundle with a mistyped address or time is not signed", async (
   const wrapper = { payer: payer.address, sequence: 0n, validFrom: 0n, legs: [leg], deadline: 1000n * SECONDS };
   await assert.rejects(buildWrapper(chains, wrapper), /deadline: .*seconds/);
 });
+
+test("an array of bytes as an argument is refused with the way to write bytes", () => {
+  const operations = [operation("set", "kv/color", new Uint8Array([1]) as never)];
+  assert.throws(() => build({ rollup: "ledger", operations }), /arguments\[1\]: .*write bytes as "0x"/);
+});
