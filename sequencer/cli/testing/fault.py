@@ -175,8 +175,9 @@ def shrink(
 ) -> None:
     """Find the few faults that a failure needs.
 
-    This runs COMMAND again and again with parts of the faults in $SEQUENCER_FAULTS. It writes the smallest list with
-    which it still fails in the same way to shrunk.txt, beside FILE. A failed run prints the whole command.
+    This runs COMMAND again and again with parts of the faults in $SEQUENCER_FAULTS, in short runs first. It writes the
+    smallest list with which it still fails in the same way to shrunk.txt, beside FILE, also if you interrupt it. A
+    failed run prints the whole command.
     """
     from sequencer.testing.interrupts import interrupt_on_termination
     from sequencer.testing.random_faults.fault_list import format_steps

@@ -55,6 +55,18 @@ def test_seed(devnet):
 def test_without_a_devnet():
     pass
 """
+FAILING_SEEDS = """
+import gc, weakref
+import pytest
+
+DEVNETS = weakref.WeakSet()
+
+@pytest.mark.devnet(validators=1, rollups="alpha")
+def test_seed(devnet):
+    DEVNETS.add(devnet)
+    gc.collect()
+    raise AssertionError(f"alive: {sorted(other.seed for other in DEVNETS)}")
+"""
 
 
 @pytest.fixture
@@ -101,6 +113,13 @@ def test_seeds_are_counted_and_grouped_and_each_gives_the_same_run_in_any_compan
     run("PYTEST", code=1)
     traces = (tmp_path / "trace3").read_text().splitlines()
     assert (len(traces), len(set(traces))) == (4, 1)
+
+
+def test_devnets_of_failed_seeds_are_freed(tmp_path, run):
+    (tmp_path / "test_seeds.py").write_text(FAILING_SEEDS)
+    output = run("SEQUENCER_SEEDS=1-5 PYTEST", code=1)
+    # The first devnet is exempt from collection.
+    assert "Seed 5: AssertionError: alive: [1, 5]" in output
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ waits. A *machine* is a group of the world's tasks and sockets that is paused or
     stall          worker jobs whose syncs hang
     tcp            sockets
     disk           what a power cut leaves of a directory
+    memory_limit   ends a run before its files fill the memory
     work           the units of work for which a slow machine needs time
     world          replaces functions of the standard library and of trio with the above, and restores them
     interception   records the nodes' messages, and holds or drops chosen ones
