@@ -212,6 +212,9 @@ def test_pytest_plugin_loads_nothing_else() -> None:
         "sequencer.testing",
         "sequencer.testing.devnet",
         "sequencer.testing.devnet.pytest_plugin",
+        "sequencer.testing.devnet.pytest_session",
+        "sequencer.testing.devnet.pytest_summary",
+        "sequencer.testing.garbage",
     }
 
 

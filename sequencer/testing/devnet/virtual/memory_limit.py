@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.temporary import MEMORY_DIRECTORY, MIN_FREE_BYTES
+from sequencer.testing.simulated_disk import MEMORY_DIRECTORY, MIN_FREE_BYTES
 
 MAX_BYTES = MIN_FREE_BYTES
 POLL_SECONDS = 2.0

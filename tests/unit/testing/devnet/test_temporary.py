@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.testing.devnet import temporary
+from sequencer.testing import simulated_disk
 from sequencer.testing.devnet.temporary import remove_abandoned, temporary_directory
 
 
@@ -30,14 +30,14 @@ def test_directory_starts_empty_and_is_removed_on_exit(monkeypatch: pytest.Monke
 
 def test_simulated_disk_is_in_memory_only_if_that_has_room_and_tmpdir_is_not_set(monkeypatch, tmp_path):
     monkeypatch.setattr(tempfile, "tempdir", "disk")
-    monkeypatch.setattr(temporary, "MEMORY_DIRECTORY", tmp_path)
-    monkeypatch.setattr(temporary, "MIN_FREE_BYTES", 1)
+    monkeypatch.setattr(simulated_disk, "MEMORY_DIRECTORY", tmp_path)
+    monkeypatch.setattr(simulated_disk, "MIN_FREE_BYTES", 1)
     monkeypatch.setenv("TMPDIR", "disk")
-    assert temporary.choose_simulated_disk() == Path("disk")
+    assert simulated_disk.choose_simulated_disk() == Path("disk")
     monkeypatch.delenv("TMPDIR")
-    assert temporary.choose_simulated_disk() == tmp_path
-    monkeypatch.setattr(temporary, "MIN_FREE_BYTES", 1 << 60)
-    assert temporary.choose_simulated_disk() == Path("disk")
+    assert simulated_disk.choose_simulated_disk() == tmp_path
+    monkeypatch.setattr(simulated_disk, "MIN_FREE_BYTES", 1 << 60)
+    assert simulated_disk.choose_simulated_disk() == Path("disk")
 
 
 def test_directory_of_a_dead_process_is_removed(tmp_path: Path) -> None:
