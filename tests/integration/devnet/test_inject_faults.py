@@ -298,7 +298,9 @@ def test_guide_goes_from_a_workload_to_a_shrunk_regression_test(terminal, monkey
     buggy = shop[shop.index("        try:") : shop.index("        if receipt")]
     Path("shop.py").write_text(shop.replace(buggy, textwrap.indent(fixed.strip(), " " * 8) + "\n"))
     terminal.run("pytest -s")
-    assert terminal.run("Try many seeds", replace={"1-100": "1-2"}).has_printed("2 of 2 seeds passed.")
+    # The terminal takes a command that begins with a variable for an assignment.
+    seeds = terminal.run("Try many seeds", replace={"SEQUENCER_SEEDS=1-100": "env SEQUENCER_SEEDS=1-2"})
+    assert seeds.has_printed("2 of 2 seeds passed.")
     (fixture,) = read_blocks(GUIDE, "Share a devnet between tests", "python")
     Path("test_shared.py").write_text(f"{fixture}\n\ndef test_runs(shared_devnet):\n    assert shared_devnet.nodes\n")
     terminal.enter("pytest test_shared.py")
