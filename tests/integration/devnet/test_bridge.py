@@ -3,13 +3,15 @@
 import os
 import signal
 from collections.abc import Iterator
-from contextlib import aclosing
+from contextlib import aclosing, redirect_stdout
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
 from examples.bridge import ONE_ETHER, WAIT_SECONDS, connect, make_devnet
 from sequencer.api.mnemonic import derive_key
+from sequencer.cli.main import main
 from sequencer.protocol.items.extensions.inbox import WEI_PER_GWEI
 from sequencer.sdk.bridge.client import Bridge
 from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
@@ -17,6 +19,7 @@ from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing.devnet.api import Devnet
 from tests.support.cli import JsonCli
+from tests.support.sending.local_faults import FullDisk
 from tests.support.tools import TOOL_PATH, needs_foundry
 
 pytestmark = [needs_foundry, pytest.mark.timeout(300)]
@@ -100,3 +103,19 @@ def test_repeating_an_interrupted_withdrawal_withdraws_once(
         (sent,) = cli("bridge", "withdraw", *source, code=3)["transactions"]
     result = cli("bridge", "withdraw", *source, "--wait", WAIT_SECONDS)
     assert (result["ether"], result["transactions"][0]) == ("0.000000003", sent)
+
+
+@pytest.mark.release
+def test_repeated_withdrawal_reports_what_was_collected_and_never_that_nothing_is_due(cli: JsonCli) -> None:
+    payee = ("--to", f"0x{'77' * 20}", "--wait", str(WAIT_SECONDS))
+    words = ["bridge", "withdraw", "alpha", "5gwei", "--from", "alice", *payee]
+    with redirect_stdout(FullDisk()):
+        assert main(words) == 3
+    result = cli(*words)
+    assert (result["status"], result["ether"]) == ("paid", "0.000000005")
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Bridge, "collect", AsyncMock(side_effect=UnreachableError("down")))
+        cli(*words, code=3)
+    assert cli("bridge", "withdraw", *payee)["ether"] == "0.000000005"
+    assert cli(*words)["status"] == "withdrawn"
