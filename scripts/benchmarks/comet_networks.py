@@ -58,7 +58,6 @@ _STOP_SECONDS = 10
 class CometNetwork:
     """Running validators."""
 
-    version: str
     rpc_ports: list[int]
     """The next port after each is that of its peers, and the one after that is free for its application."""
     pids: list[int]
@@ -70,6 +69,13 @@ def build_tool(name: str) -> str:
     if shutil.which("go") is None:
         raise LocalError(f"go is not on PATH; install Go 1.27, which builds {name}")
     return run_program("go", "tool", "-C", _GO_MODULE, "-n", name, seconds=_BUILD_SECONDS).strip()
+
+
+@cache
+def describe_release() -> str:
+    """Return a name such as `CometBFT 0.40.1`. That release's nodes still call themselves 0.39.0."""
+    version = run_program("go", "list", "-C", _GO_MODULE, "-m", "-f", "{{.Version}}", "github.com/cometbft/cometbft")
+    return f"CometBFT {version.strip().removeprefix('v')}"
 
 
 def run_program(*command: str | Path, seconds: float = _COMMAND_SECONDS) -> str:
@@ -101,7 +107,8 @@ def start_nodes(homes: Sequence[Path], make_command: Callable[[int], list[str]])
             stack.callback(node.stop)
             pids.append(node.process.pid)
             peers.append(f"{_wait_for_height(node, port, 0)['id']}@{HOST}:{port + 1}")
-        yield CometNetwork(_wait_for_height(node, port, 1)["version"], ports, pids)
+        _wait_for_height(node, port, 1)
+        yield CometNetwork(ports, pids)
 
 
 def _configure(home: Path, port: int, peers: Sequence[str]) -> None:

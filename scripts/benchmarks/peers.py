@@ -22,7 +22,7 @@ from hashlib import sha256
 import trio
 
 from scripts.benchmarks import ordinary_calls, wasmd
-from scripts.benchmarks.comet_networks import VALIDATORS, build_tool, create_homes, start_nodes
+from scripts.benchmarks.comet_networks import VALIDATORS, build_tool, create_homes, describe_release, start_nodes
 from scripts.benchmarks.ordinary_calls import CALLERS, Outcomes, generate_load
 from scripts.benchmarks.separate_callers import Caller
 from scripts.support.tables import Row, format_table
@@ -65,7 +65,7 @@ def _measure_ledger(seconds: float) -> tuple[str, Outcomes]:
     with create_homes() as homes, start_nodes(homes, lambda port: [program, "--port", str(port)]) as network:
         url = f"http://{HOST}:{network.rpc_ports[0] + 2}"
         outcomes = trio.run(generate_load, url, Caller.broadcast_to_cometbft, transfers, seconds)
-    return f"CometBFT {network.version} with a ledger", outcomes
+    return f"{describe_release()} with a ledger", outcomes
 
 
 def _measure_wasmd(seconds: float) -> tuple[str, Outcomes]:
@@ -73,7 +73,7 @@ def _measure_wasmd(seconds: float) -> tuple[str, Outcomes]:
     with wasmd.start_network(CALLERS) as network:
         url = f"http://{HOST}:{network.rpc_ports[0]}"
         outcomes = trio.run(generate_load, url, Caller.broadcast_to_cometbft, transfers, seconds)
-    return f"wasmd on CometBFT {network.version}", outcomes
+    return "wasmd", outcomes
 
 
 NETWORKS = {"sequencer": _measure_sequencer, "ledger": _measure_ledger, "wasmd": _measure_wasmd}

@@ -22,6 +22,7 @@ from pathlib import Path
 
 from scripts.benchmarks import ordinary_calls, peers, routes, scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
+from scripts.benchmarks.comet_networks import describe_release
 from scripts.benchmarks.hostile_bytecode import measure_programs
 from scripts.benchmarks.inner_loop import compare_with_anvil
 from scripts.benchmarks.ordering_data import send_entries, start_ordering
@@ -133,9 +134,7 @@ def measure_data(session: Session) -> str:
         with start_ordering() as comet:
             send_entries(comet, Phase(WARM_UP_RATE, 2 * WARM_UP_SECONDS))
             for rate in DATA_RATES:
-                runs[rate, f"CometBFT {comet.version}"].append(
-                    send_entries(comet, Phase(rate, 10 * session.time_scale))
-                )
+                runs[rate, describe_release()].append(send_entries(comet, Phase(rate, 10 * session.time_scale)))
         with bench_network("data") as network:
             for rate in DATA_RATES:
                 runs[rate, "This node"].append(session.run(network, rate, 10))
