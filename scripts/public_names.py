@@ -24,12 +24,10 @@ from pathlib import Path
 from textwrap import dedent
 from typing import Any, Literal, TypeAlias, get_args, get_origin, get_type_hints
 
-import typer
-
 import sequencer
 from p2p.addresses import HostPort
 from scripts.website.public_modules import PUBLIC_MODULES
-from sequencer.cli.main import app
+from sequencer.cli.main import build_command
 from sequencer.node.home.config import NodeConfig
 from sequencer.protocol.parameters import Parameters
 
@@ -66,7 +64,7 @@ def list_names() -> set[Name]:
     return parse_names(
         [
             *_list_python_api(),
-            *_list_command("command sequencer", typer.main.get_command(app), parent=None),
+            *_list_command("command sequencer", build_command(), parent=None),
             *_list_rpc_api(),
             *_list_settings("setting", NodeConfig),
             *(f"parameter {field}" for field in Parameters.__struct_fields__),
