@@ -1,5 +1,6 @@
 """Save what a release has answered about its history, and find what a later release no longer answers."""
 
+import re
 from collections.abc import Collection, Iterator
 from typing import Any
 
@@ -19,6 +20,8 @@ IGNORED_FIELDS: dict[str, set[str]] = {
     "bundle trace": {"failures", "gossip", "waited_for", "verdict_path", "expected", "actual"},
 }
 """The fields that describe the node's present instead of the history, by method."""
+_TIMES = re.compile(r"(?<=\d)( at \S+Z|, [\d.]+ s later)(?=: )")
+"""The times that the steps of `bundle trace` lack up to 0.9.0."""
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -67,5 +70,5 @@ def find_differences(old: object, new: object, ignored: Collection[str] = (), pa
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for index, (old_element, new_element) in enumerate(zip(old, new, strict=True)):
             yield from find_differences(old_element, new_element, ignored, f"{path}[{index}]")
-    elif type(old) is not type(new) or old != new:
+    elif type(old) is not type(new) or old not in (new, _TIMES.sub("", new) if isinstance(new, str) else new):
         yield f"{path} was {old!r:.200}, and is {new!r:.200}"

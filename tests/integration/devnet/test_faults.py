@@ -214,7 +214,6 @@ def test_pytest_plugin_loads_nothing_else() -> None:
         "sequencer.testing.devnet.pytest_plugin",
         "sequencer.testing.devnet.pytest_session",
         "sequencer.testing.devnet.pytest_summary",
-        "sequencer.testing.garbage",
     }
 
 
