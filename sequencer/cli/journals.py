@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 DEPLOYMENT_JOURNAL = "deployment.json"
 """The journal of `init`, which lies beside the new network's files."""
 
+_NETWORK_ID = re.compile(r"[0-9a-f]{64}")
 _MEANS = {
     *("url", "l1", "as_json", "wait", "collect", "preflight", "genesis", "genesis_file", "trust", "pin_genesis"),
     *("keys", "private_key", "l1_key", "passphrase_file", "payer", "encrypt", "gas_limit", "escape", "no_wait"),
@@ -41,7 +42,8 @@ def get_payments_directory(genesis: Genesis) -> Path:
 def list_journals(directory: Path | None = None) -> list[Path]:
     """Return the journals in a network's directory, or those of all networks. Raise `OSError` if some may be hidden."""
     if directory is None:
-        return [path for network in _list_entries(get_state_root()) for path in list_journals(network / "payments")]
+        networks = [path for path in _list_entries(get_state_root()) if _NETWORK_ID.fullmatch(path.name)]
+        return [path for network in networks for path in list_journals(network / "payments")]
     return [path for path in _list_entries(directory) if path.suffix == ".json"]
 
 
@@ -49,16 +51,19 @@ def _list_entries(directory: Path) -> list[Path]:
     try:
         return sorted(directory.iterdir())  # `glob` would take an unreadable directory for an empty one.
     except OSError:
-        if is_absent(directory) or directory.is_file():
+        if is_absent(directory):
             return []
         raise
 
 
 def is_absent(path: Path) -> bool:
-    """Return whether it is known that nothing is at a path. A broken link may lead to a volume that is not mounted."""
+    """Return whether it is known that nothing is at a path.
+
+    A broken link or a file in place of one of its directories leaves that open, as a volume may not be mounted there.
+    """
     try:
         path.lstat()
-    except FileNotFoundError, NotADirectoryError:
+    except FileNotFoundError:
         return not any(parent.is_symlink() and not parent.exists() for parent in path.parents)
     except OSError:
         pass
@@ -79,7 +84,7 @@ def explain_unwritable(directory: Path, error: OSError) -> str:
         can_move = not list_journals()
     except OSError:
         can_move = False
-    remedy = "make it writable, or set XDG_STATE_HOME to a directory that is" if can_move else "make it writable"
+    remedy = "make that a writable directory" + (", or set XDG_STATE_HOME to one" if can_move else "")
     return f"{error.filename or directory}: {error.strerror}; the command keeps its state in {directory}, so {remedy}"
 
 

@@ -30,7 +30,13 @@ from sequencer.testing import Devnet, wait_until
 from sequencer.testing.rpc import call
 from tests.support.addresses import make_address
 from tests.support.devnet import run_cli, run_json
-from tests.support.sending.local_faults import JOURNAL_FAULTS, ClosingPipe, FullDisk, undeletable_file
+from tests.support.sending.local_faults import (
+    JOURNAL_FAULTS,
+    ClosingPipe,
+    FullDisk,
+    read_only_directory,
+    undeletable_file,
+)
 from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
@@ -341,10 +347,18 @@ def test_rejected_payment_leaves_no_journal(devnet: Devnet, journals: Path) -> N
 
 def test_command_that_cannot_keep_a_journal_pays_nothing(devnet: Devnet, journals: Path) -> None:
     payment = Payment(devnet, "native")
-    (journals / "sequencer").touch()
-    command = run_cli(devnet, *payment.words)
+    with read_only_directory(get_payments_directory(read_genesis(Path(devnet.ready["genesis"]))) / "journal.json"):
+        command = run_cli(devnet, *payment.words)
     assert "XDG_STATE_HOME" in command.stderr
     assert (command.returncode, payment.count()) == (2, 0)
+
+
+def test_file_in_place_of_the_state_directory_may_hide_a_payment(devnet: Devnet, journals: Path) -> None:
+    payment = Payment(devnet, "native")
+    (journals / "sequencer").touch()
+    command = run_cli(devnet, *payment.words)
+    assert "XDG_STATE_HOME" not in command.stderr
+    assert (command.returncode, payment.count()) == (3, 0)
 
 
 def test_journal_that_an_earlier_release_has_named_after_the_typed_arguments_is_found(devnet: Devnet) -> None:

@@ -1,6 +1,7 @@
 """Faults of the machine on which a paying command runs. Each context lasts for one run of the command."""
 
 import errno
+import fcntl
 import io
 import os
 from collections.abc import Iterator
@@ -57,6 +58,22 @@ def unusable_lock(journal: Path) -> Iterator[None]:
 
 
 @contextmanager
+def foreign_lock(journal: Path) -> Iterator[None]:
+    with journal.with_suffix(".lock").open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+@contextmanager
+def file_for_directory(journal: Path) -> Iterator[None]:
+    moved = journal.parent.rename(journal.parent.with_name("payments-moved"))
+    journal.parent.touch()
+    yield
+    journal.parent.unlink()
+    moved.rename(journal.parent)
+
+
+@contextmanager
 def _refuse(directory: Path, *methods: str) -> Iterator[None]:
     """Deny some operations in a directory. Its permissions would not stop a test that runs as root."""
 
@@ -86,5 +103,9 @@ def undeletable_file(journal: Path):
     return _refuse(journal.parent, "unlink")
 
 
-JOURNAL_FAULTS = [flipped_bit, empty_file, cut_file, unusable_lock, read_only_directory, unreadable_directory]
+JOURNAL_FAULTS = [
+    *(flipped_bit, empty_file, cut_file),
+    *(unusable_lock, foreign_lock),
+    *(read_only_directory, unreadable_directory, file_for_directory),
+]
 """The faults that keep a command from opening its journal."""

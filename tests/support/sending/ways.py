@@ -70,7 +70,7 @@ class Cell:
         return [self.gate.urls[name] for name in self.nodes]
 
     def list_journals(self) -> list[Path]:
-        return sorted(self.directory.glob("sequencer/*/payments/*.json"))
+        return sorted(self.directory.glob("sequencer/*/payments*/*.json"))
 
     def fund(self, way: Way) -> None:
         """Give the accounts what the way needs."""
