@@ -70,5 +70,7 @@ def find_differences(old: object, new: object, ignored: Collection[str] = (), pa
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for index, (old_element, new_element) in enumerate(zip(old, new, strict=True)):
             yield from find_differences(old_element, new_element, ignored, f"{path}[{index}]")
-    elif type(old) is not type(new) or old not in (new, _TIMES.sub("", new) if isinstance(new, str) else new):
+    elif isinstance(new, str) and old == _TIMES.sub("", new):
+        return
+    elif type(old) is not type(new) or old != new:
         yield f"{path} was {old!r:.200}, and is {new!r:.200}"

@@ -6,11 +6,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Protocol
 
 from sequencer import __version__
+from sequencer.api.timestamps import format_time
 from sequencer.node.home.config import NodeConfig
 from sequencer.node.monitoring.logs import MAX_LOG_BYTES, BestEffortHandler
 from sequencer.protocol.display import escape
@@ -125,7 +125,7 @@ class FileReporter(LineReporter):
 
     def _format_time(self) -> str:
         """Return the time in UTC, as in the nodes' logs. Only `time.time` follows a virtual clock."""
-        return datetime.fromtimestamp(time.time(), UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        return format_time(int(1_000 * time.time()))
 
     def _write(self, lines: Sequence[str], color: str | None = None, *, is_fault: bool = False) -> None:
         record = logging.makeLogRecord({"msg": "\n".join(escape(line.expandtabs()) for line in lines)})
