@@ -16,4 +16,4 @@ Each package imports only from those listed after it:
 Each package's docstring defines the terms that it introduces, beginning with `protocol`. See docs/architecture.md.
 """
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
