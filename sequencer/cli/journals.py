@@ -84,7 +84,10 @@ def explain_unwritable(directory: Path, error: OSError) -> str:
         can_move = not list_journals()
     except OSError:
         can_move = False
-    remedy = "make that a writable directory" + (", or set XDG_STATE_HOME to one" if can_move else "")
+    if can_move:
+        remedy = "make it writable, or set XDG_STATE_HOME to a directory that is"
+    else:
+        remedy = "make that same directory available and writable again (a new one would lack its payments)"
     return f"{error.filename or directory}: {error.strerror}; the command keeps its state in {directory}, so {remedy}"
 
 
