@@ -177,7 +177,8 @@ class TxTracker:
             if record is None:
                 continue
             report = record.report
-            status = transaction.status
+            # A plain transaction on an external rollup needs no verdict, so it succeeds by being published (A21).
+            status = Status.COMMIT if transaction.status is Status.PUBLISHED else transaction.status
             if transaction.index is not None:
                 report.ordered += record.weight
                 report.duplicates += record.weight * record.is_ordered
