@@ -350,6 +350,8 @@ def test_bundle_waits_below_the_buttons_during_a_partition_and_then_appears_once
     page.set_viewport_size({"width": 1366, "height": 768})
     bundles = page.locator("#blocks .bundle")
     with Devnet(rollups="alpha,beta,gamma:transfer:executors=1") as devnet:
+        # The executor reconnects once after the validators have discovered it, and would then not gossip the bundle.
+        devnet.wait_for_height(["gamma-0"], 16)
         page.goto(devnet.ready["dashboard"])
         for sent in (1, 2):
             page.get_by_role("button", name="Partition").click()
