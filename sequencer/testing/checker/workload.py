@@ -299,7 +299,8 @@ class ChaosWorkload:
         if not (candidates := list(filter(self._owes_commits, self._early_rollups))):
             return []
         external = self._contests.choose("early rollup", candidates)
-        rollups = [*islice(filter(self._contests.has_conditions, self._embedded_rollups), 1), external]
+        partners = [*filter(self._contests.has_conditions, self._embedded_rollups), *candidates]
+        rollups = [*islice((rollup for rollup in partners if rollup is not external), 1), external]
         if not self._has_room(node, rollups, reserved_senders=0):
             return []
         self._next_early_request = self._requests + EARLY_PERIOD
