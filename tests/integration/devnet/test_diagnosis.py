@@ -128,7 +128,7 @@ def test_repeated_refusals_of_one_leader_are_logged_once_across_epochs(monkeypat
 
 
 def test_fork_is_a_failure_of_agreement_without_raw_json() -> None:
-    devnet = Devnet(rollups="alpha,beta", byzantine=FORKING, time="virtual", seed=4)
+    devnet = Devnet(rollups="alpha,beta", byzantine=FORKING, time="virtual", seed=1)
     with pytest.raises(ViolationError, match=r"^Agreement") as raised, devnet, Checker(devnet, rate=2) as checker:
         checker.wait(lambda: False)
     assert "exited by itself" not in str(raised.value)
