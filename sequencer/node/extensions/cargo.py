@@ -108,6 +108,7 @@ def build_prover(report: Report = print_progress) -> Path:
 
 def _build_once(build: _Build, announcement: str, report: Report) -> Path:
     try:
+        build.result.parent.mkdir(parents=True, exist_ok=True)  # `exists` takes an unreadable cache for an empty one.
         if not build.result.exists():
             _compile(build, announcement, report)
     except OSError as error:
