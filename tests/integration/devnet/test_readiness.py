@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from sequencer.cli.sending.evm import fetch_balances
 from sequencer.sdk import Account
-from sequencer.sdk.evm import Call, EvmClient, derive_key
+from sequencer.sdk.evm import Call, EvmClient, SyncEvmClient, derive_key
 from sequencer.testing import Devnet
 from tests.support.geth import needs_geth
 from tests.support.tools import needs_engine
@@ -39,5 +38,5 @@ def test_first_bundle_commits_although_geth_starts_slowly(tmp_path: Path, monkey
     with Devnet(validators=1, rollups="inner:evm,outer:geth:executors=1") as devnet:
         assert devnet.call("outer-0", "seq_status")["problems"] == {}
         assert trio.run(pay_on_both_chains, devnet.ready["rpc"])
-        balances = fetch_balances(devnet.ready["rpc"], PAYEE, rollup=None, token=None)
-        assert balances == {"inner/wei": "7", "outer/wei": "7"}
+        with SyncEvmClient(devnet.list_urls()) as client:
+            assert [client.get_balance(rollup, PAYEE) for rollup in ("inner", "outer")] == [7, 7]
