@@ -83,6 +83,8 @@ PREDICTION_PERIOD = 100
 """After this many requests, the executors of a pair of rollups are made to predict wrongly again."""
 EARLY_PERIOD = 8
 """After this many requests, a node that gossips gets a bundle that early verdicts can decide."""
+MAX_BACKLOG_FOR_EARLY = 32
+"""With more undecided bundles, executors are too busy for early verdicts, so such a bundle would only add load."""
 MAX_REQUEST_BYTES = RpcLimits().max_body_bytes
 ITEM_FRAMING_BYTES = 128
 """An upper bound on what a request needs for each item, apart from its hexadecimal digits."""
@@ -295,6 +297,8 @@ class ChaosWorkload:
         The other bundles rarely get early verdicts, because most are contended, encrypted or large (A14n).
         """
         if node in self._validators or self._requests < self._next_early_request:
+            return []
+        if len(self._pending) > MAX_BACKLOG_FOR_EARLY:
             return []
         if not (candidates := list(filter(self._owes_commits, self._early_rollups))):
             return []
