@@ -5,12 +5,13 @@ from collections import Counter
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock, IncludedTransaction
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SystemTransaction
+from sequencer.protocol.ethereum.l1_messages import L1_MESSAGES_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
-from sequencer.protocol.ethereum.state import read_account, read_storage
+from sequencer.protocol.ethereum.state import make_storage_prefix, read_account, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address
 from sequencer.protocol.ethereum.vault import VAULT_ADDRESS
 from sequencer.protocol.items.extensions.evm_bundle import ENCRYPTED_BUDGET, BudgetId
-from sequencer.protocol.items.extensions.inbox import INBOX_COUNT_KEY
+from sequencer.protocol.items.extensions.inbox import INBOX_COUNT_KEY, WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -23,6 +24,7 @@ from sequencer_spec.generators.evm_programs import HEADER_BYTES, MARKER_BYTES, M
 _Legs = list[tuple[RollupId, IncludedTransaction]]
 _FORCING_USER = get_address(FORCING_KEY)
 _CONDITIONAL_USER = get_address(CONDITIONAL_KEY)
+_MESSAGE_PREFIX = make_storage_prefix(L1_MESSAGES_ADDRESS)
 
 
 class EvmChecker(Observer):
@@ -145,7 +147,11 @@ class EvmChecker(Observer):
         for rollup, burned in self._burned.items():
             state = engine.state.latest.get_state(rollup)
             addresses = (bytes.fromhex(key[2:]) for key, _ in state.get_entries() if key.startswith("a/"))
-            surplus = sum(read_account(state, address).balance for address in addresses) + burned - supply
+            # Each L1 message brings one gwei (B11), and no simulated contract consumes it.
+            messages = sum(key.startswith(_MESSAGE_PREFIX) for key, _ in state.get_entries())
+            self.counts["l1_messages"] = max(self.counts["l1_messages"], messages)
+            balances = sum(read_account(state, address).balance for address in addresses)
+            surplus = balances + burned - supply - messages * WEI_PER_GWEI
             if surplus:
                 self._history.report_shared("I27", self._height, f"rollup {rollup} has {surplus} wei too many")
 
