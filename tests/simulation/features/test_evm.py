@@ -5,9 +5,9 @@ from collections import Counter
 import pytest
 
 from sequencer.protocol.items.extensions.courier import make_advance
-from sequencer.protocol.items.extensions.inbox import Deposit, decode_entry
-from sequencer.testing.simulation import l1
+from sequencer.protocol.items.extensions.inbox import Deposit
 from sequencer.testing.simulation.evm.allocation import ESCROW_ROLLUP
+from sequencer.testing.simulation.l1 import SimulatedL1
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.scheduler import SECOND
@@ -44,12 +44,9 @@ def test_A32_I27_every_kind_of_traffic_occurs_with_faults_epochs_encryption_and_
 @pytest.mark.release
 @needs_engine
 def test_B11_I27_ether_of_an_l1_message_counts_as_a_deposit(monkeypatch: pytest.MonkeyPatch) -> None:
-    def make_message(sender: bytes, rollup: int, recipient: bytes, gwei: int) -> Deposit:
-        deposit = Deposit(sender, rollup, recipient, gwei)
-        return deposit if deposit.evm_address else deposit._replace(rollup=ESCROW_ROLLUP, gwei=1)
-
-    monkeypatch.setattr(l1, "Deposit", make_message)
-    monkeypatch.setattr(l1, "sum_deposits", lambda entries: sum(getattr(decode_entry(e), "gwei", 0) for e in entries))
+    message = Deposit(bytes(20), ESCROW_ROLLUP, b"m" * 32, gwei=1)
+    draw_entries = SimulatedL1._draw_entries
+    monkeypatch.setattr(SimulatedL1, "_draw_entries", lambda chain: [*draw_entries(chain), message])
     result = run_seed(1, SimulationOptions(evm="always", l1="always", faults=(), byzantine=0))
     assert result.violations == ()
     assert result.evm["l1_messages"] > 0
