@@ -45,6 +45,8 @@ FEW_ACCOUNTS = 2_000
 """For the sections that do not depend on the size of the state, because a large genesis delays the start."""
 WARM_UP_RATE = 20
 WARM_UP_SECONDS = 1
+EXECUTOR_WARM_UP_SECONDS = 12
+"""A new geth answers at once, but keeps a core busy for about five seconds while it loads its KZG library."""
 SWEEP_STEPS = 6
 STEP_SECONDS = 8
 SATURATION_FACTOR = 2
@@ -180,6 +182,7 @@ def measure_executors(session: Session) -> str:
     rows: list[Row] = []
     for workload, rates in (("geth-bundle", (25, 80)), ("external-bundle", (40, 100))):
         with bench_network(workload, FEW_ACCOUNTS, 1) as network:
+            network.run(Phase(WARM_UP_RATE, EXECUTOR_WARM_UP_SECONDS * session.time_scale))
             for rate in rates:
                 run = session.run(network, rate, MIN_P99_SAMPLES / rate)
                 rows.append({"Workload": workload, **describe(run, PER_TRANSACTION)})
