@@ -16,17 +16,22 @@ from tests.releases.samples import FACTS_FILE, Release, list_sampled_releases
 from tests.support.repository import ROOT
 
 RELEASES = list_sampled_releases()
-NEWEST = RELEASES[-1]
-each_release = pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.version)
-each_release_but_newest_in_ci = pytest.mark.parametrize(
-    "release",
-    [pytest.param(each, id=each.version, marks=() if each is NEWEST else pytest.mark.release) for each in RELEASES],
-)
-"""For slow tests, whose time in `.ci/run` would otherwise grow with each release."""
-
+OLDEST, *_, NEWEST = RELEASES
 HOST_PORTS = 3
 """A validator's settings name only the first of its consecutive p2p ports."""
 _PORT = re.compile(r"(?:(?<=127\.0\.0\.1:)|(?<=/tcp/))[1-9]\d*")
+
+
+def list_release_params(*, in_ci: Collection[Release]) -> list:
+    """Return a test parameter for each release. Those that are not `in_ci` run only in `.ci/release`."""
+    return [
+        pytest.param(each, id=each.version, marks=() if each in in_ci else pytest.mark.release) for each in RELEASES
+    ]
+
+
+each_release = pytest.mark.parametrize("release", list_release_params(in_ci=RELEASES))
+each_release_but_newest_in_ci = pytest.mark.parametrize("release", list_release_params(in_ci=[NEWEST]))
+"""For slow tests, whose time in `.ci/run` would otherwise grow with each release."""
 
 
 class Sample(Program):

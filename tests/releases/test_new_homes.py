@@ -7,16 +7,16 @@ from sequencer.node.home.migrations.runner import read_current_settings
 from sequencer.node.http.limits import RpcLimits
 from sequencer.sdk import read_genesis
 from tests.releases.answers import find_differences
-from tests.releases.opening import Sample, each_release
+from tests.releases.opening import Sample, each_release, each_release_but_newest_in_ci
 from tests.releases.samples import Release
 from tests.support.addresses import make_address
 from tests.support.tools import needs_engine
 
-pytestmark = each_release
 VALIDATOR = "net/solo"
 PASSPHRASE_FILE = ("--passphrase-file", "passphrase")
 
 
+@each_release
 def test_homes_that_never_ran_pass_the_check(release: Release, tmp_path: Path, cache_home: Path) -> None:
     sample = Sample(release, "homes", tmp_path, cache_home)
     sample.require_history()
@@ -25,11 +25,13 @@ def test_homes_that_never_ran_pass_the_check(release: Release, tmp_path: Path, c
     assert list(find_differences(expected, checks)) == []
 
 
+@each_release
 def test_home_follows_the_rpc_limits_of_this_release(release: Release, tmp_path: Path) -> None:
     release.unpack("homes", tmp_path)
     assert parse_config(read_current_settings(tmp_path / VALIDATOR), "validator").rpc.limits == RpcLimits()
 
 
+@each_release_but_newest_in_ci
 def test_validator_that_never_ran_follows_its_plan_and_reaches_this_release(
     release: Release, tmp_path: Path, cache_home: Path
 ) -> None:
@@ -54,6 +56,7 @@ def test_validator_that_never_ran_follows_its_plan_and_reaches_this_release(
         assert result["status"] == "committed"
 
 
+@each_release_but_newest_in_ci
 def test_member_file_assembles_a_genesis_that_its_keys_can_join(
     release: Release, tmp_path: Path, cache_home: Path
 ) -> None:
@@ -64,6 +67,7 @@ def test_member_file_assembles_a_genesis_that_its_keys_can_join(
     assert (check["role"], check["network_id"]) == ("validator", assembled["network_id"])
 
 
+@each_release_but_newest_in_ci
 def test_member_completes_its_home_with_the_saved_genesis(release: Release, tmp_path: Path, cache_home: Path) -> None:
     sample = Sample(release, "homes", tmp_path, cache_home)
     sample.require_history()
@@ -73,6 +77,7 @@ def test_member_completes_its_home_with_the_saved_genesis(release: Release, tmp_
 
 
 @needs_engine
+@each_release
 def test_home_for_a_registered_rollup_still_knows_it(release: Release, tmp_path: Path, cache_home: Path) -> None:
     sample = Sample(release, "devnet", tmp_path, cache_home)
     sample.require_history()

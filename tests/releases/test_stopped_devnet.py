@@ -13,14 +13,15 @@ from sequencer.sdk import Status, SyncClient
 from sequencer.sdk.sending.journal import JournalEntry, PaymentJournal
 from sequencer.testing.rpc import send
 from tests.releases.answers import list_losses, read_answers
-from tests.releases.opening import RELEASES, Sample
+from tests.releases.opening import NEWEST, OLDEST, Sample, list_release_params
 from tests.releases.program import CALL_SECONDS, NETWORK, Network
 from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
 
 
-@pytest.fixture(scope="module", params=RELEASES, ids=lambda release: release.version)
+# The oldest sample passes through every migration, and the newest has every kind of data.
+@pytest.fixture(scope="module", params=list_release_params(in_ci=[OLDEST, NEWEST]))
 def sample(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, cache_home: Path) -> Sample:
     return Sample(request.param, "devnet", tmp_path_factory.mktemp("devnet"), cache_home)
 
