@@ -36,6 +36,7 @@ PUBLIC = b"the content of a plain bundle"
 MAX_SECONDS = 60
 
 
+@pytest.mark.release
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("virtual_time")
 def test_H7_sandwiching_validator_gains_from_plain_swaps_and_from_none_of_100_encrypted_ones(

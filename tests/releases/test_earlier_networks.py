@@ -106,6 +106,7 @@ def test_earlier_release_runs_on_the_current_engine_and_compiles_none(tmp_path, 
     assert Path(library).samefile(engine)
 
 
+@pytest.mark.release
 @needs_history
 def test_U8_never_run_nodes_follow_a_plan_and_then_commit_the_bundle_that_was_pending(
     tmp_path: Path, cache_home: Path

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from sequencer.api.contracts import CREATE2_DEPLOYER_CODE
 from tests.releases.archives import find_private_data, pack
+from tests.releases.opening import each_release, each_release_but_newest_in_ci
 from tests.releases.samples import (
     DIGESTS,
     Release,
@@ -81,8 +82,6 @@ KINDS = {
 }
 """The kinds of file that each sample must have, as a pattern of names with something that such a file contains."""
 
-each_release = pytest.mark.parametrize("release", list_sampled_releases(), ids=lambda release: release.version)
-
 
 def test_each_release_in_the_changelog_has_samples_of_its_formats() -> None:
     listed = re.findall(r"^## (\d+\.\d+\.\d+)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
@@ -121,7 +120,7 @@ def test_samples_have_every_kind_of_file(release: Release) -> None:
     assert missing == []
 
 
-@each_release
+@each_release_but_newest_in_ci
 def test_samples_are_small_and_have_no_private_data(release: Release) -> None:
     assert sum(path.stat().st_size for path in release.list_archives()) <= MAX_RELEASE_BYTES
     assert [finding for path in release.list_archives() for finding in find_private_data(path)] == []

@@ -139,6 +139,7 @@ def test_F9_validator_that_reaches_only_executors_follows_the_chain_and_gets_its
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
 
 
+@pytest.mark.release
 def test_F9_validator_that_gets_only_headers_from_executors_fetches_the_batches_from_them() -> None:
     result = run_seed(5, make_options(VAL3_DOWN, external="always", backward_sync="always"))
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)

@@ -39,6 +39,7 @@ def force_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(LanesOutput, "availability_changed", property(lambda _: True, lambda _, value: None))
 
 
+@pytest.mark.release
 def test_stepping_after_every_event_gives_the_same_traces(monkeypatch: pytest.MonkeyPatch) -> None:
     expected = get_traces()
     force_steps(monkeypatch)

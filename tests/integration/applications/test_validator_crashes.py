@@ -147,6 +147,7 @@ async def check_crashes(cluster: Devnet) -> None:
                 assert await evm.request(rollup, "eth_getBlockByNumber", head["number"], False) == head
 
 
+@pytest.mark.release
 @pytest.mark.timeout(400)
 def test_A32_bundles_are_neither_partial_nor_lost_when_validators_are_killed() -> None:
     with Devnet(rollups="evm-a:evm,evm-b:evm", full_nodes=1, time="virtual", seed=1) as cluster:

@@ -110,10 +110,9 @@ class BrowserWallet:
         return eth.send_raw_transaction(self._account.sign_transaction(transaction).raw_transaction).to_0x_hex()
 
 
+@pytest.mark.release
 @needs_chromium
-@pytest.mark.parametrize(
-    "options", [pytest.param("", marks=pytest.mark.release), pytest.param("--geth", marks=needs_geth)]
-)
+@pytest.mark.parametrize("options", ["", pytest.param("--geth", marks=needs_geth)])
 @pytest.mark.guide("wallets", "Try the example")
 def test_page_swaps_with_one_signature_at_most_once_and_never_at_an_impossible_price(
     terminal: Terminal, options: str

@@ -224,6 +224,7 @@ def test_added_full_node_serves_as_the_seed_of_another() -> None:
         devnet.wait_until_synced("second", ["val0"], 90)
 
 
+@pytest.mark.release
 def test_added_nodes_are_supervised_and_take_every_fault() -> None:
     with Devnet(validators=1, rollups="alpha") as devnet:
         devnet.add_full_node("late", find_free_addresses(1)[0].port)

@@ -29,6 +29,7 @@ def test_upgraded_devnet_publishes_its_new_genesis_and_admits_a_new_node(capsys:
         devnet.wait_for_height(["late"], read_genesis(genesis).header.height + 1)
 
 
+@pytest.mark.release
 def test_devnet_that_was_upgraded_twice_resumes_with_a_new_archive_node(tmp_path: Path) -> None:
     options = ("--home", str(tmp_path / "home"), "--validators", "1", "--rollups", "alpha", "--epoch-seconds", "1")
     with start_devnet(tmp_path, *options) as process:

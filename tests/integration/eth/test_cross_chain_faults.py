@@ -36,6 +36,7 @@ def make_transfer(node: EthNode, number: int) -> Transaction:
     return sign(node.wallet.make(chains[0], to=TOKEN, data=data, gas=200_000 if number % 5 else TOO_LITTLE_GAS))
 
 
+@pytest.mark.release
 async def test_calls_stay_atomic_while_validators_crash_and_a_node_joins_by_state_sync(
     world: World, tmp_path: Path, http: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

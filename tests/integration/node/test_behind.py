@@ -93,7 +93,15 @@ def test_node_that_has_lost_its_blocks_refuses_all_reads_of_state_and_then_serve
 
 
 @pytest.mark.devnet(4, "alpha", full_nodes=1, time="virtual", seed=1)
-@pytest.mark.parametrize("group", [["full0"], ["val3"], ["val3", "full0"]], ids="+".join)
+@pytest.mark.parametrize(
+    "group",
+    [
+        pytest.param(["full0"], marks=pytest.mark.release),
+        pytest.param(["val3"], marks=pytest.mark.release),
+        ["val3", "full0"],
+    ],
+    ids="+".join,
+)
 def test_partitioned_node_serves_only_final_results_unless_asked_for_its_old_state(
     devnet: Devnet, group: list[str]
 ) -> None:

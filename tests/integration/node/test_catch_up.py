@@ -55,7 +55,7 @@ def record_message_sizes(node: str, monkeypatch: pytest.MonkeyPatch) -> list[int
     [
         ("gamma-0", MANY_BUNDLES, Devnet.bandwidth, 1_250_000),
         pytest.param("gamma-0", MANY_BUNDLES, Devnet.cpu_cost, 20, marks=pytest.mark.release),
-        ("val3", MANY_BUNDLES, Devnet.bandwidth, 1_250_000),
+        pytest.param("val3", MANY_BUNDLES, Devnet.bandwidth, 1_250_000, marks=pytest.mark.release),
         ("val3", FEW_BUNDLES, Devnet.bandwidth, 600_000),
     ],
 )
@@ -76,7 +76,11 @@ def test_R2c_slow_node_downloads_little_more_than_it_has_missed(
         assert missed_bytes <= sum(sizes) <= 1.3 * missed_bytes
 
 
-@pytest.mark.parametrize(("burst", "per_second", "link"), [(0, 5, 500_000), (25, 2, 300_000)], ids=["steady", "burst"])
+@pytest.mark.parametrize(
+    ("burst", "per_second", "link"),
+    [pytest.param(0, 5, 500_000, marks=pytest.mark.release), (25, 2, 300_000)],
+    ids=["steady", "burst"],
+)
 def test_R2c_follower_whose_link_is_mostly_in_use_keeps_up_with_few_copies(
     burst: int, per_second: int, link: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -257,6 +257,7 @@ async def run_hostile_node(network: Internet, template: str) -> None:
     await Libp2pNetwork(config).run(Withholder())
 
 
+@pytest.mark.release
 @pytest.mark.timeout(60 * FULL_NODES)
 async def test_correct_nodes_are_served_despite_delays_churn_hostile_nodes_and_a_lost_seed(
     world: World, tmp_path: Path

@@ -1,5 +1,7 @@
 """An executor that restarts far behind the chain."""
 
+import pytest
+
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing import Devnet, wait_until
@@ -9,6 +11,7 @@ VOTES = 'sequencer_events_total{event="gossip_verdicts_published"}'
 OPTIONS = ["--param", "idle_ms=10", "--param", "pace_ms=10"]
 
 
+@pytest.mark.release
 def test_A14_restarted_executor_publishes_no_vote_until_it_has_caught_up() -> None:
     with Devnet(validators=1, rollups="gamma:transfer:executors=1", options=OPTIONS, time="virtual", seed=1) as devnet:
         (executor,) = devnet.executors

@@ -11,7 +11,11 @@ from sequencer.node.home.registration import rotate_keys
 from sequencer.testing import Devnet, wait_until
 
 
-@pytest.mark.parametrize(("size", "is_star"), [(1, False), (4, False), (4, True)], ids=["alone", "mesh", "star"])
+@pytest.mark.parametrize(
+    ("size", "is_star"),
+    [(1, False), (4, False), pytest.param(4, True, marks=pytest.mark.release)],
+    ids=["alone", "mesh", "star"],
+)
 def test_D3b_distant_validators_resume_after_a_short_power_cut_of_all(size: int, is_star: bool) -> None:
     with Devnet(size, "alpha", profile="public", time="virtual", seed=1) as devnet:
         names = devnet.validators

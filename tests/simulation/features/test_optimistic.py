@@ -22,7 +22,7 @@ def list_seeds(behaviour: str) -> Iterator[int]:
     ("behaviour", "outcomes"),
     [
         ("forged_transfers", ("frauds_proven", "seats_slashed", "account_assertions", "transfers_delivered")),
-        ("pricing_thieves", ("blocks_with_stopped_clock", "frauds_proven")),
+        pytest.param("pricing_thieves", ("blocks_with_stopped_clock", "frauds_proven"), marks=pytest.mark.release),
         pytest.param("false_yes", ("seats_slashed", "void_steps"), marks=pytest.mark.release),
         pytest.param("silent_seats", ("account_assertions", "final_segments"), marks=pytest.mark.release),
     ],

@@ -437,7 +437,7 @@ def make_boundary_transaction(harness: EvmHarness, rng: Random) -> Transaction:
     return structs.replace(draft, gas=gas, value=value)
 
 
-@pytest.mark.parametrize("seeds", [range(8), range(8, 50)], ids=str)
+@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 50), marks=pytest.mark.release)], ids=str)
 def test_A31_engine_runs_every_admitted_item_and_ether_is_conserved(seeds: range) -> None:
     """The engine raises if it refuses a transaction, which would stop every node."""
     reasons: set[str] = set()

@@ -131,7 +131,7 @@ MUTATIONS: list[Callable[[random.Random, bytes], bytes]] = [
 ]
 
 
-@pytest.mark.parametrize("count", [30, 2_500])
+@pytest.mark.parametrize("count", [30, pytest.param(2_500, marks=pytest.mark.release)])
 @pytest.mark.parametrize(("key", "proof"), [(FOLD_KEY, FOLD), (AGGREGATE_KEY, AGGREGATE)], ids=["fold", "aggregate"])
 def test_mutated_proofs_are_refused_without_a_panic(
     key: bytes, proof: bytes, count: int, capfd: pytest.CaptureFixture[str]
