@@ -30,7 +30,7 @@ def list_release_params(*, in_ci: Collection[Release]) -> list:
 
 
 each_release = pytest.mark.parametrize("release", list_release_params(in_ci=RELEASES))
-each_release_but_newest_in_ci = pytest.mark.parametrize("release", list_release_params(in_ci=[NEWEST]))
+each_release_only_newest_in_ci = pytest.mark.parametrize("release", list_release_params(in_ci=[NEWEST]))
 """For slow tests, whose time in `.ci/run` would otherwise grow with each release."""
 
 

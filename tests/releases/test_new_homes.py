@@ -7,7 +7,7 @@ from sequencer.node.home.migrations.runner import read_current_settings
 from sequencer.node.http.limits import RpcLimits
 from sequencer.sdk import read_genesis
 from tests.releases.answers import find_differences
-from tests.releases.opening import Sample, each_release, each_release_but_newest_in_ci
+from tests.releases.opening import Sample, each_release, each_release_only_newest_in_ci
 from tests.releases.samples import Release
 from tests.support.addresses import make_address
 from tests.support.tools import needs_engine
@@ -31,7 +31,7 @@ def test_home_follows_the_rpc_limits_of_this_release(release: Release, tmp_path:
     assert parse_config(read_current_settings(tmp_path / VALIDATOR), "validator").rpc.limits == RpcLimits()
 
 
-@each_release_but_newest_in_ci
+@each_release_only_newest_in_ci
 def test_validator_that_never_ran_follows_its_plan_and_reaches_this_release(
     release: Release, tmp_path: Path, cache_home: Path
 ) -> None:
@@ -56,7 +56,7 @@ def test_validator_that_never_ran_follows_its_plan_and_reaches_this_release(
         assert result["status"] == "committed"
 
 
-@each_release_but_newest_in_ci
+@each_release_only_newest_in_ci
 def test_member_file_assembles_a_genesis_that_its_keys_can_join(
     release: Release, tmp_path: Path, cache_home: Path
 ) -> None:
@@ -67,7 +67,7 @@ def test_member_file_assembles_a_genesis_that_its_keys_can_join(
     assert (check["role"], check["network_id"]) == ("validator", assembled["network_id"])
 
 
-@each_release_but_newest_in_ci
+@each_release_only_newest_in_ci
 def test_member_completes_its_home_with_the_saved_genesis(release: Release, tmp_path: Path, cache_home: Path) -> None:
     sample = Sample(release, "homes", tmp_path, cache_home)
     sample.require_history()

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from sequencer.api.contracts import CREATE2_DEPLOYER_CODE
 from tests.releases.archives import find_private_data, pack
-from tests.releases.opening import each_release, each_release_but_newest_in_ci
+from tests.releases.opening import each_release, each_release_only_newest_in_ci
 from tests.releases.samples import (
     DIGESTS,
     Release,
@@ -120,7 +120,7 @@ def test_samples_have_every_kind_of_file(release: Release) -> None:
     assert missing == []
 
 
-@each_release_but_newest_in_ci
+@each_release_only_newest_in_ci
 def test_samples_are_small_and_have_no_private_data(release: Release) -> None:
     assert sum(path.stat().st_size for path in release.list_archives()) <= MAX_RELEASE_BYTES
     assert [finding for path in release.list_archives() for finding in find_private_data(path)] == []

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from sequencer.testing.devnet.ports import find_free_addresses
-from tests.releases.opening import Sample, each_release_but_newest_in_ci
+from tests.releases.opening import Sample, each_release_only_newest_in_ci
 from tests.releases.samples import Release
 from tests.support.tools import needs_engine
 
@@ -11,7 +11,7 @@ HOME = "net/val0"
 
 
 @needs_engine
-@each_release_but_newest_in_ci
+@each_release_only_newest_in_ci
 def test_recovery_has_the_exported_state_and_its_pending_bundle(
     release: Release, tmp_path: Path, cache_home: Path
 ) -> None:

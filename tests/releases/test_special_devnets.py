@@ -12,13 +12,13 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.validity_proofs.proofs import Transition, verify_transitions
 from tests.releases import private_chain
 from tests.releases.answers import find_differences, list_losses, read_answers
-from tests.releases.opening import Sample, each_release_but_newest_in_ci
+from tests.releases.opening import Sample, each_release_only_newest_in_ci
 from tests.releases.program import NETWORK, Network
 from tests.releases.samples import Release
 from tests.support.geth import needs_geth
 from tests.support.tools import needs_engine
 
-pytestmark = each_release_but_newest_in_ci
+pytestmark = each_release_only_newest_in_ci
 
 
 def wait_for_ethereum_success(network: Network, endpoint: str, transaction: str) -> None:
