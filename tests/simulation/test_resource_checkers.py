@@ -3,7 +3,7 @@
 import pytest
 
 from sequencer.protocol.host.effects import Send
-from sequencer.protocol.host.peer_messages import Batches, GetBatches, PeerMessage, SyncRequest
+from sequencer.protocol.host.peer_messages import Batches, GetBatches, GetBlockHeaders, PeerMessage, SyncRequest
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing.simulation.checkers.amplification import MAX_REQUESTS, WINDOW_RETRIES, AmplificationChecker
 from sequencer.testing.simulation.faults.clocks import RATES
@@ -74,6 +74,27 @@ def test_I14_too_many_requests_for_one_batch_within_a_window_are_reported() -> N
         harness.scheduler.now_us += WINDOW_US
     assert harness.rules == []
     send_request(harness, MAX_REQUESTS + 1)
+    assert harness.rules == ["I14"]
+
+
+@pytest.mark.parametrize(
+    "other",
+    [GetBatches(3, A, 2, 3), GetBatches(2, A, 2, 4), GetBatches(2, A, 2, 3, epoch=1), GetBlockHeaders(A, 1)],
+    ids=["lane", "position", "epoch", "header"],
+)
+def test_I14_objects_to_which_a_leader_gave_one_digest_are_counted_separately(other: PeerMessage) -> None:
+    harness = make_harness()
+    send_request(harness, MAX_REQUESTS)
+    send_request(harness, MAX_REQUESTS, other)
+    assert harness.rules == []
+    send_request(harness, 1, other)
+    assert harness.rules == ["I14"]
+
+
+def test_I14_requests_for_one_batch_with_different_numbers_of_ancestors_are_counted_together() -> None:
+    harness = make_harness()
+    send_request(harness, MAX_REQUESTS)
+    send_request(harness, 1, GetBatches(2, A, 1, 3))
     assert harness.rules == ["I14"]
 
 

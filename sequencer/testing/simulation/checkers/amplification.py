@@ -64,7 +64,7 @@ class AmplificationChecker(Observer):
 
         No request is forgotten, because any number of responses can wait for one slow write.
         """
-        self._request_times: list[dict[bytes, deque[int]]] = [{} for _ in range(validators)]
+        self._request_times: list[dict[str, deque[int]]] = [{} for _ in range(validators)]
         """Per node: the local times of its most recent requests, keyed by the requested object."""
         self._window_ms = WINDOW_RETRIES * history.genesis.parameters.fetch_retry_ms
 
@@ -86,11 +86,11 @@ class AmplificationChecker(Observer):
         self._check_response(node.index, peer, message)
 
     def _count_request(self, node: SimulatedNode, message: GetBatches | GetBlockHeaders | SyncRequest) -> None:
-        name = _get_request_key(message)
+        name = _name_requested_object(message)
         now_ms = node.get_instant().mono_ms
         times = self._request_times[node.index].setdefault(name, deque(maxlen=MAX_REQUESTS))
         if len(times) == MAX_REQUESTS and now_ms - times[0] < self._window_ms:
-            detail = f"requested {name.hex()[:16]} {MAX_REQUESTS} times in {self._window_ms} ms"
+            detail = f"requested {name} {MAX_REQUESTS} times in {self._window_ms} ms"
             self._history.report("I14", 0, node.index, detail)
         times.append(now_ms)
 
@@ -109,15 +109,16 @@ class AmplificationChecker(Observer):
             waiting -= Counter([answered])
 
 
-def _get_request_key(request: GetBatches | GetBlockHeaders | SyncRequest) -> bytes:
-    """Return the digest or first height that identifies the requested object."""
+def _name_requested_object(request: GetBatches | GetBlockHeaders | SyncRequest) -> str:
+    """Return a name that identifies the requested batch, header or first block."""
     match request:
         case GetBatches():
-            return request.tip_digest
+            # The digest alone is not enough, because a faulty leader can claim the same one for several tips.
+            return f"batch {request.high} of lane {request.lane} in epoch {request.epoch} ({request.tip_digest.hex()})"
         case GetBlockHeaders():
-            return request.digest
+            return f"header {request.digest.hex()}"
         case SyncRequest():
-            return request.from_height.to_bytes(8, "big")
+            return f"block {request.from_height}"
 
 
 def _get_requested_size(message: PeerMessage) -> int:
