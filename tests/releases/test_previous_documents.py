@@ -34,7 +34,7 @@ class UpgradeStep(NamedTuple):
     """A quotation from the entry under "Incompatible changes" that announces the break."""
 
 
-PREVIOUS_RELEASE = "df8aae1b2"
+PREVIOUS_RELEASE = "abbd0c246"
 """The commit of the previous release. Empty `UPGRADE_STEPS` when you change it."""
 UPGRADE_STEPS: list[UpgradeStep] = []
 
