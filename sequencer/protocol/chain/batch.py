@@ -17,6 +17,9 @@ from sequencer.protocol.parameters import MAX_BATCH_ITEMS, MAX_BATCH_PAYLOAD_BYT
 from sequencer.protocol.primitives import Digest, Epoch, Signature, ValidatorIndex
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 
+ITEM_OVERHEAD_BYTES = 5
+"""The most that the framing adds to a payload for each item, and for their list."""
+
 Payload: TypeAlias = Annotated[bytes, Meta(max_length=MAX_BATCH_PAYLOAD_BYTES)]
 _Items: TypeAlias = Annotated[
     tuple[Annotated[bytes, Meta(max_length=MAX_ITEM_BYTES)], ...], Meta(max_length=MAX_BATCH_ITEMS)

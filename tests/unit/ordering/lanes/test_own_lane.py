@@ -11,7 +11,7 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.effects import PersistBatch, PersistVote, Send
 from sequencer.protocol.host.peer_messages import HaveEntry
 from sequencer.protocol.host.recovery import RecordKind
-from sequencer.protocol.parameters import MAX_BATCH_ITEMS
+from sequencer.protocol.parameters import MAX_BATCH_ITEMS, Parameters
 from sequencer.protocol.primitives import Tip
 from tests.support.core.committee import PARAMETERS, VERIFY, at, make_signer, name_digest, set_tip, tip
 from tests.support.core.lanes import BATCH_MS, ROOT_CUT, SIGNERS, LanesHarness, have_entry
@@ -323,3 +323,14 @@ def test_L2b_batches_above_one_that_the_disk_lost_are_pushed_once_they_can_be_in
     assert node.hello(2).pushed(2) == [1]
     node.lanes.add_verified([lost], at(0))
     assert (node.step().pushed(2), node.pushed(1)) == ([2, 3], [])
+
+
+@pytest.mark.parametrize(
+    ("batches", "items", "is_full"), [(ADVANCE, 4, True), (ADVANCE, 3, False), (ADVANCE - 1, 8, False)]
+)
+def test_P4b_lane_is_full_if_it_takes_all_its_places_with_large_batches(batches, items, is_full) -> None:
+    node = LanesHarness(parameters=Parameters(max_lane_advance=ADVANCE))
+    for _ in range(batches):
+        node.advance_to(node.now_ms + 10 * BATCH_MS).add(*[bytes(60_000)] * items)
+    cut = node.lanes.get_proposable_cut(ROOT_CUT, (ADVANCE,) * 4, is_stable=True)
+    assert (cut[0].position, node.lanes.has_full_lane(ROOT_CUT, cut)) == (batches, is_full)
