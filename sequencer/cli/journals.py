@@ -23,6 +23,7 @@ _NETWORK_ID = re.compile(r"[0-9a-f]{64}")
 _MEANS = {
     *("url", "l1", "as_json", "wait", "collect", "preflight", "genesis", "genesis_file", "trust", "pin_genesis"),
     *("keys", "private_key", "l1_key", "passphrase_file", "payer", "encrypt", "gas_limit", "escape", "no_wait"),
+    "attempts",
 }
 """The parameters that say how to make a payment, and that a repetition may change."""
 _NOTATIONS = {

@@ -1,14 +1,16 @@
 /**
  * Signs a bundle again after it has timed out behind other bundles, while none of its rollups was late (A8f).
  *
- * A verified abort is final, so at most one attempt takes effect.
+ * A verified abort is final, so at most one attempt takes effect. It also makes a bundle public, so that others can
+ * change what its calls do. By default, only a bundle that was public anyway is therefore signed again.
  */
 import type { Hex } from "viem";
 import type { Bundle } from "./bundle.js";
 import type { Receipt } from "./receipts.js";
 
 const QUEUE_TIMEOUT = "TIMEOUT";
-const MAX_ATTEMPTS = 3;
+const DEFAULT_ATTEMPTS = 3;
+const GOSSIPING_ROLES = ["executor", "full"];
 /** With less time, a further attempt would probably turn a proven abort into an unknown outcome. */
 const MIN_REMAINING_MS = 5_000;
 
@@ -21,12 +23,20 @@ export interface Attempt {
 /** Signs a bundle, passes it to `begin` before any node gets it, and waits for as many milliseconds as that returns. */
 type Send = (begin: (bundle: Bundle) => number) => Promise<Receipt>;
 
+interface Limits {
+  timeoutMs: number;
+  /** The caller's choice, which also applies to a bundle that went to a validator. */
+  attempts?: number;
+  /** Returns the `role` in the status of the node that gets the attempts. */
+  getRole: () => Promise<string>;
+}
+
 /**
  * Returns the receipt of the last attempt, and the attempts before it, which an error also has as `earlierAttempts`.
  *
  * All attempts share `timeoutMs`. If a further one cannot be signed, the result is the abort of the one before it.
  */
-export async function sendInAttempts(send: Send, timeoutMs: number): Promise<[Receipt, Attempt[]]> {
+export async function sendInAttempts(send: Send, { timeoutMs, attempts, getRole }: Limits): Promise<[Receipt, Attempt[]]> {
   let bundle!: Bundle;
   let deadline!: number;
   let receipt = await send((first) => {
@@ -34,9 +44,15 @@ export async function sendInAttempts(send: Send, timeoutMs: number): Promise<[Re
     return timeoutMs;
   });
   let earlier: Attempt[] = [];
-  while (receipt.reason === QUEUE_TIMEOUT && earlier.length + 1 < MAX_ATTEMPTS && canRunLater(bundle, receipt)) {
+  const sendAgain: Send = async (begin) => {
+    const mustAsk = attempts === undefined && earlier.length === 0;
+    if (mustAsk && !GOSSIPING_ROLES.includes(await getRole())) throw new Error("the first attempt was private");
+    return send(begin);
+  };
+  const limit = attempts ?? DEFAULT_ATTEMPTS;
+  while (receipt.reason === QUEUE_TIMEOUT && earlier.length + 1 < limit && canRunLater(bundle, receipt)) {
     const earlierAttempts = [...earlier, { id: receipt.id, fee: receipt.fee }];
-    const following = await sendSuccessor(send, deadline).catch((error) => {
+    const following = await sendSuccessor(sendAgain, deadline).catch((error) => {
       throw Object.assign(error, { earlierAttempts });
     });
     if (!following) break;

@@ -27,6 +27,8 @@ export interface SendOptions {
   signers?: Account[];
   /** Abort with CONTENDED instead of waiting behind another bundle. */
   noWait?: boolean;
+  /** How often to sign a wrapper at most. The default is three, or one if the node is a validator, which kept it private. */
+  attempts?: number;
   timeoutMs?: number;
 }
 
@@ -49,8 +51,9 @@ export interface Simulation {
 
 /** Returns the route of a bundle. Throws a MalformedError if a field is unknown or cannot be honoured on that route. */
 export function chooseRoute(genesis: Genesis, legs: (TransactionRequest | LegRequest)[], options: SendOptions): Route {
-  checkFields(options, "options", ["validUntil", "conditions", "payer", "signers", "noWait", "timeoutMs"]);
-  const { validUntil, conditions = [], payer, signers = [] } = options;
+  checkFields(options, "options", ["validUntil", "conditions", "payer", "signers", "noWait", "attempts", "timeoutMs"]);
+  const { validUntil, conditions = [], payer, signers = [], attempts = 1 } = options;
+  check(Number.isInteger(attempts) && attempts >= 1, "options.attempts", "a whole number of at least 1");
   if (validUntil !== undefined) {
     bigUint(1n, MAX_U64).write(validUntil, "options.validUntil");
     checkSeconds(validUntil, "options.validUntil");

@@ -8,7 +8,7 @@ import { DroppedError, RpcError } from "../src/errors.js";
 import type { Receipt } from "../src/receipts.js";
 
 /** Ends each attempt with the next reason or error after `attemptMs`, and records the time that it was given. */
-function run(t: TestContext, script: (string | Error)[], fields: object = {}, attemptMs = 10_000) {
+function run(t: TestContext, script: (string | Error)[], fields: object = {}, attemptMs = 10_000, options = {}) {
   t.mock.timers.enable({ apis: ["Date", "setTimeout"], now: 1_000 });
   const limits: number[] = [];
   const result = sendInAttempts(async (begin) => {
@@ -17,7 +17,7 @@ function run(t: TestContext, script: (string | Error)[], fields: object = {}, at
     const reason = script[number - 1];
     if (reason instanceof Error) throw reason;
     return { id: toHex(number), fee: BigInt(100 * number), reason, decidedHeight: 7n, timeMs: 0n } as Receipt;
-  }, 60_000);
+  }, { timeoutMs: 60_000, getRole: async () => "executor", ...options });
   return { result, limits };
 }
 
@@ -29,7 +29,16 @@ test("at most three attempts share the time", async (t) => {
   assert.deepEqual([receipt.id, earlier, limits], ["0x3", [first, { id: "0x2", fee: 200n }], [60_000, 50_000, 40_000]]);
 });
 
-const single: Record<string, [string, object?, number?]> = {
+test("the caller's number of attempts also applies on a validator", async (t) => {
+  const options = { attempts: 4, getRole: async () => "validator" };
+  const { result } = run(t, Array(5).fill("TIMEOUT"), {}, 10_000, options);
+  assert.equal((await result)[0].id, "0x4");
+});
+
+const single: Record<string, [string, object?, number?, object?]> = {
+  "a validator": ["TIMEOUT", {}, 10_000, { getRole: async () => "validator" }],
+  "a node that does not name its role": ["TIMEOUT", {}, 10_000, { getRole: () => Promise.reject(new Error()) }],
+  "a limit of one": ["TIMEOUT", {}, 10_000, { attempts: 1 }],
   "a commit": [""],
   "a late rollup": ["TIMEOUT:gamma"],
   noWait: ["TIMEOUT", { noWait: true }],
@@ -37,9 +46,9 @@ const single: Record<string, [string, object?, number?]> = {
   "a past deadline": ["TIMEOUT", { legs: [{ conditions: [{ kind: "timeWindow", highMs: 5_000n }] }] }],
   "too little time": ["TIMEOUT", {}, 57_000],
 };
-for (const [name, [reason, fields, attemptMs]] of Object.entries(single)) {
+for (const [name, [reason, fields, attemptMs, options]] of Object.entries(single)) {
   test(`there is one attempt with ${name}`, async (t) => {
-    const { result, limits } = run(t, [reason, ""], fields, attemptMs);
+    const { result, limits } = run(t, [reason, ""], fields, attemptMs, options);
     assert.deepEqual([(await result)[1], limits.length], [[], 1]);
   });
 }

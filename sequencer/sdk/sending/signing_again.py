@@ -3,39 +3,59 @@
 A verified abort is final, so at most one attempt of a call takes effect. All attempts share the caller's time and her
 limit on the price. A repeated command only continues the attempt in its journal, because its user may have sent other
 transactions since.
+
+An abort also makes a bundle public, so that others can act before the next attempt. Unless the caller has chosen the
+number of attempts, there is therefore only one if that could worsen her terms.
 """
 
 import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 
 import anyio
 
+from sequencer.api import methods
 from sequencer.api.results.common import Prices
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError, SequencerError
-from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, Bundle, HeightWindow, TimeWindow
+from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, Bundle, HeightWindow, Leg, OutputReference, TimeWindow
 from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.outcome import QUEUE_TIMEOUT
 from sequencer.protocol.light.receipts import Attempt, VerifiedReceipt
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.sdk.builder import with_suggested_price
 from sequencer.sdk.errors import ClientError
 from sequencer.sdk.sending.journal import JournalEntry
 from sequencer.sdk.sending.submission import Submission
 from sequencer.sdk.verification.epoch_sync import get_time_ms
+from sequencer.vm.registry import LEDGER_OPERATIONS, is_builtin
 
-MAX_ATTEMPTS = 3
+DEFAULT_ATTEMPTS = 3
 MIN_SECONDS_LEFT = 5.0
 """With less time, a further attempt would probably turn a proven abort into an unknown outcome."""
+_GOSSIPING_ROLES = ("executor", "full")
+
+
+def check_attempts(attempts: int | None) -> None:
+    """Raise `LocalError` unless a caller's number of attempts is valid."""
+    if attempts is not None and (type(attempts) is not int or attempts < 1):
+        raise LocalError(f"attempts: must be a whole number of at least 1, or None for the default, not {attempts!r}")
 
 
 class Attempts:
     """The attempts of one call. `run` makes them, and each passes its submission to `begin` before it starts that."""
 
     def __init__(
-        self, genesis: Genesis, seconds: float, entry: JournalEntry | None = None, max_price: int | None = None
+        self,
+        genesis: Genesis,
+        seconds: float,
+        limit: int | None,
+        entry: JournalEntry | None = None,
+        max_price: int | None = None,
     ) -> None:
         """Take the caller's limits. An `entry` has attempts if the last one of an earlier run has become void."""
+        check_attempts(limit)
         self.entry = entry
         self.earlier = () if entry is None else entry.earlier_attempts
         self._bundle: Bundle | None = None
@@ -43,6 +63,9 @@ class Attempts:
         self._genesis = genesis
         self._seconds = seconds
         self._max_price = max_price
+        self._limit = limit or DEFAULT_ATTEMPTS
+        self._may_be_public = limit is not None
+        """Whether others may know the bundle before an attempt, by the caller's choice or since the first attempt."""
         self._deadline = math.inf
         self._preparation = anyio.CancelScope()
         self._submission: Submission | None = None
@@ -85,7 +108,7 @@ class Attempts:
         """
         receipt = await self._send(send)
         while receipt.reason == QUEUE_TIMEOUT:
-            if not self._prepare_successor(receipt) or (following := await self._send_successor(send)) is None:
+            if not await self._prepare_successor(receipt) or (following := await self._send_successor(send)) is None:
                 if self.entry is not None:
                     self.entry.discard()
                 break
@@ -112,19 +135,46 @@ class Attempts:
                     raise
         return None
 
-    def _prepare_successor(self, timeout: VerifiedReceipt) -> bool:
+    async def _prepare_successor(self, abort: VerifiedReceipt) -> bool:
         """Count an attempt that has timed out, and return whether another one may follow it."""
-        if self._bundle is None or not _can_run_later(self._bundle, timeout):
+        if self._bundle is None or not _can_run_later(self._bundle, abort):
             return False
         # No bundle pays less than this fee, so the multiple is never too low.
         lowest_fee = max(compute_fee(self._bundle, self._genesis.parameters), 1)
-        self.earlier += (Attempt(timeout.bundle_id, timeout.fee, -(-timeout.fee // lowest_fee)),)
+        self.earlier += (Attempt(abort.bundle_id, abort.fee, -(-abort.fee // lowest_fee)),)
         is_spent = self.max_price is not None and self.max_price < 1
-        if is_spent or len(self.earlier) >= MAX_ATTEMPTS or self.seconds < MIN_SECONDS_LEFT:
+        if is_spent or len(self.earlier) >= self._limit or self.seconds < MIN_SECONDS_LEFT:
             return False
+        if not self._may_be_public and not all(_has_fixed_effect(leg, self._genesis) for leg in self._bundle.legs):
+            self._may_be_public = await self._was_gossiped()
+            if not self._may_be_public:
+                return False
         if self.entry is not None:
             self.entry.set_earlier_attempts(self.earlier)
         return True
+
+    async def _was_gossiped(self) -> bool:
+        """Return whether the latest attempt went to a node that gossips. A node that does not say so counts as none."""
+        if self._submission is None or (node := self._submission.recipient) is None:
+            return False
+        with anyio.CancelScope(deadline=self._deadline - MIN_SECONDS_LEFT), suppress(SequencerError):
+            return (await node.request(methods.STATUS, methods.NoParams())).role in _GOSSIPING_ROLES
+        return False
+
+
+def _has_fixed_effect(leg: Leg, genesis: Genesis) -> bool:
+    """Return whether no other transaction can change what a leg does if it succeeds."""
+    if leg.rollup == SYSTEM_NAMESPACE:
+        return True
+    rollup = next((rollup for rollup in genesis.rollups if rollup.id == leg.rollup), None)
+    if rollup is None or not is_builtin(rollup) or leg.entries:
+        return False
+    return all(
+        operation.name in LEDGER_OPERATIONS
+        # The output `amount` repeats an argument, whereas all others come from the state.
+        and all(value.name == "amount" for value in operation.arguments if isinstance(value, OutputReference))
+        for operation in leg.operations
+    )
 
 
 def _can_run_later(bundle: Bundle, timeout: VerifiedReceipt) -> bool:

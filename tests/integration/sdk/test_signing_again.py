@@ -140,13 +140,34 @@ def test_A8f_a_command_does_not_overtake_a_later_transaction_of_its_nonce_key(tm
 
 
 @pytest.mark.release
+def test_A8f_a_swap_that_went_to_a_validator_is_signed_again_only_on_request(tmp_path):
+    with start_behind_chain("pool:amm") as (devnet, genesis, users), ThreadPoolExecutor(2) as pool:
+
+        def trade(node, payer):
+            builder = make_payment(genesis, payer).add_leg("pool", payer, [operation("swap", "gold", "silver", 9, 1)])
+            with SyncClient(devnet.get_url(node), genesis) as client:
+                return client.transact(builder, payer)
+
+        calls = [pool.submit(trade, "val0", users[0]), pool.submit(trade, "left-0", users[1])]
+        command = write_draft(tmp_path / "draft.json", users[2], 1)
+        draft = json.loads((tmp_path / "draft.json").read_text())
+        swap = {"name": "swap", "arguments": ["gold", "silver", 9, 1]}
+        draft["legs"].append({"rollup": "pool", "signer": users[2].name, "operations": [swap]})
+        (tmp_path / "draft.json").write_text(json.dumps(draft))
+        result = json.loads(run_cli(devnet, *command, "--attempts", "2").stdout)
+        outcomes = [(call.result().reason, len(call.result().earlier_attempts)) for call in calls]
+        assert outcomes == [("TIMEOUT", 0), ("", 1)]
+        assert (result["status"], len(result["earlier_attempts"])) == ("committed", 1)
+
+
+@pytest.mark.release
 def test_A8f_a_wrapper_is_signed_again_with_the_same_ethereum_nonce():
     with (
         start_behind_chain("chain:evm:executors=1") as (devnet, genesis, (payer, *_)),
         SyncEvmClient([devnet.get_url("val0"), devnet.get_url("chain-0")], genesis) as client,
     ):
         call = Call("chain", b"\x59" * 20, key=derive_key(0), value=5)
-        outcome = client.send_bundle([call, make_payment(genesis, payer)], payer=payer)
+        outcome = client.send_bundle([call, make_payment(genesis, payer)], payer=payer, attempts=2)
         assert len(outcome.earlier_attempts) == 1
         assert outcome.item.id == outcome.wrapper_id != outcome.earlier_attempts[0].bundle_id
         assert (client.get_balance("chain", call.to), outcome.item.transactions[0].nonce, count_paid(devnet)) == (
