@@ -20,6 +20,8 @@ class Occupancy:
 
     def __init__(self) -> None:
         self.entries = 0
+        self.entries_with_turns = 0
+        """The number of gossiped transactions that were admitted with a turn to wait for (O7)."""
         self.sizes = PayerTotals()
         self.unpaid = UnpaidQuotas()
 
@@ -27,6 +29,7 @@ class Occupancy:
         """Return the size and bound of every table (I11)."""
         return {
             "mempool_entries": (self.entries, MAX_ENTRIES),
+            "mempool_entries_with_turns": (self.entries_with_turns, self.entries),
             "mempool_bytes": (self.sizes.total, MAX_BYTES),
             **self.unpaid.get_bounds(),
         }
@@ -34,6 +37,7 @@ class Occupancy:
     def count(self, entry: MempoolEntry, sign: int) -> None:
         """Record that an entry has been added (`sign` is 1) or removed (-1)."""
         self.entries += sign
+        self.entries_with_turns += sign * (entry.turn is not None)
         self.sizes.add(entry.payer, sign * entry.size)
         if not entry.will_pay:
             self.unpaid.count(entry, sign)

@@ -11,7 +11,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta
 
 from sequencer.protocol.codec import U32, WireStruct, decode, encode
-from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.crypto.hashing import Tag, hash_prefixed, hash_tagged
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.parameters import MAX_BATCH_ITEMS, MAX_BATCH_PAYLOAD_BYTES, MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Digest, Epoch, Signature, ValidatorIndex
@@ -86,4 +86,4 @@ def decode_payload(payload: bytes) -> tuple[bytes, ...]:
 
 def compute_payload_hash(payload: bytes) -> Digest:
     """Return the `payload_hash` of a batch header."""
-    return hash_tagged(Tag.BATCH_PAYLOAD, payload)
+    return hash_prefixed(Tag.BATCH_PAYLOAD, payload)

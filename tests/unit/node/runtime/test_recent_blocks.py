@@ -30,3 +30,17 @@ def test_walk_omits_the_blocks_that_a_revert_discarded() -> None:
     assert list(recent.walk_evm_chain(1, base.hash)) == [base]
     assert list(recent.walk_evm_chain(1, replacement.hash)) == [replacement, base]
     assert not list(recent.walk_evm_chain(2, base.hash))
+
+
+def test_payloads_of_the_newest_blocks_are_kept_within_their_limit(monkeypatch) -> None:
+    blocks = ChainBuilder().grow(3)
+    payloads = [[batch.payload for batch in block.batches] for block in blocks]
+    monkeypatch.setattr(
+        "sequencer.node.runtime.recent_blocks.MAX_PAYLOAD_BYTES", sum(map(len, payloads[1] + payloads[2]))
+    )
+    recent = RecentBlocks()
+    for block in blocks:
+        recent.add_batches(block)
+        assert recent.find_payloads(block.header.height) is None
+        recent.add_block(make_executed(block))
+    assert [recent.find_payloads(block.header.height) for block in blocks] == [None, *payloads[1:]]
