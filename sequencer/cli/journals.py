@@ -11,6 +11,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from sequencer.api.file_lookups import is_absent
 from sequencer.protocol.directories import get_state_root
 
 if TYPE_CHECKING:
@@ -50,25 +51,11 @@ def list_journals(directory: Path | None = None) -> list[Path]:
 
 def _list_entries(directory: Path) -> list[Path]:
     try:
-        return sorted(directory.iterdir())  # `glob` would take an unreadable directory for an empty one.
+        return sorted(directory.iterdir())  # `list_matches` would take a broken link for an empty directory.
     except OSError:
         if is_absent(directory):
             return []
         raise
-
-
-def is_absent(path: Path) -> bool:
-    """Return whether it is known that nothing is at a path.
-
-    A broken link or a file in place of one of its directories leaves that open, as a volume may not be mounted there.
-    """
-    try:
-        path.lstat()
-    except FileNotFoundError:
-        return not any(parent.is_symlink() and not parent.exists() for parent in path.parents)
-    except OSError:
-        pass
-    return False
 
 
 def delete_journals(genesis: Genesis) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import trio
 
+from sequencer.api.file_lookups import exists, is_dir
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.usage import CommandError
 from sequencer.cli.journals import DEPLOYMENT_JOURNAL
@@ -60,7 +61,7 @@ def deploy_network(
     except SequencerError:
         if not journal.ids:  # The genesis names a contract that will never exist.
             for entry in directory.iterdir():
-                shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+                shutil.rmtree(entry) if is_dir(entry) else entry.unlink()
         raise
     ignore_signals()
     return {**result, "contract": "0x" + config.contract.hex()}
@@ -68,7 +69,7 @@ def deploy_network(
 
 def resume_deployment(directory: Path, urls: str, key: bytes) -> dict[str, object] | None:
     """Finish the deployment of an earlier run and return the result, or return None if there is none."""
-    if not (directory / DEPLOYMENT_JOURNAL).exists():
+    if not exists(directory / DEPLOYMENT_JOURNAL):
         return None
     genesis = read_genesis(directory / GENESIS_FILE)
     journal = get_payment().open_file(directory / DEPLOYMENT_JOURNAL)

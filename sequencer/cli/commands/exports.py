@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from typer import Option
 
+from sequencer.api.file_lookups import exists, is_dir
 from sequencer.api.keys import read_passphrase
 from sequencer.api.usage import CommandError, JsonFlag
 from sequencer.cli.common import NodeHome, PassphraseFile
@@ -66,7 +67,7 @@ def export(
     from sequencer.node.extensions.upgrades.exports import export_home, read_progress
     from sequencer.node.home.home import read_home
 
-    if output.exists():
+    if exists(output):
         raise CommandError(f"--output {output}: the file exists; choose another name")
     options = format_options(home=home, output=output, height=height, passphrase_file=passphrase_file, json=as_json)
     if run_earlier_command(home, ["export", *options]):
@@ -128,7 +129,7 @@ def _read_predecessor(
     from sequencer.node.home.upgrades import read_predecessors
     from sequencer.protocol.light.trust import TrustedEpoch, compute_trust_expiry
 
-    if path.is_dir():
+    if is_dir(path):
         home = read_home(path, passphrase)
         genesis = home.genesis
         earlier = read_predecessors(path, genesis)

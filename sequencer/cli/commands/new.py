@@ -7,6 +7,7 @@ from typing import Annotated
 
 from typer import Argument
 
+from sequencer.api.file_lookups import exists, is_dir, walk
 from sequencer.api.usage import CommandError, JsonFlag
 from sequencer.cli.output import print_json, print_line, print_lines, print_result
 
@@ -28,9 +29,10 @@ def new(
     It has a bridged token, a library for testing cross-chain calls and bundles in Solidity, tests, and a script that
     deploys to a devnet's two EVM chains and sends both.
     """
-    if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
+    if exists(directory) and (not is_dir(directory) or any(directory.iterdir())):
         raise CommandError(f"DIR: {directory} is not an empty directory; choose a new one")
-    files = {str(path.relative_to(TEMPLATE)): path for path in TEMPLATE.rglob("*") if path.is_file()}
+    paths = [parent / name for parent, _, names in walk(TEMPLATE) for name in names]
+    files = {str(path.relative_to(TEMPLATE)): path for path in paths}
     files = {RENAMED.get(name, name): path for name, path in files.items()}
     files |= {f"src/{name}": SOURCES / name for name in CONTRACTS}
     for name, source in files.items():

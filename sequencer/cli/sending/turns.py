@@ -5,6 +5,7 @@ from contextlib import ExitStack, suppress
 
 import trio
 
+from sequencer.api.file_lookups import ensure_directory
 from sequencer.protocol.directories import get_runtime_directory
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 
@@ -21,7 +22,7 @@ async def take_turn(address: bytes, turn: ExitStack) -> None:
     kind = "sender" if len(address) == ADDRESS_BYTES else "payer"
     path = get_runtime_directory() / f"{kind}-{address[:1].hex()}.lock"
     with suppress(OSError), trio.move_on_after(MAX_WAIT_SECONDS):
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        ensure_directory(path.parent, mode=0o700, parents=True)
         file = turn.enter_context(path.open("ab"))
         while True:
             with suppress(BlockingIOError):

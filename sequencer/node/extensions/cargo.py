@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from sequencer.api.durable_files import move_file, sync_path
+from sequencer.api.file_lookups import exists
 from sequencer.protocol import native
 from sequencer.protocol.directories import get_cache_directory
 from sequencer.protocol.errors import LocalError, MissingEngineError
@@ -108,8 +109,8 @@ def build_prover(report: Report = print_progress) -> Path:
 
 def _build_once(build: _Build, announcement: str, report: Report) -> Path:
     try:
-        build.result.parent.mkdir(parents=True, exist_ok=True)  # `exists` takes an unreadable cache for an empty one.
-        if not build.result.exists():
+        build.result.parent.mkdir(parents=True, exist_ok=True)
+        if not exists(build.result):
             _compile(build, announcement, report)
     except OSError as error:
         remedy = "set XDG_CACHE_HOME to a writable directory, or install a service (docs/guides/deployment.md)"
@@ -128,7 +129,7 @@ def _compile(build: _Build, announcement: str, report: Report) -> None:
         except BlockingIOError:
             report("  waiting for another process that is compiling it")
             fcntl.flock(lock, fcntl.LOCK_EX)
-        if not build.result.exists():
+        if not exists(build.result):
             _run_cargo(build, target, report)
             partial = Path(shutil.copy(target / "release" / build.artifact_name, target / "partial"))
             sync_path(partial)  # A library that a power cut has truncated would crash every command.

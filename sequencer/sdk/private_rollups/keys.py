@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric.mlkem import MLKEM768PrivateKey, 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 
 from sequencer.api.durable_files import create_file, make_directory
+from sequencer.api.file_lookups import list_matches
 from sequencer.api.user_files import FileError, read_hex_secret
 from sequencer.protocol.errors import LocalError
 
@@ -79,7 +80,7 @@ def create_secret(directory: Path | str, first_block: int = 0) -> bytes:
 def read_secrets(directory: Path) -> dict[int, Secret]:
     """Return the secrets in a directory by their first blocks, or raise `LocalError`."""
     secrets = {}
-    for path in directory.glob("*.secret"):
+    for path in list_matches(directory, "*.secret"):
         if not re.fullmatch("0|[1-9][0-9]*", path.stem):
             raise LocalError(f"secrets: {path} must be named FIRST_BLOCK.secret; copy it again")
         try:

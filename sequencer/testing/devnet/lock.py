@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from sequencer.api.file_lookups import exists
 from sequencer.testing.devnet.errors import DevnetError
 
 
@@ -16,7 +17,7 @@ def lock_directory(directory: Path) -> Iterator[None]:
     Raises:
         DevnetError: A devnet or a node holds the lock.
     """
-    is_new = not directory.exists()
+    is_new = not exists(directory)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     with ExitStack() as stack:
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
@@ -33,7 +34,7 @@ def lock_directory(directory: Path) -> Iterator[None]:
 def _make_running_error(directory: Path) -> DevnetError:
     from sequencer.node.home.config_file import CONFIG_FILE  # This import is slow.
 
-    owner = "node" if (directory / CONFIG_FILE).exists() else "devnet"
+    owner = "node" if exists(directory / CONFIG_FILE) else "devnet"
     remedy = "stop it first with Ctrl-C, or choose another --home"
     return DevnetError(f"a {owner} is already running in {directory}; {remedy}", "already_running")
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
+from sequencer.api.file_lookups import ensure_directory, is_file
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError, StoreError
 from sequencer.protocol.ethereum.pin import PIN_KEY, Pin
@@ -30,7 +31,7 @@ def get_cache_path(directory: Path, pin: Pin) -> Path:
 def create_cache(directory: Path, pin: Pin) -> None:
     """Create the cache file for a pinned block unless it exists, or raise `StoreError`."""
     with _wrap_errors(path := get_cache_path(directory, pin)):
-        directory.mkdir(parents=True, exist_ok=True)
+        ensure_directory(directory, parents=True)
         with closing(sqlite3.connect(path, timeout=LOCK_SECONDS)) as db, db:
             db.execute("PRAGMA journal_mode = WAL")
             db.execute("CREATE TABLE IF NOT EXISTS entries (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID")
@@ -56,7 +57,7 @@ class UpstreamCache:
         """Open the cache, or raise `LocalError` if it is missing. With `is_synced`, entries survive a power loss."""
         path = get_cache_path(directory, pin).resolve()
         self._path = path
-        if not path.is_file():
+        if not is_file(path):
             raise LocalError(f"the fork's cache {path} is missing; restore it, or start a new devnet in another --home")
         self._remembered: dict[str, bytes] = {}
         self._read_lock = threading.Lock()

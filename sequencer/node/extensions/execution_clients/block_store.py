@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from sequencer.api.file_lookups import exists
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.execution_api import ClientBlock
@@ -139,7 +140,7 @@ def read_page(path: Path, first: int, last: int) -> list[bytes]:
     """
     page = list[bytes]()
     size = 0
-    if not path.exists() or not first <= last < 2**63:
+    if not exists(path) or not first <= last < 2**63:
         return page
     query = "SELECT number, data FROM blocks WHERE number BETWEEN ? AND ? ORDER BY number DESC LIMIT ?"
     with suppress(sqlite3.OperationalError), closing(sqlite3.connect(path)) as database:

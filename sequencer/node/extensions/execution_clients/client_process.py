@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from sequencer.api.file_lookups import ensure_directory
 from sequencer.node.extensions.execution_clients.process import ChildProcess
 from sequencer.protocol.errors import LocalError
 from sequencer.sdk.connection.transport import RpcCaller
@@ -57,7 +58,7 @@ class ClientProcess(ABC):
             if not self._scope.cancel_called:
                 return
             await self._exited.wait()
-        self.directory.mkdir(mode=0o700, exist_ok=True)
+        ensure_directory(self.directory, mode=0o700)
         (self.directory / PID_FILE).unlink(missing_ok=True)
         await self._nursery.start(self._run, await self._prepare())
 

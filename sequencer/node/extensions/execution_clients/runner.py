@@ -11,6 +11,7 @@ from typing import NamedTuple
 import trio
 from structlog.typing import FilteringBoundLogger
 
+from sequencer.api.file_lookups import exists
 from sequencer.api.methods import GET_CLIENT_BLOCKS, ClientBlocksParams
 from sequencer.api.user_files import FileError, read_hex_secret
 from sequencer.node.extensions.execution_clients.adapter import Adapter
@@ -50,7 +51,7 @@ class RunningClient(NamedTuple):
 
 def get_client_directory(home: Path) -> Path:
     """Return the directory of the client that a home's executor starts. It exists once that client has run."""
-    return home / (GETH_DIRECTORY if (home / GETH_DIRECTORY).exists() else CLIENT_DIRECTORY)
+    return home / (GETH_DIRECTORY if exists(home / GETH_DIRECTORY) else CLIENT_DIRECTORY)
 
 
 def check_client(home: Home) -> Rollup | None:

@@ -32,6 +32,26 @@ def compute_flags(parent, time_ms, closing_time_ms):
     is_ending = os.path.exists(os.environ.get("{END_EPOCHS_VARIABLE}", ""))
     return _compute_flags(parent, time_ms, 0 if is_ending else closing_time_ms)
 """
+_STRICT_LOOKUPS = """
+
+import errno, pathlib, stat
+
+
+def _read_mode(path, follow_symlinks):
+    try:
+        return path.stat(follow_symlinks=follow_symlinks).st_mode
+    except ValueError:
+        return 0
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ENAMETOOLONG, errno.ELOOP):
+            raise
+        return 0
+
+
+pathlib.Path.exists = lambda path, *, follow_symlinks=True: _read_mode(path, follow_symlinks) != 0
+pathlib.Path.is_file = lambda path, *, follow_symlinks=True: stat.S_ISREG(_read_mode(path, follow_symlinks))
+pathlib.Path.is_dir = lambda path, *, follow_symlinks=True: stat.S_ISDIR(_read_mode(path, follow_symlinks))
+"""
 
 GETH_EDITS = (
     Edit(f"{_GETH}/connection.py", r"(?m)^GETH_VERSION = .*", f'GETH_VERSION = "{GETH_VERSION}"'),
@@ -48,6 +68,13 @@ EDITS = (
     Edit("sitecustomize.py", _END, "import p2p, sequencer\n"),
     # An epoch lasts an hour. Setting the clocks ahead instead would leave block time ahead for two more hours.
     Edit("sequencer/protocol/chain/block.py", _END, _END_EPOCHS),
+    # These releases were written for Python 3.13, in which a file that cannot be looked up does not count as missing.
+    Edit("sitecustomize.py", _END, _STRICT_LOOKUPS),
+    Edit(
+        "sequencer/node/store/files.py",
+        r'directory\.glob\((.*"\.seg")\)',
+        r"(directory.iterdir() if directory.exists() else ()) if path.match(\1)",
+    ),
     *GETH_EDITS,
 )
 

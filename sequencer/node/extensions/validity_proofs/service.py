@@ -9,6 +9,7 @@ from typing import Any, Protocol
 import trio
 
 from sequencer.api import methods
+from sequencer.api.file_lookups import ensure_directory
 from sequencer.api.l1_urls import hide_secrets
 from sequencer.api.validity_proofs import ProvenBalancesParams, UnprovenStepsParams
 from sequencer.node.extensions.validity_proofs.folding import (
@@ -91,7 +92,7 @@ class ProverService:
         self._circuits = circuits
         self._directory = directory
         self._report = report
-        directory.mkdir(parents=True, exist_ok=True)
+        ensure_directory(directory, parents=True)
         self._ledgers: dict[RollupId, tuple[ValidityLedger, ...]] = {}
         """The states before and after the latest fold. One of them is proven unless another prover was faster."""
 

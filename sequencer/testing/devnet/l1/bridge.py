@@ -10,6 +10,7 @@ import trio
 from msgspec import structs
 
 from sequencer.api.encoding import to_hex
+from sequencer.api.file_lookups import exists
 from sequencer.api.l1_urls import resolve_urls
 from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
 from sequencer.node.genesis.accounts import USER_ACCOUNTS
@@ -85,7 +86,7 @@ def open_l1(
             yield L1Access(url, key, listener, None, provider_url)
             return
         options = ["--mnemonic", accounts.mnemonic, "--accounts", str(accounts.count), "--balance", str(accounts.ether)]
-        balances = {} if state and state.exists() else accounts.balances
+        balances = {} if state and exists(state) else accounts.balances
         # The account is none of the funded ones, so the relayer never replaces a user's transaction.
         key = key or derive_key(max(ACCOUNT_COUNT, accounts.count))
         with run_l1_anvil([*options, *(["--state", str(state)] if state else [])]) as anvil:

@@ -7,6 +7,7 @@ from pathlib import Path
 import trio
 
 from sequencer.api.execution import DIRECTORY_VARIABLE, SECRET_FILE_VARIABLE
+from sequencer.api.file_lookups import ensure_directory
 from sequencer.node.extensions.execution_clients.client_process import SECRET_FILE, ClientProcess
 from sequencer.node.extensions.execution_clients.remote.connection import RemoteClient
 
@@ -27,7 +28,7 @@ class RemoteProcess(ClientProcess):
 
     async def _prepare(self) -> list[str]:
         data = self.directory / "data"
-        data.mkdir(exist_ok=True)
+        ensure_directory(data)
         variables = f"{DIRECTORY_VARIABLE}={data}", f"{SECRET_FILE_VARIABLE}={self.directory / SECRET_FILE}"
         return ["env", *variables, *self._command]
 
