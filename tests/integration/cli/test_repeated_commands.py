@@ -2,11 +2,12 @@
 
 import io
 import json
+import re
 import signal
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, redirect_stdout
+from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
 from hashlib import sha256
 from itertools import count
 from pathlib import Path
@@ -22,6 +23,7 @@ from sequencer.api.genesis_file import read_genesis
 from sequencer.cli.journals import get_payments_directory, list_journals
 from sequencer.cli.main import main
 from sequencer.cli.sending import payments
+from sequencer.protocol.codec import encode
 from sequencer.sdk.builder import DEFAULT_VALID_SECONDS
 from sequencer.sdk.evm import derive_key
 from sequencer.sdk.sending.journal import PaymentJournal, Signed, read_journal
@@ -328,16 +330,39 @@ def test_replaced_ethereum_payment_is_reported_because_its_sender_may_have_sped_
     assert (run_json(devnet, *payment.words)["status"], payment.count()) == ("committed", 2)
 
 
-def test_publication_continues_after_its_last_finished_bundle(devnet: Devnet, tmp_path: Path) -> None:
-    entries = [letter * 40_000 for letter in "abc"]
+def test_publication_continues_a_journal_with_all_results_and_a_whole_bundle(devnet: Devnet, tmp_path: Path) -> None:
+    """Releases up to 0.10.0 have written that form, and have named it after the list of all groups."""
+    entries = [letter * 40_000 for letter in "abcde"]
     (tmp_path / "lines").write_text("\n".join(entries))
-    words = ["bundle", "publish", "log", "--lines", str(tmp_path / "lines")]
     start = devnet.get_height("val0")
-    interrupt(devnet, words, "finish", at_call=2)
-    end = run_json(devnet, *words)["height"]
-    followed = run_cli(devnet, "bundle", "follow", "log", "--from", str(start), "--until", str(end), "--json")
+    finished = [run_json(devnet, "bundle", "publish", "log", entry) for entry in entries[:2]]
+    interrupt(devnet, ["bundle", "publish", "log", entries[2]], "submit")
+    (path,) = list_journals()
+    (sent,) = read_journal(path).actions["group/0"]
+    path.unlink()
+    alice = bytes.fromhex(devnet.ready["accounts"][0]["address"][2:])
+    values = "publish", "log", alice, sha256(encode([[entry.encode()] for entry in entries])).digest()
+    with PaymentJournal.open(path.with_stem(sha256(repr(values).encode()).hexdigest())) as journal:
+        for index, result in enumerate(finished):
+            journal.add(f"group/{index}", Signed(bytes.fromhex(result["id"][2:]), json.dumps(result).encode()))
+        journal.add("group/2", sent)
+    printed = run_cli(devnet, "bundle", "publish", "log", "--lines", str(tmp_path / "lines"), "--json").stdout
+    results = list(map(json.loads, printed.splitlines()))
+    assert (results[:2], results[2]["id"], list_journals()) == (finished, to_hex(sent.id), [])
+    end = results[4]["height"]
+    followed = run_cli(devnet, "bundle", "follow", "log", "--from", str(start + 1), "--until", str(end), "--json")
     lines = map(json.loads, followed.stdout.splitlines()[:-1])
     assert [bytes.fromhex(line["data"][2:]).decode() for line in lines] == entries
+
+
+def test_publication_shows_a_terminal_its_progress_and_only_the_last_result(devnet: Devnet) -> None:
+    class Terminal(io.StringIO):
+        def isatty(self) -> bool:
+            return True
+
+    with redirect_stderr(Terminal()) as terminal:
+        assert run_with_stdout(devnet, ["bundle", "publish", "log", "a" * 40_000, "b" * 40_000], terminal) == 0
+    assert re.findall(r"\d/2|height", terminal.getvalue()) == ["0/2", "1/2", "2/2", "height"]
 
 
 def test_rejected_payment_leaves_no_journal(devnet: Devnet, journals: Path) -> None:

@@ -17,6 +17,7 @@ from sequencer.api.user_files import (
     EncodingError,
     FileError,
     FileLimitError,
+    iterate_lines,
     read_file,
     read_hex_secret,
     read_json,
@@ -198,3 +199,27 @@ def test_key_that_was_encrypted_with_the_bytes_of_a_passphrase_file_opens(
     if not takes_new_keys:
         with pytest.raises(KeyFileError, match=str(path)):
             check_new_passphrase(read_passphrase(path))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_lines_do_not_depend_on_the_encoding_or_on_where_a_read_ends(tmp_path, monkeypatch, encoding):
+    monkeypatch.setattr("sequencer.api.user_files._CHUNK_BYTES", 1)
+    text = "wörld\r\n\n a\x0cb\rlast😀"
+    (tmp_path / "lines").write_bytes(text.encode(encoding))
+    assert list(iterate_lines(tmp_path / "lines", 8)) == [line for line in text.encode().splitlines() if line]
+
+
+@pytest.mark.parametrize("chunk_bytes", [4, 100])
+@pytest.mark.parametrize("data", [b"a\nbb\n\xff\n", b"a\nbb\nc\0", b"a\nbb\n\xc3"])
+def test_line_that_is_not_text_is_named(tmp_path, monkeypatch, chunk_bytes, data):
+    monkeypatch.setattr("sequencer.api.user_files._CHUNK_BYTES", chunk_bytes)
+    (tmp_path / "lines").write_bytes(data)
+    with pytest.raises(EncodingError) as raised:
+        list(iterate_lines(tmp_path / "lines", 8))
+    assert raised.value.line == 3
+
+
+def test_endless_line_is_refused(tmp_path):
+    (tmp_path / "lines").write_bytes(b"a\n" + b"b" * 9)
+    with pytest.raises(FileLimitError):
+        list(iterate_lines(tmp_path / "lines", 8))
