@@ -1,17 +1,17 @@
 """Start validators of CometBFT on the loopback network. They are tuned for latency, and sync their blocks.
 
-Go builds the stock program and the ledger in `ledger/` on first use, in the version that `ledger/go.mod` names.
+Go builds the stock program and those in `ledger/` on first use, in the version that `ledger/go.mod` names.
 """
 
 import shutil
 import subprocess
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import tomlkit
 
@@ -22,7 +22,9 @@ from sequencer.testing.devnet.temporary import temporary_directory
 from sequencer.testing.rpc import CallError, call
 
 VALIDATORS = 4
-SETTINGS: dict[str, dict[str, object]] = {
+Settings: TypeAlias = Mapping[str, Mapping[str, object]]
+"""Values of `config.toml`, by section and name."""
+SETTINGS: Settings = {
     "consensus": {
         "timeout_commit": "0s",
         "skip_timeout_commit": True,
@@ -65,7 +67,7 @@ class CometNetwork:
 
 @cache
 def build_tool(name: str) -> str:
-    """Return the path of `cometbft` or `sequencer-ledger` in Go's cache, or raise `LocalError`."""
+    """Return the path of `cometbft`, `sequencer-ledger` or `data-peer` in Go's cache, or raise `LocalError`."""
     if shutil.which("go") is None:
         raise LocalError(f"go is not on PATH; install Go 1.27, which builds {name}")
     return run_program("go", "tool", "-C", _GO_MODULE, "-n", name, seconds=_BUILD_SECONDS).strip()
@@ -95,14 +97,16 @@ def create_homes() -> Iterator[list[Path]]:
 
 
 @contextmanager
-def start_nodes(homes: Sequence[Path], make_command: Callable[[int], list[str]]) -> Iterator[CometNetwork]:
+def start_nodes(
+    homes: Sequence[Path], make_command: Callable[[int], list[str]], overrides: Settings | None = None
+) -> Iterator[CometNetwork]:
     """Start fully connected nodes, or raise `LocalError`. `make_command` gets the port for a node's application."""
     ports = [address.port for address in find_free_addresses(len(homes), 3)]
     with ExitStack() as stack:
         peers: list[str] = []
         pids = []
         for home, port in zip(homes, ports, strict=True):
-            _configure(home, port, peers)
+            _configure(home, port, peers, overrides or {})
             node = ChildProcess([*make_command(port + 2), "--home", str(home)], _STOP_SECONDS)
             stack.callback(node.stop)
             pids.append(node.process.pid)
@@ -111,10 +115,10 @@ def start_nodes(homes: Sequence[Path], make_command: Callable[[int], list[str]])
         yield CometNetwork(ports, pids)
 
 
-def _configure(home: Path, port: int, peers: Sequence[str]) -> None:
+def _configure(home: Path, port: int, peers: Sequence[str], overrides: Settings) -> None:
     path = home / "config" / "config.toml"
     config: Any = tomlkit.parse(path.read_text())
-    for section, values in SETTINGS.items():
+    for section, values in (*SETTINGS.items(), *overrides.items()):
         config[section].update(values)
     config["rpc"].update(laddr=f"tcp://{HOST}:{port}")
     config["p2p"].update(laddr=f"tcp://{HOST}:{port + 1}", persistent_peers=",".join(peers))

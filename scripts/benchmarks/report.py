@@ -2,30 +2,26 @@
 
     uv run python -m scripts.benchmarks.report [SECTION ...]
 
-All sections take up to half an hour on two idle cores. Each prints Markdown tables and saves them in the output
+All sections take up to 40 minutes on two idle cores. Each prints Markdown tables and saves them in the output
 directory as soon as it ends. report.md joins the latest tables of all sections, so a section can be repeated alone. The
 exit status is 1 if a section has failed, or if an outcome is missing or unexpected.
 """
 
 import argparse
 import os
-import statistics
 import sys
 import time
 import traceback
-from collections import defaultdict
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field, replace
 from itertools import islice
 from pathlib import Path
 
-from scripts.benchmarks import ordinary_calls, peers, routes, scale
+from scripts.benchmarks import ordering_data, ordinary_calls, peers, publishing, routes, scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
-from scripts.benchmarks.comet_networks import describe_release
 from scripts.benchmarks.hostile_bytecode import measure_programs
 from scripts.benchmarks.inner_loop import compare_with_anvil
-from scripts.benchmarks.ordering_data import send_entries, start_ordering
 from scripts.support.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.errors import SequencerError
@@ -38,8 +34,6 @@ from sequencer.testing.load.generator import Phase
 
 ROOT = Path(__file__).parents[2]
 SIZES = (4, 7, 10, 16)
-DATA_RATES = (5, 1_000, 3_000)
-DATA_ROUNDS = 3
 MIN_P99_SAMPLES = 1_000
 FEW_ACCOUNTS = 2_000
 """For the sections that do not depend on the size of the state, because a large genesis delays the start."""
@@ -130,24 +124,13 @@ def measure_inner_loop(session: Session) -> str:
 
 
 def measure_data(session: Session) -> str:
-    """512-byte data entries on four validators of this node and of CometBFT."""
-    runs: defaultdict[tuple[int, str], list[BenchReport]] = defaultdict(list)
-    for _ in range(DATA_ROUNDS):  # The machine's speed drifts, so the two take turns.
-        with start_ordering() as comet:
-            send_entries(comet, Phase(WARM_UP_RATE, 2 * WARM_UP_SECONDS))
-            for rate in DATA_RATES:
-                runs[rate, describe_release()].append(send_entries(comet, Phase(rate, 10 * session.time_scale)))
-        with bench_network("data") as network:
-            for rate in DATA_RATES:
-                runs[rate, "This node"].append(session.run(network, rate, 10))
-    rows: list[Row] = []
-    for (_, name), reports in sorted(runs.items()):
-        medians = [report.load.get_latency_ms(50) or 0 for report in reports]
-        middle = reports[medians.index(statistics.median_low(medians))]
-        row = {"Node": name, **describe(middle, {"CPU each in V": "cpu_v_per_tx"})}
-        del row["Memory in MB"]  # Most of this node's is the interpreter and its imports.
-        rows.append(row | {"p50 of each run": ", ".join(f"{median:.0f}" for median in medians)})
-    return format_table(rows)
+    """Data from its submission to a verifying follower, on four validators of this node and of CometBFT."""
+    return ordering_data.compare_ordering(seconds=ordering_data.SECONDS * session.time_scale)
+
+
+def measure_publishing(session: Session) -> str:
+    """Files through `bundle publish` and through the SDK's sender, on four validators."""
+    return publishing.compare_publishers(scale=session.time_scale)
 
 
 def measure_peers(session: Session) -> str:
@@ -253,6 +236,7 @@ SECTIONS: dict[str, Callable[[Session], str]] = {
     "loop": measure_inner_loop,
     "light": measure_light_load,
     "data": measure_data,
+    "publishing": measure_publishing,
     "saturation": measure_saturation,
     "single": measure_one_validator,
     "sizes": measure_sizes,

@@ -114,3 +114,18 @@ def test_this_node_and_its_peers_commit_the_same_load() -> None:
     output = run_benchmark("peers", "--rounds=1", "--seconds=2", seconds=BUILD_SECONDS).stdout
     rates = re.findall(r"^\| (This node|CometBFT|wasmd)[^|]*\| ([\d,.]+) ", output, re.MULTILINE)
     assert [name for name, rate in rates if float(rate.replace(",", "")) > 0] == ["This node", "CometBFT", "wasmd"]
+
+
+@pytest.mark.release
+@pytest.mark.timeout(BUILD_SECONDS)
+def test_this_node_and_both_tunings_of_cometbft_deliver_data() -> None:
+    options = ["--networks", "200", "tuned", "stock", "--rounds=1", "--seconds=4"]
+    output = run_benchmark("ordering_data", *options, seconds=BUILD_SECONDS).stdout
+    rates = re.findall(r"^\| (?:This node|CometBFT)[^|]*\|[^|]*\| ([\d.]+) ", output, re.MULTILINE)
+    assert [float(rate) > 0 for rate in rates] == [True] * 3
+
+
+@pytest.mark.release
+def test_command_and_sender_publish_both_files() -> None:
+    output = run_benchmark("publishing", "--rounds=1", "--scale=0.01").stdout
+    assert len(re.findall(r"^\| [\d,]+ lines ", output, re.MULTILINE)) == 2

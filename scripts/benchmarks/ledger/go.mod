@@ -166,5 +166,6 @@ require (
 
 tool (
 	example.com/sequencer-ledger
+	example.com/sequencer-ledger/data-peer
 	github.com/cometbft/cometbft/cmd/cometbft
 )

@@ -14,50 +14,28 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"runtime/debug"
 	"syscall"
 
-	"github.com/cometbft/cometbft/config"
-	cometlog "github.com/cometbft/cometbft/libs/log"
-	"github.com/cometbft/cometbft/node"
-	"github.com/cometbft/cometbft/p2p"
-	"github.com/cometbft/cometbft/privval"
-	"github.com/cometbft/cometbft/proxy"
+	"example.com/sequencer-ledger/comet"
 	"github.com/cosmos/iavl"
 	iavldb "github.com/cosmos/iavl/db"
-	"github.com/spf13/viper"
 )
 
-const (
-	cachedNodes = 100_000
-	gcPercent   = 400
-)
+const cachedNodes = 100_000
 
 func main() {
 	home := flag.String("home", "", "the node's directory")
 	port := flag.Int("port", 0, "the loopback port on which the application answers broadcast_tx_commit itself")
 	flag.Parse()
-	debug.SetGCPercent(gcPercent)
+	debug.SetGCPercent(comet.GCPercent)
 	if err := run(*home, *port); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func readConfig(home string) (*config.Config, error) {
-	settings := config.DefaultConfig()
-	viper.SetConfigFile(filepath.Join(home, "config", "config.toml"))
-	if err := viper.ReadInConfig(); err != nil {
-		return nil, err
-	}
-	if err := viper.Unmarshal(settings); err != nil {
-		return nil, err
-	}
-	return settings.SetRoot(home), settings.ValidateBasic()
-}
-
 func run(home string, port int) error {
-	settings, err := readConfig(home)
+	settings, err := comet.ReadConfig(home)
 	if err != nil {
 		return err
 	}
@@ -70,32 +48,19 @@ func run(home string, port int) error {
 	if _, err := tree.Load(); err != nil {
 		return err
 	}
-	nodeKey, err := p2p.LoadNodeKey(settings.NodeKeyFile())
-	if err != nil {
-		return err
-	}
 	ledger := NewLedger(tree)
-	comet, err := node.NewNode(
-		settings,
-		privval.LoadFilePV(settings.PrivValidatorKeyFile(), settings.PrivValidatorStateFile()),
-		nodeKey,
-		proxy.NewConnSyncLocalClientCreator(ledger),
-		node.DefaultGenesisDocProviderFunc(settings),
-		config.DefaultDBProvider,
-		node.DefaultMetricsProvider(settings.Instrumentation),
-		cometlog.NewNopLogger(),
-	)
+	validator, err := comet.NewNode(settings, ledger)
 	if err != nil {
 		return err
 	}
-	waiting := &Waiting{Mempool: comet.Mempool()}
+	waiting := &Waiting{Mempool: validator.Mempool()}
 	ledger.OnCommit = waiting.OnCommit
 	go func() { log.Fatal(http.ListenAndServe(fmt.Sprintf("127.0.0.1:%d", port), waiting)) }()
-	if err := comet.Start(); err != nil {
+	if err := validator.Start(); err != nil {
 		return err
 	}
 	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	<-interrupted.Done()
-	return comet.Stop()
+	return validator.Stop()
 }
