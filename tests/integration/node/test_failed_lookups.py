@@ -157,3 +157,30 @@ def test_a_repeated_command_stops_with_the_cause_or_continues_its_payment(tmp_pa
             if result.returncode or json.loads(result.stdout)["id"] != payment:
                 wrong[lookup] = result.stderr
         assert wrong == {}
+
+
+async def test_a_running_node_prunes_while_it_has_no_descriptor_for_a_listing(tmp_path, monkeypatch):
+    list_names = os.listdir
+
+    def fail(path="."):
+        raise OSError(errno.EMFILE, os.strerror(errno.EMFILE), path)
+
+    def list_files():
+        return {name for folder in ("blocks", "snapshots") for name in list_names(tmp_path / "val0" / folder)}
+
+    async with trio.open_nursery() as nursery:
+        homes = Homes(tmp_path, nursery, NAMES[:1], retain_heights=10, epoch_ms=1_000)
+        await homes.start()
+        alice = homes.accounts["alice"]
+        async with homes.client("val0") as client:
+            while not any(name.endswith(".snapshot") for name in list_files()):
+                await client.pay(alice, alice.address, 1)
+            before = list_files()
+            with monkeypatch.context() as patch:
+                patch.setattr(os, "scandir", fail)
+                patch.setattr(os, "listdir", fail)
+                while before & list_files():
+                    await client.pay(alice, alice.address, 1)
+                await client.pay(alice, alice.address, 1)
+        await homes.kill()
+    assert homes.nodes["val0"].failure is None
