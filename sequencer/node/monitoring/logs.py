@@ -5,11 +5,13 @@ Use only structlog's synchronous methods, because `ainfo` and its relatives requ
 """
 
 import logging
+import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
-from logging.handlers import RotatingFileHandler
+from io import TextIOWrapper
+from logging.handlers import RotatingFileHandler, WatchedFileHandler
 from pathlib import Path
 from typing import TextIO
 
@@ -25,11 +27,34 @@ LOGGED_HEIGHT_FILE = "logged_height"
 MAX_LOG_BYTES = 16 << 20
 
 
-class BestEffortHandler(RotatingFileHandler):
-    """Appends to a log file, and rotates it."""
+class BestEffortHandler(RotatingFileHandler, WatchedFileHandler):
+    """Appends to a log file, rotates it, and creates it again after it was deleted or moved."""
+
+    dev = ino = -1  # The constructor is that of the first base class, which does not set these for the second.
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            self.reopenIfNeeded()
+        except OSError:
+            self.handleError(record)
+        super().emit(record)
 
     def handleError(self, record: logging.LogRecord) -> None:
-        """Ignore a failed write. If the disk is full, the store reports it and stops the node."""
+        """Drop a failed write with its stream. If the disk is full, the store reports it and stops the node."""
+        if self.stream is not None:
+            with suppress(OSError):
+                self.stream.close()
+            self.stream = None
+
+    def _open(self) -> TextIOWrapper:
+        """Open the file, and end its last line if a failed write has cut that short."""
+        stream = super()._open()
+        with suppress(OSError):
+            if size := stream.tell():
+                with open(self.baseFilename, "rb") as file:
+                    if os.pread(file.fileno(), 1, size - 1) != b"\n":
+                        stream.write("\n")
+        return stream
 
 
 @contextmanager

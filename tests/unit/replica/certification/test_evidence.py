@@ -295,6 +295,7 @@ def test_I11_evidence_beyond_the_per_signer_limit_is_dropped_unverified() -> Non
     cluster.inject(EvidenceMessage(replace(forged, first=replace(forged.first, signature=INVALID_SIGNATURE))), 0)
     assert get_rules(cluster, 0) == ["X1"] * MAX_EVIDENCE_PER_KIND
     assert cluster.replicas[0].get_statistics().counters["evidence_rejected"] == 8
+    assert cluster.replicas[0].get_statistics().counters["evidence_stored"] == MAX_EVIDENCE_PER_KIND
     assert cluster.find(0, out.BanPeer) == []
 
 
