@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+import psutil
 import pytest
 
 from scripts.next_release import make_release
@@ -24,7 +25,7 @@ from sequencer.protocol.version import OLDEST_PROTOCOL_VERSION, PROTOCOL_VERSION
 from sequencer.testing import wait_until
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.devnet.ports import find_free_addresses
-from tests.releases.program import NETWORK, Network, Process, Program
+from tests.releases.program import NETWORK, SCRATCH, Network, Process, Program
 from tests.releases.recorder.source import extract_release
 from tests.support.geth import needs_geth
 from tests.support.plugins import install_example, write_distribution
@@ -278,6 +279,24 @@ def test_U4_devnet_resumes_after_kills_during_its_upgrade(tmp_path: Path, cache_
     assert get_protocol_version(new) == PROTOCOL_VERSION
 
 
+@pytest.mark.release
+@needs_history
+def test_U4_upgrade_names_a_node_that_dies_and_continues_at_the_next_start(tmp_path: Path, cache_home: Path) -> None:
+    old, new = (make_program(release, tmp_path, cache_home) for release in ("0.9.0", "copy"))
+    with old.start_devnet("--validators", 1, "--rollups", "gamma:transfer:executors=1"):
+        pass
+    (scratch := tmp_path / "scratch").mkdir()
+    new.environment["TMPDIR"] = str(scratch)
+    with new.start("devnet", "--home", NETWORK, "--port", 0, "--stop-when-stdin-closes") as devnet:
+        (ready,) = devnet.wait_for(lambda: list(scratch.glob("*/ready.json")), "the earlier release was ready")
+        (executor,) = json.loads(ready.read_text())["executors"]
+        psutil.Process(executor["pid"]).kill()
+        assert devnet.child.wait(60) == 2
+    assert "gamma-0 died" in devnet.output
+    with new.start_devnet():
+        assert get_protocol_version(new) == PROTOCOL_VERSION
+
+
 def is_unused(directory: Path) -> bool:
     try:
         for path in (directory, *(config.parent for config in directory.glob("*/config.toml"))):
@@ -318,7 +337,7 @@ def test_installation_without_history_changes_nothing_and_prints_commands_that_u
 @needs_history
 @needs_engine
 @needs_foundry
-def test_forked_devnet_is_refused_unchanged_with_a_command_that_opens_it(
+def test_forked_devnet_runs_on_its_own_release_and_keeps_its_secrets(
     tmp_path: Path, cache_home: Path, l1_anvil: Anvil
 ) -> None:
     old, new = (make_program(release, tmp_path, cache_home) for release in ("0.7.0", "copy"))
@@ -326,6 +345,8 @@ def test_forked_devnet_is_refused_unchanged_with_a_command_that_opens_it(
     with old.start_devnet("--validators", 1, "--rollups", "copy:evm", "--fork", f"copy={l1_anvil.url}"):
         old.run("bundle", "send", "--leg", "copy", payee, "--value", 5)
 
-    (command,) = read_refusal(new, "devnet", "--home", NETWORK)
-    with start_in_shell(new, command) as network:
+    with new.start_devnet("--fork", f"copy={l1_anvil.url}") as network:
         assert network.call("val0/evm/copy", "eth_getBalance", [payee, "latest"]) == "0x5"
+        assert l1_anvil.url not in " ".join(psutil.Process(network.process.child.pid).cmdline())
+        assert (new.directory / SCRATCH / "ready.json").stat().st_mode & 0o777 == 0o600
+    assert get_protocol_version(new) < PROTOCOL_VERSION

@@ -28,10 +28,6 @@ def wait_for_ethereum_success(network: Network, endpoint: str, transaction: str)
     assert receipt["status"] == "0x1"
 
 
-def read_files(directory: Path) -> dict[Path, bytes]:
-    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
-
-
 @needs_engine
 @needs_geth
 def test_clients_replay_their_blocks_and_the_gateway_and_the_prover_keep_their_work(
@@ -74,9 +70,7 @@ def test_four_validators_keep_their_history_and_the_evidence_against_one(
 
 
 @needs_engine
-def test_fork_resumes_from_its_cache_or_is_refused_unchanged(
-    release: Release, tmp_path: Path, cache_home: Path
-) -> None:
+def test_fork_resumes_from_its_cache(release: Release, tmp_path: Path, cache_home: Path) -> None:
     sample = Sample(release, "fork", tmp_path, cache_home)
     sample.require_history()
     with socket.socket() as provider:
@@ -84,13 +78,7 @@ def test_fork_resumes_from_its_cache_or_is_refused_unchanged(
         config = tmp_path / NETWORK / "val0/config.toml"
         url = "http://{}:{}".format(*provider.getsockname())
         config.write_text(re.sub(r'(?m)(?<=^chain = ")http://[^"]*', url, config.read_text()))
-        if sample.needs_upgrade:
-            before = read_files(tmp_path / NETWORK)
-            refusal = sample.run("devnet", "--home", NETWORK, "--port", 0, codes=[2])
-            assert refusal["error"] == "wrong_release"
-            assert read_files(tmp_path / NETWORK) == before
-        else:
-            with sample.start_devnet() as network:
-                assert list_losses(sample, network, read_answers(sample)) == []
-                sent = network.call("val0/evm/chain", "eth_sendTransaction", [sample.facts["payment"]])
-                wait_for_ethereum_success(network, "val0/evm/chain", sent)
+        with sample.start_devnet() as network:
+            assert list_losses(sample, network, read_answers(sample)) == []
+            sent = network.call("val0/evm/chain", "eth_sendTransaction", [sample.facts["payment"]])
+            wait_for_ethereum_success(network, "val0/evm/chain", sent)

@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from sequencer.api.durable_files import write_private
 from sequencer.api.encoding import to_hex
 from sequencer.node.home.home import GENESIS_FILE, Home, format_p2p_addresses
 from sequencer.testing.devnet.errors import DevnetError
@@ -83,8 +84,7 @@ def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:
             "validators": validators,
             "rpc": f"http://127.0.0.1:{home.config.rpc.listen.port}",
         }
-        path.touch(0o600)
-        path.write_text(json.dumps(description, indent=1) + "\n")
+        write_private(path, json.dumps(description, indent=1) + "\n")
 
 
 def run_user_node(home: Path) -> int:

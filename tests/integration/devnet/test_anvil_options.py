@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 import httpx
+import psutil
 import pytest
 from websockets.exceptions import InvalidStatus
 from websockets.sync.client import connect
@@ -55,7 +56,24 @@ def test_accounts_are_funded_on_every_chain_and_stay_unlocked_after_a_restart(ne
     (sent,) = call_batch(embedded, "eth_sendTransaction", [[{"from": addresses[-1], "to": addresses[0]}]], SECONDS)
     assert call(embedded, "eth_getTransactionReceipt", sent["result"])["status"] == "0x1"
     network.restart("val0")
-    assert call(embedded, "eth_accounts") == call(l1, "eth_accounts") == addresses
+    assert call(embedded, "eth_accounts") == addresses
+    assert sorted(call(l1, "eth_accounts")) == sorted(addresses)
+    assert call(l1, "eth_sendTransaction", {"from": addresses[-1], "to": addresses[0]})
+
+
+def test_no_other_user_can_read_the_mnemonic_or_a_key(network: Devnet) -> None:
+    commands = [" ".join(child.cmdline()) for child in psutil.Process().children(recursive=True)]
+    assert any("--slots-in-an-epoch" in command for command in commands)
+    assert not any("abandon" in command for command in commands)
+    secrets = (MNEMONIC, network.ready["ethereum"]["accounts"][0]["private_key"][2:], "PRIVATE KEY")
+    files = [path for path in network.directory.rglob("*") if path.is_file()]
+    modes = {
+        path: path.stat().st_mode & 0o777
+        for path in files
+        if any(text.encode() in path.read_bytes() for text in secrets)
+    }
+    assert {"ready.json", "devnet.json", "config.toml"} <= {path.name for path in modes}
+    assert modes == dict.fromkeys(modes, 0o600)
 
 
 @pytest.mark.parametrize("origin", [ALLOWED, "http://localhost:5173"])

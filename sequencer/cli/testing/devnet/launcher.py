@@ -5,8 +5,10 @@ from functools import partial
 from pathlib import Path
 
 import trio
+from typer import Exit
 
 from sequencer.api.discovery import make_discovery_path
+from sequencer.api.genesis_file import read_genesis
 from sequencer.api.usage import CommandError
 from sequencer.cli.commands.earlier_homes import format_options
 from sequencer.cli.journals import delete_journals
@@ -14,9 +16,9 @@ from sequencer.cli.output import print_diagnostic
 from sequencer.cli.testing.devnet.processes import spawn_process, start_processes
 from sequencer.cli.testing.reporters import JsonReporter, TextReporter
 from sequencer.node.extensions.execution_clients.runner import check_client
-from sequencer.node.extensions.upgrades.earlier_release import find_earlier_version
+from sequencer.node.extensions.upgrades.earlier_release import EarlierRelease, find_earlier_version
 from sequencer.node.home.config_file import ConfigError
-from sequencer.node.home.home import Home
+from sequencer.node.home.home import GENESIS_FILE, Home
 from sequencer.node.lifecycle.signals import StopFlag, run_until_signal
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.testing.devnet.directory import is_devnet, read_homes
@@ -84,11 +86,17 @@ def _make_reporter(startup: DevnetStartup) -> JsonReporter | TextReporter:
 
 
 def halt_earlier_devnet(options: DevnetOptions, directory: Path, l1_key: bytes | None, stop: StopFlag) -> None:
-    """Bring a devnet of an earlier protocol version to the halt of its upgrade. Leave any other directory as it is."""
-    if not is_devnet(directory) or not any(map(find_earlier_version, directory.iterdir())):
+    """Bring a devnet of an earlier protocol version to the halt of its upgrade. Leave any other directory as it is.
+
+    A fork cannot upgrade, so this process then becomes the command of that devnet's own release.
+    """
+    if not is_devnet(directory) or not (versions := list(filter(None, map(find_earlier_version, directory.iterdir())))):
         return
     # An option that does not suit the network must not cause an upgrade.
     DevnetStartup(options, directory).check_engine()
+    if read_genesis(directory / GENESIS_FILE).pins:
+        _run_own_release(options, directory, min(versions), stop)
+        raise Exit
     arguments = format_options(port=options.port, evm_port=options.evm_port)
     arguments += [f"--client={client}" for client in options.client or ()]
     EarlierDevnet(
@@ -99,3 +107,16 @@ def halt_earlier_devnet(options: DevnetOptions, directory: Path, l1_key: bytes |
         report=print_diagnostic,
         stop=stop,
     ).bring_to_halt()
+
+
+def _run_own_release(options: DevnetOptions, directory: Path, version: int, stop: StopFlag) -> None:
+    """Let the last release of a protocol version run a devnet in this process. Return only if `stop` is set."""
+    release = EarlierRelease(version, directory)
+    print_diagnostic(
+        f"{directory} has protocol version {version}, and a network with --fork cannot upgrade, so the last release of "
+        f"that version runs it. Use this in place of `sequencer` to read balances or to send:\n"
+        f"  {release.format_command([])}"
+    )
+    public, secret = options.split_secrets()
+    if not stop.is_set:
+        release.replace_process(["devnet", *public.to_arguments()], secret.to_arguments())

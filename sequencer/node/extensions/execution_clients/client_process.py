@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from sequencer.api.durable_files import write_private
 from sequencer.api.file_lookups import ensure_directory
 from sequencer.node.extensions.execution_clients.process import ChildProcess
 from sequencer.protocol.errors import LocalError
@@ -68,7 +69,7 @@ class ClientProcess(ABC):
 
     async def _run(self, command: list[str], task_status: TaskStatus[None]) -> None:
         secret = secrets.token_bytes(32)
-        (self.directory / SECRET_FILE).write_text(secret.hex())
+        write_private(self.directory / SECRET_FILE, secret.hex())
         child = ChildProcess(command, STOP_SECONDS)
         assert child.process.stdout is not None
         self._scope = trio.CancelScope()

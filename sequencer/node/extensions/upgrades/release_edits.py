@@ -75,6 +75,9 @@ EDITS = (
         r'directory\.glob\((.*"\.seg")\)',
         r"(directory.iterdir() if directory.exists() else ()) if path.match(\1)",
     ),
+    # No other user of the machine may learn a mnemonic. A resumed anvil has the balances of its accounts already.
+    Edit("sequencer/testing/devnet/ready.py", r"(?m)^( +)partial\.write_text", r"\1partial.touch(0o600)\n\g<0>"),
+    Edit("sequencer/testing/devnet/l1/bridge.py", r'"--mnemonic", accounts\.mnemonic, ', ""),
     *GETH_EDITS,
 )
 

@@ -12,7 +12,7 @@ from msgspec import structs
 from sequencer.api.encoding import to_hex
 from sequencer.api.file_lookups import exists
 from sequencer.api.l1_urls import resolve_urls
-from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
+from sequencer.api.mnemonic import ACCOUNT_COUNT, MNEMONIC, derive_key
 from sequencer.node.genesis.accounts import USER_ACCOUNTS
 from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE
 from sequencer.node.genesis.network import NetworkSpec
@@ -85,19 +85,24 @@ def open_l1(
                 raise DevnetError("--l1 URL needs --l1-key, the private key of an account with ether there", "usage")
             yield L1Access(url, key, listener, None, provider_url)
             return
-        options = ["--mnemonic", accounts.mnemonic, "--accounts", str(accounts.count), "--balance", str(accounts.ether)]
+        # anvil takes a mnemonic only on its command line, which everybody can read. It has the public one by default.
+        impersonated = [] if accounts.mnemonic == MNEMONIC else list(accounts.keys)
+        options = ["--accounts", str(accounts.count - len(impersonated)), "--balance", str(accounts.ether)]
         balances = {} if state and exists(state) else accounts.balances
         # The account is none of the funded ones, so the relayer never replaces a user's transaction.
         key = key or derive_key(max(ACCOUNT_COUNT, accounts.count))
         with run_l1_anvil([*options, *(["--state", str(state)] if state else [])]) as anvil:
-            trio.run(_set_balances, anvil.url, balances | {get_address(key): 2 * U64_MAX * WEI_PER_GWEI})
+            balances |= {get_address(key): 2 * U64_MAX * WEI_PER_GWEI}
+            trio.run(_prepare_accounts, anvil.url, balances, impersonated)
             yield L1Access(anvil.url, key, listener, anvil.pid, provider_url, port)
 
 
-async def _set_balances(url: str, balances: Mapping[bytes, int]) -> None:
+async def _prepare_accounts(url: str, balances: Mapping[bytes, int], impersonated: Sequence[bytes]) -> None:
     async with L1Client(url) as l1:
         for address, wei in balances.items():
             await l1.call("anvil_setBalance", [address, hex(wei)])
+        for address in impersonated:
+            await l1.call("anvil_impersonateAccount", [address])
 
 
 async def settle_devnet(

@@ -77,6 +77,7 @@ def test_writing_the_ready_file_leaves_no_temporary_file(tmp_path: Path) -> None
     ready.write_ready(path, READY)
     assert json.loads(path.read_text()) == READY
     assert list(path.parent.iterdir()) == [path]
+    assert path.stat().st_mode & 0o777 == 0o600
 
 
 def test_second_devnet_is_the_default_only_while_it_runs() -> None:
