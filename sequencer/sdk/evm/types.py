@@ -12,6 +12,7 @@ from sequencer.api.ethereum import Data, LogFields, Quantity
 from sequencer.protocol.display import readable
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.authorization import Authorization
+from sequencer.protocol.ethereum.revert import MAX_REASON_BYTES, decode_revert_reason
 from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
     Transaction,
@@ -171,6 +172,9 @@ class RevertedError(ClientError):
     reason = "reverted"
 
     def __init__(self, message: str, revert_data: bytes, outcome: Outcome | None = None) -> None:
+        # Like geth, a node leaves a custom error out of its message for a single call.
+        if revert_data and decode_revert_reason(revert_data) is None and "custom error" not in message:
+            message += f": custom error {to_hex(revert_data[:MAX_REASON_BYTES])}"
         super().__init__(message)
         self.revert_data = revert_data
         self.outcome = outcome

@@ -74,7 +74,7 @@ async def deploy_exchange(evm: EvmClient, rollup: str) -> Exchange:
     data = encode_call(signature, first, second, RESERVE, RESERVE, 0, 0, TRADER, NO_DEADLINE)
     await evm.transact(Call(rollup, router, data, key=KEY))
     pair = await evm.read(rollup, factory, "getPair(address,address)(address)", first, second)
-    return Exchange(rollup, router, bytes.fromhex(pair[2:]), (first, second))
+    return Exchange(rollup, router, pair, (first, second))
 
 
 @pytest.fixture(scope="module")

@@ -4,6 +4,7 @@ import pytest
 
 from sequencer.protocol.errors import LocalError
 from sequencer.sdk.abi import decode_result, encode_call, parse_argument, parse_signature
+from sequencer.sdk.evm import RevertedError
 
 
 def test_selector_ignores_aliases_spaces_and_outputs() -> None:
@@ -19,6 +20,18 @@ def test_selector_ignores_aliases_spaces_and_outputs() -> None:
 def test_malformed_signature_is_refused(text: str) -> None:
     with pytest.raises(LocalError):
         parse_signature(text)
+
+
+def test_decoded_addresses_are_bytes_at_any_depth():
+    address = bytes(range(20))
+    values = (address, ((address, "0x" + "11" * 20),), (address, address))
+    types = "(address,(address,string)[],address[2])"
+    assert decode_result(f"f(){types}", encode_call(types, *values)) == values
+
+
+@pytest.mark.parametrize("message", ["execution reverted", "execution reverted: custom error 0xdeadbeef"])
+def test_reverted_error_shows_a_custom_error_once(message):
+    assert str(RevertedError(message, bytes.fromhex("deadbeef"))) == "execution reverted: custom error 0xdeadbeef"
 
 
 def test_result_of_an_address_without_code_is_refused() -> None:
