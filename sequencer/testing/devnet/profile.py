@@ -1,7 +1,7 @@
 """The development profile, with which a devnet serves one trusted user instead of the public.
 
 It raises the gas budgets and the RPC limits beyond what Ethereum tools use by default, and keeps all history. The
-profile *public* leaves a devnet with the limits of a node from `sequencer init`. So does *core*, whose genesis has
+profile *public* leaves a devnet with the limits of a network from `sequencer init`. So does *core*, whose genesis has
 only the extensions that its rollups and its L1 need.
 """
 
@@ -17,6 +17,7 @@ DEVELOPMENT_PARAMETERS: dict[str, Any] = {
     "evm_gas_burst": 10**9,
     "evm_max_item_gas": 100_000_000,
     "max_price_exponent": 0,
+    "system_state_quota": 64 << 20,  # It bounds the undo log, which a revert reads in one step (A44d).
 }
 """The protocol parameters of the development profile.
 

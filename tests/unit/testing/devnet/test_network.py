@@ -165,7 +165,7 @@ def test_only_a_devnet_has_well_known_evm_chain_ids() -> None:
 @pytest.mark.parametrize("l1", [None, "anvil"])
 def test_embedded_rollups_without_a_state_quota_get_gigabytes(l1: str | None) -> None:
     config = DevnetConfig(1, f"a:state_quota={400 << 30},b,c:evm,d:data,e:executors=1", 1, l1=l1)
-    assert generate_network(config).genesis.state_quotas == {0: 64 << 20, 1: 400 << 30, 2: 4 << 30, 3: 4 << 30, 4: 0}
+    assert generate_network(config).genesis.state_quotas == {0: 4 << 30, 1: 400 << 30, 2: 4 << 30, 3: 4 << 30, 4: 0}
     with pytest.raises(LocalError, match="state_quota"):
         generate_network(DevnetConfig(1, f"a:state_quota={2 << 40}", 1))
 
