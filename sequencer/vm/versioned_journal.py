@@ -1,9 +1,11 @@
 """The journal of VMs that need the state root after each bundle, and must still be able to revert the bundle."""
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, Writes
 
@@ -14,6 +16,8 @@ class SealedBlock(NamedTuple):
     block: EvmBlock
     state: StateTree
     inputs: BlockInputs
+    console: Mapping[bytes, ConsoleOutput]
+    """On a development network, the output to `console.log` by transaction hash."""
 
 
 class _Version(NamedTuple):

@@ -43,7 +43,7 @@ class EvmHistories:
             if isinstance(journal, VersionedJournal)
             for sealed_block in journal.sealed
         ]
-        for block, state, inputs in sealed:
+        for block, state, inputs, _ in sealed:
             self.by_rollup[block.rollup].append(state, inputs, finished.context.height)
         for rollup, head in {sealed_block.block.rollup: sealed_block.block for sealed_block in sealed}.items():
             self.by_rollup[rollup].heads.append(head)

@@ -120,7 +120,8 @@ class ExternalEvmVM(JournalVM):
         vm.seal(block)
         self._adopt_changes(vm)
         vm.inputs.steps.extend(range(content_count))
-        self.journal.add_block(SealedBlock(structs.replace(vm.sealed[0], is_external=True), vm.journal.base, vm.inputs))
+        sealed = structs.replace(vm.sealed[0], is_external=True)
+        self.journal.add_block(SealedBlock(sealed, vm.journal.base, vm.inputs, vm.console.outputs))
 
     def _adopt_changes(self, vm: EvmVM) -> None:
         """Copy the buffered writes of a VM that has started on this journal's state, and flush them there."""

@@ -9,6 +9,7 @@ from sequencer.execution.extensions.development.controller import BUSY, NO_SNAPS
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.client_item import SignedBundle
@@ -20,6 +21,26 @@ RETRY_SECONDS = 0.05
 _TRANSIENT_REJECTIONS = (Reason.QUEUE_FULL, Reason.SEQUENCE_USED)
 
 
+def require_embedded_chains(genesis: Genesis, control: Control) -> None:
+    """Raise `RpcError` for a control that would set the embedded EVM rollups apart from one on executors."""
+    names = ", ".join(rollup.name for rollup in genesis.rollups if rollup.is_external and rollup.chain_id)
+    if not names:
+        return
+    if isinstance(control, controls.TakeSnapshot | controls.RevertToSnapshot | controls.Reset):
+        problem = f"snapshots and resets cannot cover the executors of {names}, so they would undo half of a bundle"
+    elif _moves_clock(control):
+        problem = f"the executors of {names} keep the real time, so the legs of a bundle would run at different times"
+    else:
+        return
+    raise make_error(f"this test control is refused: {problem}; use a devnet whose EVM rollups are all embedded")
+
+
+def _moves_clock(control: Control) -> bool:
+    if isinstance(control, controls.Mine):
+        return control.interval > 0
+    return isinstance(control, controls.IncreaseTime | controls.SetTime | controls.SetTimestampInterval)
+
+
 async def send_control(node: RpcBackend, backend: EvmBackend, control: Control) -> bool:
     """Retry until the control commits and its effect can be read. Raise `RpcError` if the network refuses it.
 
@@ -27,6 +48,7 @@ async def send_control(node: RpcBackend, backend: EvmBackend, control: Control) 
     """
     if rejection := controls.check_control_rules(control, node.amended_genesis.item_rules):
         raise make_error(f"this test control {rejection.detail}")
+    require_embedded_chains(node.amended_genesis, control)
     entries = controls.split_control(control, secrets.randbits(63))
     if len(entries) > MAX_FRAGMENTS:
         raise make_error(f"this test control exceeds {MAX_FRAGMENTS * FRAGMENT_BYTES >> 20} MiB; split it")
